@@ -45,16 +45,10 @@ const LATE: LogTime = LogTime(1 << 40);
 /// Shortest duration of a sample.
 const SAMPLE: Duration = Duration::from_millis(20);
 const SAMPLES: usize = 15;
-const BALLOT: Ballot = Ballot {
-    round: 1,
-    node: NodeId(1),
-};
+const BALLOT: Ballot = Ballot { round: 1, node: NodeId(1) };
 
 fn main() {
-    let words: Vec<String> = std::env::args()
-        .skip(1)
-        .filter(|word| !word.starts_with("--"))
-        .collect();
+    let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with("--")).collect();
     let wanted = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word.as_str()));
     // First, because later states could use memory that earlier ones have freed.
     if wanted(MEMORY) {
@@ -117,11 +111,7 @@ fn sample(rounds: u32, run: &mut dyn FnMut()) -> Duration {
 fn put(opened: u64, number: u64) -> Command {
     let key = format!("{:016}", number.wrapping_mul(7919) % KEYS);
     Command {
-        writer: SessionRef {
-            id: 7,
-            opened: Slot(opened),
-        }
-        .into(),
+        writer: SessionRef { id: 7, opened: Slot(opened) }.into(),
         number,
         low: number,
         op: Op::Put {
@@ -146,13 +136,8 @@ fn codec(measure: &Measure<'_>) {
     let Writer::Session(session) = command.writer else {
         unreachable!("`put` writes in a session");
     };
-    let request = Frame::Request(Request {
-        deadline_ms: 5_000,
-        session,
-        number: 1,
-        low: 1,
-        op: RequestOp::Write(command.op),
-    });
+    let request =
+        Frame::Request(Request { deadline_ms: 5_000, session, number: 1, low: 1, op: RequestOp::Write(command.op) });
     let (commands, entry) = (commands(1), entry());
     let accept = Frame::Paxos(accept(entry.clone()));
     let mut out = Vec::new();
@@ -176,13 +161,7 @@ fn codec(measure: &Measure<'_>) {
 }
 
 fn accept(entry: Entry) -> Message {
-    Message::Accept {
-        ballot: BALLOT,
-        config: 1,
-        slot: Slot(2),
-        chosen_upto: Slot(1),
-        entry,
-    }
+    Message::Accept { ballot: BALLOT, config: 1, slot: Slot(2), chosen_upto: Slot(1), entry }
 }
 
 /// Decodes the bytes of `frame` as a reader does, including the copy into its buffer.
@@ -213,10 +192,7 @@ fn acceptor(measure: &Measure<'_>) {
 fn trace(measure: &Measure<'_>) {
     let (mut recorder, mut request) = (Recorder::default(), 0);
     let op = RequestOp::Write(put(1, 1).op);
-    let reply = Reply {
-        outcome: Outcome::Unknown { code: Code::LeaderLost },
-        leader: None,
-    };
+    let reply = Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None };
     measure("remember a request and its reply", 1, &mut || {
         request += 1;
         let id = RequestId { connection: 7, request };
@@ -253,16 +229,8 @@ fn trace(measure: &Measure<'_>) {
 /// A state with session 7, opened in slot 1.
 fn opened() -> State {
     let (mut state, mut applied) = (State::new(), Vec::new());
-    let open: Command = Command {
-        op: Op::Open,
-        writer: SessionRef {
-            id: 7,
-            opened: Slot::ZERO,
-        }
-        .into(),
-        number: 0,
-        low: 0,
-    };
+    let open: Command =
+        Command { op: Op::Open, writer: SessionRef { id: 7, opened: Slot::ZERO }.into(), number: 0, low: 0 };
     state.apply(Slot(1), LogTime(1), &[open], &mut applied);
     let is_open = matches!(&applied[0], Applied::Done(done) if matches!(done.answer, Answer::Opened { .. }));
     assert!(is_open, "{applied:?}");
@@ -290,32 +258,18 @@ fn apply(measure: &Measure<'_>) {
     // The same put by a client without a session, and as a transaction.
     let (mut state, mut number) = (State::new(), 0);
     let mut batch: Vec<Command> = commands(1).into_iter().map(without_session).collect();
-    measure(
-        "apply a batch of 64 puts without a session, per command",
-        BATCH,
-        &mut || {
-            apply_next(&mut state, &mut number, &mut batch, &mut applied);
-        },
-    );
-    batch
-        .iter_mut()
-        .for_each(|command| command.op = as_txn(&command.op, Ttl::Never));
-    measure(
-        "apply a batch of 64 transactions of one put, per command",
-        BATCH,
-        &mut || {
-            apply_next(&mut state, &mut number, &mut batch, &mut applied);
-        },
-    );
+    measure("apply a batch of 64 puts without a session, per command", BATCH, &mut || {
+        apply_next(&mut state, &mut number, &mut batch, &mut applied);
+    });
+    batch.iter_mut().for_each(|command| command.op = as_txn(&command.op, Ttl::Never));
+    measure("apply a batch of 64 transactions of one put, per command", BATCH, &mut || {
+        apply_next(&mut state, &mut number, &mut batch, &mut applied);
+    });
     for first in (0..KEYS).step_by(BATCH as usize) {
         let mut batch: Vec<Command> = commands(first).into_iter().map(without_session).collect();
         apply_next(&mut state, &mut number, &mut batch, &mut applied);
     }
-    let query = Query::Range(Range {
-        start: Bytes::from(format!("{:016}", KEYS / 2)),
-        limit: 100,
-        ..Range::default()
-    });
+    let query = Query::Range(Range { start: Bytes::from(format!("{:016}", KEYS / 2)), limit: 100, ..Range::default() });
     measure("read a range of 100 keys, per key", 100, &mut || {
         let page = state.query(black_box(&query), LogTime(1));
         assert_eq!(black_box(page).count, 100);
@@ -329,13 +283,7 @@ fn apply(measure: &Measure<'_>) {
 }
 
 fn without_session(command: Command) -> Command {
-    Command {
-        writer: Writer::Client {
-            id: 7,
-            valid_until: LATE,
-        },
-        ..command
-    }
+    Command { writer: Writer::Client { id: 7, valid_until: LATE }, ..command }
 }
 
 /// A put as a transaction with one action.
@@ -357,10 +305,7 @@ fn filled(keys: u64, ttl: Ttl) -> State {
                 if_absent: false,
                 want_previous: false,
             };
-            without_session(Command {
-                op: as_txn(&op, ttl),
-                ..put(1, 0)
-            })
+            without_session(Command { op: as_txn(&op, ttl), ..put(1, 0) })
         };
         let mut batch: Vec<Command> = (first..keys.min(first + BATCH)).map(command).collect();
         apply_next(&mut state, &mut number, &mut batch, &mut applied);
@@ -398,10 +343,7 @@ fn memory() {
     }
     let [without, with] = bytes;
     println!("| {MEMORY} of a key of 16 bytes with a value of {VALUE_BYTES} | {without:.1} |");
-    println!(
-        "| {MEMORY} of its time to live (at most 48) | {:.1} |\n",
-        with - without
-    );
+    println!("| {MEMORY} of its time to live (at most 48) | {:.1} |\n", with - without);
 }
 
 /// Resident memory of this process.
@@ -420,12 +362,7 @@ fn apply_far(measure: &Measure<'_>) {
         // The factor is coprime with the number of keys, so each key occurs once before any is repeated.
         let far = |key: u64| format!("{:016}", key.wrapping_mul(387_420_489) % MANY_KEYS);
         let command = |key| Command {
-            op: Op::Put {
-                key: far(key).into(),
-                value: value.clone(),
-                if_absent: false,
-                want_previous: false,
-            },
+            op: Op::Put { key: far(key).into(), value: value.clone(), if_absent: false, want_previous: false },
             ..put(1, 0)
         };
         keys.map(command).collect()
@@ -435,9 +372,7 @@ fn apply_far(measure: &Measure<'_>) {
         apply_next(&mut state, &mut number, &mut batch, &mut applied);
     }
     assert_eq!(state.keys() as u64, MANY_KEYS);
-    let mut batches: Vec<_> = (0..MANY_BATCHES)
-        .map(|batch| batch_of(batch * BATCH..(batch + 1) * BATCH))
-        .collect();
+    let mut batches: Vec<_> = (0..MANY_BATCHES).map(|batch| batch_of(batch * BATCH..(batch + 1) * BATCH)).collect();
     let mut next = 0;
     measure(APPLY_FAR, BATCH, &mut || {
         next = (next + 1) % batches.len();
@@ -451,18 +386,11 @@ fn load(measure: &Measure<'_>) {
     let items = || {
         (1..=MANY_KEYS).map(|number| Item::Key {
             key: format!("{number:016}").into_bytes().into(),
-            value: Versioned {
-                value: value.clone(),
-                created: number,
-                version: number,
-            },
+            value: Versioned { value: value.clone(), created: number, version: number },
             expiry: None,
         })
     };
-    let mut checker = Checker::new(Summary {
-        revision: MANY_KEYS,
-        ..Summary::default()
-    });
+    let mut checker = Checker::new(Summary { revision: MANY_KEYS, ..Summary::default() });
     items().try_for_each(|item| checker.add(&item)).expect("in order");
     let summary = checker.found();
     measure(LOAD, MANY_KEYS, &mut || {
@@ -484,21 +412,14 @@ fn log(measure: &Measure<'_>) {
 }
 
 fn appending(directory: &tempfile::TempDir) -> impl FnMut() + use<> {
-    let options = Options {
-        segment_bytes: 8 << 20,
-        ..Options::new(NodeId(1), "bench", 1)
-    };
+    let options = Options { segment_bytes: 8 << 20, ..Options::new(NodeId(1), "bench", 1) };
     let (mut storage, _) = Storage::open(Disk::new(directory.path()), &options).expect("a new directory");
     storage.recover(|_| {}).expect("a new log");
     let entry = entry();
     let mut slot = 0;
     move || {
         slot += 1;
-        let record = Record::Accepted {
-            slot: Slot(slot),
-            ballot: BALLOT,
-            entry: entry.clone(),
-        };
+        let record = Record::Accepted { slot: Slot(slot), ballot: BALLOT, entry: entry.clone() };
         storage.wal_mut().append(&[record]).expect("the disk has room");
         storage.wal_mut().sync().expect("the disk syncs");
         storage.wal_mut().prepare_ahead().expect("the disk has room");
@@ -515,11 +436,7 @@ fn checker(measure: &Measure<'_>) {
             process: number % 10,
             function: if is_write { Function::Put } else { Function::Get },
             key: serde_json::json!(format!("k{key}")),
-            argument: if is_write {
-                value.clone()
-            } else {
-                serde_json::Value::Null
-            },
+            argument: if is_write { value.clone() } else { serde_json::Value::Null },
             invoked: number * 10,
             end: End::Ok {
                 time: number * 10 + 95,
@@ -528,10 +445,7 @@ fn checker(measure: &Measure<'_>) {
             },
         }
     };
-    let history = History {
-        operations: (0..OPERATIONS).map(operation).collect(),
-        ..History::default()
-    };
+    let history = History { operations: (0..OPERATIONS).map(operation).collect(), ..History::default() };
     measure("check a history, per operation", OPERATIONS, &mut || {
         let verdict = check::check(black_box(&history), Duration::from_secs(60));
         assert!(matches!(verdict, check::Verdict::Linearizable(_)), "{verdict:?}");

@@ -26,10 +26,7 @@ fn main() -> ExitCode {
     let signals = match Signals::install(reloads).and_then(|signals| logging::start().map(|()| signals)) {
         Ok(signals) => signals,
         Err(error) => {
-            return fail(
-                EXIT_SYSTEM,
-                &format!("the system gives no thread or descriptor: {error}"),
-            );
+            return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
         }
     };
     let mut node = match Node::start_when_there_is_space(&config) {

@@ -47,9 +47,9 @@ fn count_to(client: &mut Client, name: &str, target: u64) -> Result<(), Box<dyn 
         }
         counts.insert(name.to_string(), target);
         let tried = match version {
-            Some(version) => client
-                .cas(KEY, Expect::Version(version), line(&counts))
-                .map(|cas| matches!(cas, Cas::Swapped { .. })),
+            Some(version) => {
+                client.cas(KEY, Expect::Version(version), line(&counts)).map(|cas| matches!(cas, Cas::Swapped { .. }))
+            }
             None => client.put_if_absent(KEY, line(&counts)),
         };
         match tried {

@@ -71,12 +71,7 @@ fn pods_that_are_gone_are_reported_but_not_replaced_or_removed_ones() {
 #[test]
 #[ignore = "needs promtool: make test-promtool"]
 fn users_files_are_compared_within_each_cluster() {
-    let nodes = [
-        ("synod", 1, "1x9"),
-        ("synod", 2, "1x9"),
-        ("synod-eu", 1, "2x9"),
-        ("synod-eu", 2, "3x9"),
-    ];
+    let nodes = [("synod", 1, "1x9"), ("synod", 2, "1x9"), ("synod-eu", 1, "2x9"), ("synod-eu", 2, "3x9")];
     let input = nodes.map(|(job, node, hash)| series("synod_users_file_hash", job, node, hash));
     assert_firing(&input, "30m", &[("SynodUsersDiffer", "synod-eu")]);
 }
@@ -84,11 +79,7 @@ fn users_files_are_compared_within_each_cluster() {
 #[test]
 #[ignore = "needs promtool: make test-promtool"]
 fn the_backups_of_one_cluster_do_not_hide_that_another_has_none() {
-    let nodes = [
-        ("synod", 1, "0+300x400"),
-        ("synod", 2, "0x400"),
-        ("synod-eu", 1, "0x400"),
-    ];
+    let nodes = [("synod", 1, "0+300x400"), ("synod", 2, "0x400"), ("synod-eu", 1, "0x400")];
     let input = nodes.map(|(job, node, times)| series("synod_backup_timestamp_seconds", job, node, times));
     assert_firing(&input, "30h", &[("SynodBackupMissing", "synod-eu")]);
 }
@@ -101,10 +92,7 @@ fn a_node_that_waits_for_a_cluster_is_reported() {
     cluster.start_node(1).unwrap();
     cluster.wait_for_line(&["it waits for a cluster"]);
     let (_, metrics) = http_get(cluster.debug_address(1), "/metrics", "localhost");
-    let ready = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix("synod_ready "))
-        .unwrap();
+    let ready = metrics.lines().find_map(|line| line.strip_prefix("synod_ready ")).unwrap();
     let input = [series("synod_ready", "synod", 1, &format!("{ready}x9"))];
     assert_firing(&input, "30m", &[("SynodNotReady", "synod")]);
 }

@@ -46,10 +46,7 @@ fn bytes_of(frames: &[Frame]) -> Vec<u8> {
 fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
     let mut cluster = start_cluster(3, &[]);
     let leader = cluster.wait_for_leader();
-    let (address, debug) = (
-        cluster.address(leader).to_string(),
-        cluster.debug_address(leader).to_string(),
-    );
+    let (address, debug) = (cluster.address(leader).to_string(), cluster.debug_address(leader).to_string());
     let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("good", "0").expect("written");
 
@@ -65,10 +62,7 @@ fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
     let mut other_cluster = hello();
     other_cluster.cluster_name = "elsewhere".into();
     let prepare = Message::Prepare {
-        ballot: Ballot {
-            round: 1 << 40,
-            node: NodeId(2),
-        },
+        ballot: Ballot { round: 1 << 40, node: NodeId(2) },
         attempt: 1,
         config: 1,
         from_slot: Slot(1),
@@ -79,26 +73,10 @@ fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
         ("a length over the limit", too_long, ErrorCode::BadLength),
         ("a length that is too short", too_short, ErrorCode::BadLength),
         ("a flipped bit", after_hello(wrong_crc), ErrorCode::BadChecksum),
-        (
-            "another version",
-            bytes_of(&[Frame::Hello(other_version)]),
-            ErrorCode::BadVersion,
-        ),
-        (
-            "another cluster",
-            bytes_of(&[Frame::Hello(other_cluster)]),
-            ErrorCode::WrongCluster,
-        ),
-        (
-            "no HELLO first",
-            bytes_of(&[Frame::Ping { nonce: 1 }]),
-            ErrorCode::NotAllowed,
-        ),
-        (
-            "a client that prepares",
-            after_hello(bytes_of(&[Frame::Paxos(prepare)])),
-            ErrorCode::NotAllowed,
-        ),
+        ("another version", bytes_of(&[Frame::Hello(other_version)]), ErrorCode::BadVersion),
+        ("another cluster", bytes_of(&[Frame::Hello(other_cluster)]), ErrorCode::WrongCluster),
+        ("no HELLO first", bytes_of(&[Frame::Ping { nonce: 1 }]), ErrorCode::NotAllowed),
+        ("a client that prepares", after_hello(bytes_of(&[Frame::Paxos(prepare)])), ErrorCode::NotAllowed),
     ];
     for (number, (what, bytes, code)) in table.into_iter().enumerate() {
         let answer = send_bytes(&address, &bytes);
@@ -106,10 +84,7 @@ fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
         client.put("good", number.to_string()).expect("meanwhile all is served");
     }
     let text = String::from_utf8(send_bytes(&address, b"GET / HTTP/1.1\r\n\r\n")).expect("text");
-    assert!(
-        text.starts_with("HTTP/1.1 400 ") && text.contains("binary") && text.contains(&debug),
-        "{text:?}"
-    );
+    assert!(text.starts_with("HTTP/1.1 400 ") && text.contains("binary") && text.contains(&debug), "{text:?}");
 
     // Random bytes, sent to both ports.
     let mut dice = fastrand::Rng::with_seed(7);
@@ -133,70 +108,23 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     let session = SessionRef { id: 9, opened: Slot(1) };
     let put = |key: Vec<u8>, bytes: usize| {
         let (key, value) = (Bytes::from(key), Bytes::from(vec![b'v'; bytes]));
-        RequestOp::Write(Op::Put {
-            key,
-            value,
-            if_absent: false,
-            want_previous: false,
-        })
+        RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
     };
     // Each request, and the code with which it must be refused.
     let table = [
-        (
-            "an empty key",
-            SessionRef::default(),
-            0,
-            get(Vec::new()),
-            Code::BadRequest,
-        ),
-        (
-            "a key too long",
-            SessionRef::default(),
-            0,
-            get(vec![b'k'; 1025]),
-            Code::TooLarge,
-        ),
-        (
-            "a value too long",
-            session,
-            1,
-            put(vec![b'k'], (1 << 20) + 1),
-            Code::TooLarge,
-        ),
-        (
-            "a write without a session",
-            SessionRef::default(),
-            1,
-            put(vec![b'k'], 1),
-            Code::BadRequest,
-        ),
-        (
-            "a write without a number",
-            session,
-            0,
-            put(vec![b'k'], 1),
-            Code::BadRequest,
-        ),
-        (
-            "a session that was never opened",
-            session,
-            1,
-            put(vec![b'k'], 1),
-            Code::SessionExpired,
-        ),
+        ("an empty key", SessionRef::default(), 0, get(Vec::new()), Code::BadRequest),
+        ("a key too long", SessionRef::default(), 0, get(vec![b'k'; 1025]), Code::TooLarge),
+        ("a value too long", session, 1, put(vec![b'k'], (1 << 20) + 1), Code::TooLarge),
+        ("a write without a session", SessionRef::default(), 1, put(vec![b'k'], 1), Code::BadRequest),
+        ("a write without a number", session, 0, put(vec![b'k'], 1), Code::BadRequest),
+        ("a session that was never opened", session, 1, put(vec![b'k'], 1), Code::SessionExpired),
     ];
     for (what, session, number, op, code) in table {
         let outcome = raw.request(session, number, op);
-        assert!(
-            matches!(&outcome, Some(Outcome::NotDone { code: said, .. }) if *said == code),
-            "{what}: {outcome:?}"
-        );
+        assert!(matches!(&outcome, Some(Outcome::NotDone { code: said, .. }) if *said == code), "{what}: {outcome:?}");
     }
     let found = raw.request(SessionRef::default(), 0, get(vec![b'k']));
-    assert!(
-        matches!(found, Some(Outcome::Done(_))),
-        "the connection lives on: {found:?}"
-    );
+    assert!(matches!(found, Some(Outcome::Done(_))), "the connection lives on: {found:?}");
 }
 
 #[test]
@@ -204,16 +132,8 @@ fn pipelined_requests_are_answered_with_their_ids() {
     let cluster = start_cluster(3, &[]);
     let mut raw = RawClient::connect(&cluster.addresses()[0]);
     for id in 1..=500 {
-        let op = RequestOp::Get {
-            key: Bytes::from(format!("key-{id}")),
-        };
-        let request = Request {
-            deadline_ms: 10_000,
-            session: SessionRef::default(),
-            number: 0,
-            low: 0,
-            op,
-        };
+        let op = RequestOp::Get { key: Bytes::from(format!("key-{id}")) };
+        let request = Request { deadline_ms: 10_000, session: SessionRef::default(), number: 0, low: 0, op };
         raw.send(id, &Frame::Request(request));
     }
     let mut answered = std::collections::BTreeSet::new();
@@ -226,11 +146,7 @@ fn pipelined_requests_are_answered_with_their_ids() {
 
 fn synodd(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synodd"));
-    command
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-        .expect("synodd runs")
+    command.args(arguments).stdin(Stdio::null()).output().expect("synodd runs")
 }
 
 fn text(output: &Output) -> String {
@@ -249,69 +165,27 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
     std::fs::write(directory.path().join("file"), "no directory").expect("written");
     let (fresh, file) = (data("fresh"), data("file"));
     let table: [(&str, Vec<&str>, i32, &str); 6] = [
-        (
-            "own id not in the list",
-            vec!["--id", "9", "--cluster", list, "--data-dir", &fresh],
-            2,
-            "9",
-        ),
-        (
-            "duplicate ids",
-            vec!["--id", "1", "--cluster", "1=a:1,1=b:2", "--data-dir", &fresh],
-            2,
-            "1",
-        ),
+        ("own id not in the list", vec!["--id", "9", "--cluster", list, "--data-dir", &fresh], 2, "9"),
+        ("duplicate ids", vec!["--id", "1", "--cluster", "1=a:1,1=b:2", "--data-dir", &fresh], 2, "1"),
         (
             "heartbeat too long",
-            vec![
-                "--id",
-                "1",
-                "--cluster",
-                list,
-                "--data-dir",
-                &fresh,
-                "--heartbeat",
-                "200ms",
-            ],
+            vec!["--id", "1", "--cluster", list, "--data-dir", &fresh, "--heartbeat", "200ms"],
             2,
             "election-timeout",
         ),
         (
             "debug port for all",
-            vec![
-                "--id",
-                "1",
-                "--cluster",
-                list,
-                "--data-dir",
-                &fresh,
-                "--debug-listen",
-                "0.0.0.0:29101",
-            ],
+            vec!["--id", "1", "--cluster", list, "--data-dir", &fresh, "--debug-listen", "0.0.0.0:29101"],
             2,
             "debug-allow-remote",
         ),
         (
             "a port in use",
-            vec![
-                "--id",
-                "1",
-                "--cluster",
-                &on_taken,
-                "--data-dir",
-                &fresh,
-                "--debug-listen",
-                "off",
-            ],
+            vec!["--id", "1", "--cluster", &on_taken, "--data-dir", &fresh, "--debug-listen", "off"],
             4,
             "in use",
         ),
-        (
-            "a file for a directory",
-            vec!["--id", "1", "--cluster", list, "--data-dir", &file],
-            3,
-            "file",
-        ),
+        ("a file for a directory", vec!["--id", "1", "--cluster", list, "--data-dir", &file], 3, "file"),
     ];
     for (what, arguments, code, word) in table {
         let output = synodd(&arguments);
@@ -328,32 +202,19 @@ fn a_directory_of_another_node_is_named_and_refused() {
     let mut cluster = start_cluster(1, &[]);
     let pid = cluster.pid(1).expect("it runs");
     let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).expect("linux");
-    let arguments: Vec<String> = arguments
-        .split(|byte| *byte == 0)
-        .map(|a| String::from_utf8_lossy(a).into())
-        .collect();
-    let place = arguments
-        .iter()
-        .position(|argument| argument == "--data-dir")
-        .expect("given");
+    let arguments: Vec<String> =
+        arguments.split(|byte| *byte == 0).map(|a| String::from_utf8_lossy(a).into()).collect();
+    let place = arguments.iter().position(|argument| argument == "--data-dir").expect("given");
     let directory = arguments[place + 1].clone();
     let ports = Ports::reserve();
     let list = &ports.members(3);
     let locked = synodd(&["--id", "1", "--cluster", &ports.members(1), "--data-dir", &directory]);
     assert_eq!(locked.status.code(), Some(3), "{}", text(&locked));
-    assert!(
-        text(&locked).contains("in use by another process"),
-        "two processes on one directory: {}",
-        text(&locked)
-    );
+    assert!(text(&locked).contains("in use by another process"), "two processes on one directory: {}", text(&locked));
     cluster.kill_node(1);
     let other = synodd(&["--id", "2", "--cluster", list, "--data-dir", &directory]);
     assert_eq!(other.status.code(), Some(3), "{}", text(&other));
-    assert!(
-        text(&other).contains('1') && text(&other).contains('2'),
-        "{}",
-        text(&other)
-    );
+    assert!(text(&other).contains('1') && text(&other).contains('2'), "{}", text(&other));
     assert!(Path::new(&directory).exists());
 }
 
@@ -365,36 +226,17 @@ fn a_signal_ends_a_starting_node() {
     let lock = directory.path().join("LOCK");
     let mode = rustix::fs::Mode::from_raw_mode(0o600);
     rustix::fs::mkfifoat(rustix::fs::CWD, &lock, mode).expect("a pipe");
-    let held = std::fs::File::options()
-        .read(true)
-        .write(true)
-        .open(&lock)
-        .expect("opened");
+    let held = std::fs::File::options().read(true).write(true).open(&lock).expect("opened");
     held.lock().expect("locked");
     let ports = Ports::reserve();
     for signal in [Signal::TERM, Signal::INT] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synodd"));
-        command.args([
-            "--id",
-            "1",
-            "--cluster",
-            &ports.members(1),
-            "--debug-listen",
-            "off",
-            "--data-dir",
-        ]);
-        let mut node = command
-            .arg(directory.path())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("synodd runs");
+        command.args(["--id", "1", "--cluster", &ports.members(1), "--debug-listen", "off", "--data-dir"]);
+        let mut node = command.arg(directory.path()).stderr(Stdio::null()).spawn().expect("synodd runs");
         let files = format!("/proc/{}/fd", node.id());
         let has_opened = || {
             let files = std::fs::read_dir(&files).expect("linux").flatten();
-            files
-                .filter(|file| std::fs::read_link(file.path()).is_ok_and(|to| to == lock))
-                .count()
-                > 0
+            files.filter(|file| std::fs::read_link(file.path()).is_ok_and(|to| to == lock)).count() > 0
         };
         wait_for("the start hangs", has_opened);
         let pid = Pid::from_child(&node);

@@ -28,10 +28,7 @@ fn synod(variables: &[(&str, OsString)], words: &[&str], input: &str) -> (i32, S
 
 fn check(variables: &[(&str, OsString)], words: &[&str], input: &str, (code, part): (i32, &str)) {
     let (found, text) = synod(variables, words, input);
-    assert!(
-        found == code && text.contains(part),
-        "{words:?}: {found}, not {code} with {part:?}: {text}"
-    );
+    assert!(found == code && text.contains(part), "{words:?}: {found}, not {code} with {part:?}: {text}");
 }
 
 #[test]
@@ -43,42 +40,24 @@ fn a_folder_of_certificates_is_made_extended_and_renewed() {
     check(&["renew", dir], (2, "create them with `synod certs init`"));
     check(&["init", dir, "--nodes", "1=db1.example"], (2, "is not HOST:PORT"));
     let nodes = "1=db1.example:7001,2=db2.example:7001";
-    check(
-        &["init", dir, "--nodes", nodes],
-        (0, "node-2       copy it to db2.example"),
-    );
+    check(&["init", dir, "--nodes", nodes], (0, "node-2       copy it to db2.example"));
     check(&["init", dir, "--nodes", nodes], (2, "is not empty"));
     check(&["user", "alice", "--dir", dir], (0, "/my certs/user-alice/tls.crt'\n"));
     check(&["user", "alice", "--dir", dir], (2, "has a certificate"));
     check(&["user", "a/b", "--dir", dir], (2, "is not a valid user name"));
     check(&["node", "4=db4:7001", "--dir", dir], (0, "/my certs/node-4 to db4"));
-    check(
-        &["node", "4=db4:7001", "--dir", dir],
-        (2, "node 4 already has a certificate"),
-    );
+    check(&["node", "4=db4:7001", "--dir", dir], (2, "node 4 already has a certificate"));
     check(&["node", "4=db4", "--dir", dir], (2, "is not HOST:PORT"));
-    check(
-        &["renew", dir, "--host", "kv.example:6379"],
-        (2, "leave out any scheme and port"),
-    );
-    check(
-        &["renew", dir, "--host", "kv.example"],
-        (0, "also valid for kv.example"),
-    );
+    check(&["renew", dir, "--host", "kv.example:6379"], (2, "leave out any scheme and port"));
+    check(&["renew", dir, "--host", "kv.example"], (0, "also valid for kv.example"));
     check(&["node", "5=db5:7001", "--dir", dir], (0, "also valid for kv.example"));
-    check(
-        &["renew", dir],
-        (0, "node-1, node-2, node-4, node-5, user-admin, user-alice"),
-    );
+    check(&["renew", dir], (0, "node-1, node-2, node-4, node-5, user-admin, user-alice"));
     fs::remove_file(path.join("ca/ca.key")).expect("it is there");
     check(&["renew", dir], (2, "--new-ca"));
     check(&["renew", dir, "--new-ca"], (0, "synod certs renew '"));
     check(&["renew", dir, "--drop-old-ca"], (2, "is signed by the old CA"));
     check(&["renew", dir], (0, "All certificates were renewed"));
-    check(
-        &["renew", dir, "--drop-old-ca"],
-        (0, "the old CA will no longer be trusted"),
-    );
+    check(&["renew", dir, "--drop-old-ca"], (0, "the old CA will no longer be trusted"));
 }
 
 #[test]
@@ -97,11 +76,7 @@ fn every_command_connects_with_the_certificate_of_a_user_and_mistakes_are_named(
         (&["put", "color", "blue"], "", "OK"),
         (&["shell"], "get color\nstatus\n", "blue"),
         (&["lock", "job", "--", synod, "get", "color"], "", "blue"),
-        (
-            &["watch", "color", "--initial", "--", "/bin/sh", "-c", &get],
-            "",
-            "blue",
-        ),
+        (&["watch", "color", "--initial", "--", "/bin/sh", "-c", &get], "", "blue"),
         (&["import", "-"], "{\"key\":\"a\",\"value\":\"b\"}\n", "1"),
         (&["export"], "", "{\"key\":\"a\",\"value\":\"b\"}"),
         (&["backup", backup], "", "2 keys"),
@@ -113,20 +88,7 @@ fn every_command_connects_with_the_certificate_of_a_user_and_mistakes_are_named(
         (&["trace", "color"], "", "ACCEPTED"),
         (&["explain", "color"], "", "of 3 nodes"),
         (&["bundle", bundle], "", "3 reports"),
-        (
-            &[
-                "bench",
-                "put",
-                "--clients",
-                "4",
-                "--duration",
-                "200ms",
-                "--warmup",
-                "0s",
-            ],
-            "",
-            "put",
-        ),
+        (&["bench", "put", "--clients", "4", "--duration", "200ms", "--warmup", "0s"], "", "put"),
         (&["run", "-"], "fault 2 slow-sync 1ms 10ms\n", ""),
     ];
     for (words, input, part) in commands {
@@ -145,61 +107,24 @@ fn check_mistakes(cluster: &TestCluster, directory: &Path) {
     };
     check(&only(&["ENDPOINTS"]), &["get", "a"], "", (6, "give --tls-ca"));
     check(&only(&["ENDPOINTS", "CA"]), &["get", "a"], "", (6, "give --tls-cert"));
-    check(
-        &only(&["ENDPOINTS", "CERT", "KEY"]),
-        &["get", "a"],
-        "",
-        (2, "--tls-cert needs --tls-ca"),
-    );
-    check(
-        &only(&["ENDPOINTS", "CA", "KEY"]),
-        &["status"],
-        "",
-        (2, "--tls-key needs --tls-cert"),
-    );
+    check(&only(&["ENDPOINTS", "CERT", "KEY"]), &["get", "a"], "", (2, "--tls-cert needs --tls-ca"));
+    check(&only(&["ENDPOINTS", "CA", "KEY"]), &["status"], "", (2, "--tls-key needs --tls-cert"));
     let other = directory.join("other");
     let dir = other.to_str().expect("a name in UTF-8");
     check(&[], &["certs", "init", dir, "--nodes", "1=a:1"], "", (0, ""));
     let ca = format!("{dir}/ca/ca.crt");
     let stranger = only(&["ENDPOINTS"]);
-    check(
-        &stranger,
-        &["get", "a", "--tls-ca", &ca],
-        "",
-        (6, "was signed by no CA in"),
-    );
-    check(
-        &stranger,
-        &["--tls-ca", &ca, "debug", "1", "status"],
-        "",
-        (5, "was signed by no CA in"),
-    );
+    check(&stranger, &["get", "a", "--tls-ca", &ca], "", (6, "was signed by no CA in"));
+    check(&stranger, &["--tls-ca", &ca, "debug", "1", "status"], "", (5, "was signed by no CA in"));
 }
 
 #[test]
 fn a_cluster_name_that_go_cannot_parse_gets_a_warning() {
-    for (name, is_warned) in [
-        ("my prod", true),
-        ("prod/eu", true),
-        ("prod.", true),
-        ("prod-1.eu", false),
-    ] {
+    for (name, is_warned) in [("my prod", true), ("prod/eu", true), ("prod.", true), ("prod-1.eu", false)] {
         let directory = tempfile::tempdir().expect("a directory");
         let dir = directory.path().to_str().expect("a name in UTF-8");
-        let words = [
-            "certs",
-            "init",
-            dir,
-            "--nodes",
-            "1=db1.example:7001",
-            "--cluster-name",
-            name,
-        ];
+        let words = ["certs", "init", dir, "--nodes", "1=db1.example:7001", "--cluster-name", name];
         let (code, text) = synod(&[], &words, "");
-        assert_eq!(
-            (code, text.contains("programs in Go")),
-            (0, is_warned),
-            "{name}: {text}"
-        );
+        assert_eq!((code, text.contains("programs in Go")), (0, is_warned), "{name}: {text}");
     }
 }

@@ -47,12 +47,7 @@ fn start_node_at(ports: Ports, of: u16) -> Node {
         .stderr(Stdio::null())
         .spawn()
         .expect("synodd runs");
-    let node = Node {
-        child,
-        endpoint: ports.address(1),
-        _dir: dir,
-        _ports: ports,
-    };
+    let node = Node { child, endpoint: ports.address(1), _dir: dir, _ports: ports };
     // The node listens before it has created its log, which takes a while on a busy disk. It answers HELLO only after that.
     wait_for("the node starts", || hello_from(&node.endpoint, PATIENCE).is_ok());
     node
@@ -73,10 +68,7 @@ fn until_timeout<const COUNT: usize>(endpoint: &str, commands: [&[&str]; COUNT])
 
 fn command(endpoint: &str, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command
-        .env_remove("SYNOD_ENDPOINTS")
-        .args(["--endpoints", endpoint])
-        .args(words);
+    command.env_remove("SYNOD_ENDPOINTS").args(["--endpoints", endpoint]).args(words);
     command
 }
 
@@ -106,18 +98,9 @@ fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
     assert_eq!(ask(&["get", "color"]), yes("blue\n"));
     assert_eq!(ask(&["--raw", "get", "color"]), yes("blue"));
     assert_eq!(ask(&["get", "nothing"]), no(""));
-    assert_eq!(
-        ask(&["put", "color", "red", "--if-absent"]),
-        no("synod: current \"blue\"\nsynod: version 1\n")
-    );
-    assert_eq!(
-        ask(&["put", "color", "red", "--prev"]),
-        yes("OK 2\nprevious \"blue\"\n")
-    );
-    assert_eq!(
-        ask(&["cas", "color", "--old", "blue", "green"]),
-        no("synod: current \"red\"\nsynod: version 2\n")
-    );
+    assert_eq!(ask(&["put", "color", "red", "--if-absent"]), no("synod: current \"blue\"\nsynod: version 1\n"));
+    assert_eq!(ask(&["put", "color", "red", "--prev"]), yes("OK 2\nprevious \"blue\"\n"));
+    assert_eq!(ask(&["cas", "color", "--old", "blue", "green"]), no("synod: current \"red\"\nsynod: version 2\n"));
     assert_eq!(ask(&["cas", "color", "--version", "2", "green"]), yes("OK 3\n"));
     assert_eq!(ask(&["del", "color"]), yes("OK 4\n"));
     assert_eq!(ask(&["del", "color"]), no(""));
@@ -191,18 +174,8 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         let (out, error) = (text(&output.stdout), text(&output.stderr));
         assert_eq!(code(&output), code_, "{line}: {out}{error}");
         let is_exact = stdout.is_empty() || stdout.ends_with('\n');
-        assert!(
-            if is_exact {
-                out == stdout
-            } else {
-                out.starts_with(stdout)
-            },
-            "{line}: {out}"
-        );
-        assert!(
-            error.contains(stderr) && error.is_empty() == stderr.is_empty(),
-            "{line}: {error}"
-        );
+        assert!(if is_exact { out == stdout } else { out.starts_with(stdout) }, "{line}: {out}");
+        assert!(error.contains(stderr) && error.is_empty() == stderr.is_empty(), "{line}: {error}");
     }
 }
 
@@ -213,10 +186,7 @@ fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
     for (name, text) in [
         ("value", "content".to_owned()),
         ("large", "x".repeat(1 << 20)),
-        (
-            "values",
-            "if a version 0\nput a @value\nput b '@value'\nput c \"1\\x0a2\n3\"\n".into(),
-        ),
+        ("values", "if a version 0\nput a @value\nput b '@value'\nput c \"1\\x0a2\n3\"\n".into()),
         ("literal", "put d @value\nget d".into()),
         ("missing", "put a 1\nput b @none".into()),
         ("many", "put a @large\n".repeat(1000)),
@@ -244,10 +214,7 @@ fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
         let (out, error) = (text(&output.stdout), text(&output.stderr));
         assert_eq!(code(&output), code_, "{line}: {out}{error}");
         assert!(out.starts_with(stdout), "{line}: {out}");
-        assert!(
-            error.contains(stderr) && error.is_empty() == stderr.is_empty(),
-            "{line}: {error}"
-        );
+        assert!(error.contains(stderr) && error.is_empty() == stderr.is_empty(), "{line}: {error}");
     }
 }
 
@@ -345,11 +312,7 @@ fn values_are_read_from_files_and_json_marks_binary_ones() {
     assert_eq!(synod(&node.endpoint, &["--raw", "get", "bytes"]).stdout, b"\xff\x00\n");
     let json = |words: &[&str]| -> serde_json::Value {
         let output = synod(&node.endpoint, &[&["--output", "json"], words].concat());
-        assert_eq!(
-            output.stdout.iter().filter(|byte| **byte == b'\n').count(),
-            1,
-            "one line"
-        );
+        assert_eq!(output.stdout.iter().filter(|byte| **byte == b'\n').count(), 1, "one line");
         serde_json::from_slice(&output.stdout).expect("JSON")
     };
     assert_eq!(json(&["get", "bytes"])["value_base64"], "/wAK");
@@ -370,18 +333,9 @@ fn values_are_read_from_files_and_json_marks_binary_ones() {
 fn a_completed_write_is_never_reported_as_not_done() {
     let node = start_node(1);
     let with_full_disk = |words: &[&str]| {
-        let full = std::fs::OpenOptions::new()
-            .write(true)
-            .open("/dev/full")
-            .expect("Linux");
-        let output = command(&node.endpoint, words)
-            .stdout(full)
-            .output()
-            .expect("synod runs");
-        assert!(
-            text(&output.stderr).contains("standard output") || code(&output) == 3,
-            "{words:?}"
-        );
+        let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("Linux");
+        let output = command(&node.endpoint, words).stdout(full).output().expect("synod runs");
+        assert!(text(&output.stderr).contains("standard output") || code(&output) == 3, "{words:?}");
         code(&output)
     };
     let dir = tempfile::tempdir().expect("a directory");
@@ -391,10 +345,7 @@ fn a_completed_write_is_never_reported_as_not_done() {
     assert_eq!(with_full_disk(&["put", "k", "one"]), 0);
     assert_eq!(with_full_disk(&["--output", "json", "put", "k", "two"]), 0);
     assert_eq!(with_full_disk(&["cas", "k", "--old", "two", "three"]), 0);
-    assert_eq!(
-        with_full_disk(&["--output", "json", "cas", "k", "--old", "two", "four"]),
-        1
-    );
+    assert_eq!(with_full_disk(&["--output", "json", "cas", "k", "--old", "two", "four"]), 1);
     assert_eq!(with_full_disk(&["debug", "1", "put", "other", "v"]), 0);
     assert_eq!(with_full_disk(&["get", "k"]), 3, "there the output is the result");
     assert_eq!(with_full_disk(&["backup", "-"]), 3, "there, too");
@@ -404,10 +355,7 @@ fn a_completed_write_is_never_reported_as_not_done() {
     let output = synod(&node.endpoint, &["--output", "json", "backup", "-"]);
     assert!(text(&output.stderr).contains("\"keys\":1"), "{}", text(&output.stderr));
     std::fs::write(dir.path().join("from stdout"), &output.stdout).expect("written");
-    let inspected = synod(
-        &node.endpoint,
-        &["inspect", &dir.path().join("from stdout").display().to_string()],
-    );
+    let inspected = synod(&node.endpoint, &["inspect", &dir.path().join("from stdout").display().to_string()]);
     assert_eq!(code(&inspected), 0, "{}", text(&inspected.stderr));
 }
 
@@ -422,28 +370,16 @@ fn any_text_can_be_stored_and_compared() {
         assert_eq!(ask(&["put", "--literal", "k", value]).0, 0, "{value}");
         assert_eq!(ask(&["get", "k"]).1, format!("{value}\n"));
     }
-    assert!(
-        ask(&["put", "k", "@nowhere"])
-            .2
-            .contains("--literal treats @nowhere as text")
-    );
+    assert!(ask(&["put", "k", "@nowhere"]).2.contains("--literal treats @nowhere as text"));
     assert_eq!(ask(&["put", "k", "-h"]).0, 2);
-    assert!(
-        ask(&["put", "--if-absnt", "lock"])
-            .2
-            .contains("did you mean --if-absent?")
-    );
+    assert!(ask(&["put", "--if-absnt", "lock"]).2.contains("did you mean --if-absent?"));
 
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("value"), "two\nlines\n").expect("written");
     let name = format!("@{}", dir.path().join("value").display());
     assert_eq!(ask(&["put", "file", &name]).0, 0);
     assert_eq!(ask(&["cas", "file", "--old", &name, "new"]).0, 0);
-    assert_eq!(
-        ask(&["cas", "file", "--old", "-", "-"]).0,
-        2,
-        "standard input can be read once"
-    );
+    assert_eq!(ask(&["cas", "file", "--old", "-", "-"]).0, 2, "standard input can be read once");
 
     for (line, expected) in [
         ("status", 0),
@@ -459,10 +395,7 @@ fn any_text_can_be_stored_and_compared() {
     }
     let debug = ask(&["--output", "json", "debug", "1", "config"]).1;
     let debug: serde_json::Value = serde_json::from_str(&debug).expect("JSON");
-    let address = debug["debug_listen"]
-        .as_str()
-        .unwrap_or_else(|| panic!("{debug}"))
-        .to_string();
+    let address = debug["debug_listen"].as_str().unwrap_or_else(|| panic!("{debug}")).to_string();
     let output = synod(&address, &["get", "k"]);
     assert!(text(&output.stderr).contains("debug port"), "{}", text(&output.stderr));
 }
@@ -505,11 +438,7 @@ fn a_write_to_an_unfounded_cluster_is_exit_code_3() {
     let node = start_node(3);
     for output in until_timeout(&node.endpoint, [&["put", "k", "v"], &["get", "k"]]) {
         assert_eq!(code(&output), 3, "{}", text(&output.stderr));
-        assert!(
-            text(&output.stderr).contains("not done: not_founded"),
-            "{}",
-            text(&output.stderr)
-        );
+        assert!(text(&output.stderr).contains("not done: not_founded"), "{}", text(&output.stderr));
     }
 }
 
@@ -519,10 +448,8 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "\n{\"key\":\"k\",\"value\":\"v\"}").expect("written");
     let name = file.path().to_str().expect("a name in ASCII");
-    let [put, import, get] = until_timeout(
-        &endpoint,
-        [&["put", "k", "v"], &["import", name], &["--output", "json", "get", "k"]],
-    );
+    let [put, import, get] =
+        until_timeout(&endpoint, [&["put", "k", "v"], &["import", name], &["--output", "json", "get", "k"]]);
     assert_eq!(code(&put), 4, "{}", text(&put.stderr));
     assert!(text(&put.stderr).contains("unknown, it may or may not take effect"));
     for (line, expected) in [("incr n", 4), ("settle token", 4), ("get k", 5)] {
@@ -534,10 +461,7 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
     assert_eq!(code(&import), 4);
     assert_eq!(code(&get), 3, "{}", text(&get.stderr));
     let json: serde_json::Value = serde_json::from_slice(&get.stdout).expect("JSON");
-    assert_eq!(
-        (&json["outcome"], &json["code"]),
-        (&"not_done".into(), &"deadline_passed".into())
-    );
+    assert_eq!((&json["outcome"], &json["code"]), (&"not_done".into(), &"deadline_passed".into()));
 }
 
 #[test]
@@ -549,17 +473,10 @@ fn an_unreachable_cluster_is_exit_code_5() {
         assert_eq!(code(&output), 5, "{words:?}: {}", text(&output.stderr));
         if words[0] == "status" {
             let table = text(&output.stdout);
-            assert!(
-                table.contains(&format!("{endpoint}  down: connection refused\n")),
-                "{table}"
-            );
+            assert!(table.contains(&format!("{endpoint}  down: connection refused\n")), "{table}");
         }
         if words[0] == "put" {
-            assert!(
-                text(&output.stderr).contains("connection refused"),
-                "{}",
-                text(&output.stderr)
-            );
+            assert!(text(&output.stderr).contains("connection refused"), "{}", text(&output.stderr));
         }
     }
 }
@@ -583,10 +500,9 @@ fn an_incompatible_server_is_exit_code_6() {
 fn an_interrupted_command_dies_by_the_signal() {
     crate::support::signals::restore_defaults_for_children();
     let endpoint = start_silent_node();
-    for (words, signal) in [
-        (&["get", "k"][..], rustix::process::Signal::INT),
-        (&["get", "k"], rustix::process::Signal::TERM),
-    ] {
+    for (words, signal) in
+        [(&["get", "k"][..], rustix::process::Signal::INT), (&["get", "k"], rustix::process::Signal::TERM)]
+    {
         let mut child = command(&endpoint, &["--timeout", "20s"])
             .args(words)
             .stdout(Stdio::null())
@@ -604,14 +520,11 @@ fn an_interrupted_command_dies_by_the_signal() {
 /// As in `synod sim | head -1`: without an error message, and long before the end of its duration.
 #[test]
 fn a_closed_output_pipe_ends_the_simulator_quietly() {
-    let mut child = command(
-        "127.0.0.1:1",
-        &["sim", "--duration", "10m", "--storm", "1s", "--jobs", "1"],
-    )
-    .stdout(Stdio::piped())
-    .stderr(Stdio::piped())
-    .spawn()
-    .expect("synod runs");
+    let mut child = command("127.0.0.1:1", &["sim", "--duration", "10m", "--storm", "1s", "--jobs", "1"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("synod runs");
     drop(child.stdout.take());
     let output = child.wait_with_output().expect("ends");
     assert_eq!((code(&output), text(&output.stderr).as_str()), (0, ""));
@@ -625,24 +538,14 @@ fn a_closed_output_pipe_does_not_change_the_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let history = dir.path().join("history");
     let operation = r#"{:process 0, :type :invoke, :f :put, :key "k", :value "a", :time 1}"#;
-    let lines = [
-        operation,
-        &operation.replace(":invoke", ":ok").replace(":time 1", ":time 2"),
-    ]
-    .join("\n");
+    let lines = [operation, &operation.replace(":invoke", ":ok").replace(":time 1", ":time 2")].join("\n");
     std::fs::write(&history, lines).expect("a file");
     let history = history.to_str().expect("a name");
     let data = dir.path().join("data");
     let data = data.to_str().expect("a name");
     for (words, expected) in [
-        (
-            vec!["cluster", "--nodes", "1", "--base-port", &port, "--data-dir", data],
-            2,
-        ),
-        (
-            vec!["cluster", "--torture", "1s", "--base-port", &port, "--data-dir", data],
-            2,
-        ),
+        (vec!["cluster", "--nodes", "1", "--base-port", &port, "--data-dir", data], 2),
+        (vec!["cluster", "--torture", "1s", "--base-port", &port, "--data-dir", data], 2),
         (vec!["run", "--seed", "1", "no such script"], 2),
         (vec!["check", history], 0),
         (vec!["check", "--edn", history], 0),
@@ -658,16 +561,10 @@ fn a_closed_output_pipe_does_not_change_the_exit_code() {
         let mut unread = command("127.0.0.1:1", &words);
         let unread = unread.stdout(nobody()).stderr(nobody()).status().expect("synod runs");
         assert_eq!(unread.code(), Some(expected), "{words:?}");
-        let output = command("127.0.0.1:1", &words)
-            .stdout(nobody())
-            .output()
-            .expect("synod runs");
+        let output = command("127.0.0.1:1", &words).stdout(nobody()).output().expect("synod runs");
         let said = text(&output.stderr);
         assert_eq!(code(&output), expected, "{words:?}: {said}");
-        assert!(
-            !said.contains("panicked") && !said.contains("Broken pipe"),
-            "{words:?}: {said}"
-        );
+        assert!(!said.contains("panicked") && !said.contains("Broken pipe"), "{words:?}: {said}");
     }
 }
 
@@ -676,16 +573,10 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     let listed = text(&synod("127.0.0.1:1", &["lesson"]).stdout);
     let rows = listed.lines().filter(|line| line.starts_with("  "));
     assert_eq!(rows.count(), LESSONS.len(), "{listed}");
-    assert!(
-        listed.contains("Begin with: synod lesson majority\n\nQuorums\n  majority "),
-        "{listed}"
-    );
+    assert!(listed.contains("Begin with: synod lesson majority\n\nQuorums\n  majority "), "{listed}");
     let short = synod("127.0.0.1:1", &["lesson", "majority"]);
     let (told, progress) = (text(&short.stdout), text(&short.stderr));
-    assert!(
-        told.lines().count() < 25 && progress.lines().count() < 10,
-        "{progress}{told}"
-    );
+    assert!(told.lines().count() < 25 && progress.lines().count() < 10, "{progress}{told}");
     assert!(told.contains(" counts its own vote as a quorum."), "{told}");
     let lesson = synod("127.0.0.1:1", &["lesson", "majority", "--whole"]);
     let told = text(&lesson.stdout);
@@ -751,15 +642,8 @@ fn keep_silent(mut stream: TcpStream, debug: &str) {
 }
 
 fn opened() -> Reply {
-    let done = Done {
-        slot: Slot(1),
-        revision: 0,
-        answer: Answer::Opened { opened: Slot(1) },
-    };
-    Reply {
-        outcome: Outcome::Done(Served::Done(done)),
-        leader: None,
-    }
+    let done = Done { slot: Slot(1), revision: 0, answer: Answer::Opened { opened: Slot(1) } };
+    Reply { outcome: Outcome::Done(Served::Done(done)), leader: None }
 }
 
 fn hello(debug: &str) -> Hello {

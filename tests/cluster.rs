@@ -34,12 +34,7 @@ struct Writers {
 impl Writers {
     fn start(cluster: &TestCluster, count: u64) -> Writers {
         let (stop, done, failed) = Default::default();
-        let mut writers = Writers {
-            stop,
-            done,
-            failed,
-            threads: Vec::new(),
-        };
+        let mut writers = Writers { stop, done, failed, threads: Vec::new() };
         for writer in 0..count {
             let (endpoints, stop) = (cluster.addresses(), writers.stop.clone());
             let (done, failed) = (writers.done.clone(), writers.failed.clone());
@@ -91,9 +86,7 @@ impl Writers {
             let found = reader.get_many(acknowledged.keys().cloned()).expect("reads are served");
             assert_eq!(found.len(), acknowledged.len());
             for ((key, number), found) in acknowledged.into_iter().zip(found) {
-                let value = found
-                    .unwrap_or_else(|| panic!("{key} was acknowledged, and is gone"))
-                    .value;
+                let value = found.unwrap_or_else(|| panic!("{key} was acknowledged, and is gone")).value;
                 assert_eq!(value, number.to_string().as_bytes(), "{key}");
                 count += 1;
             }
@@ -110,36 +103,20 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
     for pair in [[1, 2], [3, 4], [5, 1], [2, 4]] {
         let leader = cluster.wait_for_leader();
         // The leader is always one of the victims.
-        let victims = if pair.contains(&leader) {
-            pair
-        } else {
-            [pair[0], leader]
-        };
+        let victims = if pair.contains(&leader) { pair } else { [pair[0], leader] };
         victims.iter().for_each(|id| assert!(cluster.kill_node(*id)));
         writers.wait_for_more(&mut cluster, 30);
-        victims
-            .iter()
-            .for_each(|id| cluster.start_node(*id).expect("it starts again"));
+        victims.iter().for_each(|id| cluster.start_node(*id).expect("it starts again"));
         writers.wait_for_more(&mut cluster, 30);
         // All nodes must be back before the next two are killed, so that there is always a majority.
         let all_follow = |cluster: &synod::cluster::LocalCluster| {
-            cluster
-                .ids()
-                .iter()
-                .all(|id| cluster.status(*id).is_some_and(|status| status["has_quorum"] == true))
+            cluster.ids().iter().all(|id| cluster.status(*id).is_some_and(|status| status["has_quorum"] == true))
         };
         assert!(cluster.wait_until(PATIENCE, all_follow), "not all nodes are back");
     }
-    assert_eq!(
-        writers.failed(),
-        0,
-        "operations failed though a majority lived all the time"
-    );
+    assert_eq!(writers.failed(), 0, "operations failed though a majority lived all the time");
     cluster.kill_all();
-    cluster
-        .ids()
-        .into_iter()
-        .for_each(|id| cluster.start_node(id).expect("it starts again"));
+    cluster.ids().into_iter().for_each(|id| cluster.start_node(id).expect("it starts again"));
     writers.wait_for_more(&mut cluster, 50);
     let count = writers.finish(&mut cluster);
     assert!(count >= 340, "{count} writes acknowledged and found");
@@ -170,10 +147,7 @@ fn concurrent_cas_increments_are_exact_while_nodes_are_killed() {
         cluster.wait_for_leader();
     }
     for thread in threads {
-        assert!(
-            cluster.wait_until(PATIENCE, |_| thread.is_finished()),
-            "increments do not end"
-        );
+        assert!(cluster.wait_until(PATIENCE, |_| thread.is_finished()), "increments do not end");
         thread.join().expect("a counter ends well");
     }
     let mut reader = client(&cluster.addresses(), PATIENCE);
@@ -187,10 +161,7 @@ fn increment(client: &mut synod::client::blocking::Client) {
         let swapped = match client.get("counter").expect("reads are served") {
             None => client.put_if_absent("counter", "1"),
             Some(found) => {
-                let count: u64 = std::str::from_utf8(&found.value)
-                    .expect("text")
-                    .parse()
-                    .expect("a number");
+                let count: u64 = std::str::from_utf8(&found.value).expect("text").parse().expect("a number");
                 let swap = client.cas("counter", Expect::Version(found.version), (count + 1).to_string());
                 swap.map(|cas| matches!(cas, Cas::Swapped { .. }))
             }
@@ -206,10 +177,7 @@ fn increment(client: &mut synod::client::blocking::Client) {
 #[test]
 fn a_write_retried_at_every_node_and_after_a_leader_kill_is_applied_once() {
     let mut cluster = start_cluster(3, &[]);
-    let mut session = SessionRef {
-        id: fastrand::u128(1..),
-        opened: Slot::ZERO,
-    };
+    let mut session = SessionRef { id: fastrand::u128(1..), opened: Slot::ZERO };
     let done = |outcome: Option<Outcome>| match outcome {
         Some(Outcome::Done(Served::Done(done))) => Some(done),
         _ => None,
@@ -217,47 +185,30 @@ fn a_write_retried_at_every_node_and_after_a_leader_kill_is_applied_once() {
     // OPEN can be repeated, too, and returns the same slot.
     for address in cluster.addresses() {
         let opened = done(RawClient::connect(&address).request(session, 0, RequestOp::Write(Op::Open)));
-        let open_again = SessionRef {
-            opened: Slot::ZERO,
-            ..session
-        };
-        let Some(Done {
-            answer: Answer::Opened { opened: slot },
-            ..
-        }) = opened.or_else(|| done(RawClient::connect(&address).request(open_again, 0, RequestOp::Write(Op::Open))))
+        let open_again = SessionRef { opened: Slot::ZERO, ..session };
+        let Some(Done { answer: Answer::Opened { opened: slot }, .. }) =
+            opened.or_else(|| done(RawClient::connect(&address).request(open_again, 0, RequestOp::Write(Op::Open))))
         else {
             panic!("OPEN is not answered");
         };
         if session.opened != Slot::ZERO {
             assert_eq!(session.opened, slot);
         }
-        session = SessionRef {
-            opened: Slot::ZERO,
-            ..session
-        };
+        session = SessionRef { opened: Slot::ZERO, ..session };
         if address == *cluster.addresses().last().expect("three") {
             session.opened = slot;
         }
     }
     let put = || {
         let (key, value) = (Bytes::from("once"), Bytes::from("1"));
-        RequestOp::Write(Op::Put {
-            key,
-            value,
-            if_absent: true,
-            want_previous: false,
-        })
+        RequestOp::Write(Op::Put { key, value, if_absent: true, want_previous: false })
     };
     let first =
         done(RawClient::connect(&cluster.addresses()[0]).request(session, 1, put())).expect("the first is done");
     assert!(matches!(first.answer, Answer::Written { .. }));
     for address in cluster.addresses() {
         let again = done(RawClient::connect(&address).request(session, 1, put()));
-        assert_eq!(
-            again.as_ref(),
-            Some(&first),
-            "the same answer, slot and revision included, from {address}"
-        );
+        assert_eq!(again.as_ref(), Some(&first), "the same answer, slot and revision included, from {address}");
     }
     let leader = cluster.wait_for_leader();
     cluster.kill_node(leader);
@@ -297,18 +248,13 @@ fn a_completed_write_is_visible_at_every_node() {
 fn random_acceptor_failures_lose_no_write() {
     let mut cluster = start_cluster(
         3,
-        &[
-            ["--acceptor-failures", "mtbf=800ms,mttr=150ms,seed={id}"],
-            SHORT_ELECTION_TIMEOUT,
-        ]
-        .concat(),
+        &[["--acceptor-failures", "mtbf=800ms,mttr=150ms,seed={id}"], SHORT_ELECTION_TIMEOUT].concat(),
     );
     let writers = Writers::start(&cluster, 4);
     for _ in 0..3 {
         let failures = cluster.count_lines(&["acceptor failed"]);
-        cluster.wait_for("two more acceptors fail", |cluster| {
-            cluster.count_lines(&["acceptor failed"]) >= failures + 2
-        });
+        cluster
+            .wait_for("two more acceptors fail", |cluster| cluster.count_lines(&["acceptor failed"]) >= failures + 2);
         writers.wait_for_more(&mut cluster, 20);
     }
     let count = writers.finish(&mut cluster);
@@ -324,27 +270,17 @@ fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
     let mut raw = RawClient::connect(&cluster.address(leader).to_string());
     let answer = cluster.ask(leader, "fault isolate 5m").expect("the debug port answers");
     assert!(answer.ends_with("OK\n"), "{answer}");
-    let get = RequestOp::Get {
-        key: Bytes::from("before"),
-    };
+    let get = RequestOp::Get { key: Bytes::from("before") };
     let outcome = raw.request(SessionRef::default(), 0, get).expect("an answer");
-    assert!(
-        matches!(outcome, Outcome::NotDone { .. }),
-        "a leader that hears nobody must not serve reads: {outcome:?}"
-    );
+    assert!(matches!(outcome, Outcome::NotDone { .. }), "a leader that hears nobody must not serve reads: {outcome:?}");
     let stepped_down = |cluster: &synod::cluster::LocalCluster| {
         cluster.status(leader).is_some_and(|status| status["role"] != "leader")
     };
-    assert!(
-        cluster.wait_until(PATIENCE, stepped_down),
-        "it still calls itself leader"
-    );
+    assert!(cluster.wait_until(PATIENCE, stepped_down), "it still calls itself leader");
     writer.put("during", "2").expect("the others serve meanwhile");
     cluster.ask(leader, "fault clear").expect("the debug port answers");
     let is_back = |cluster: &synod::cluster::LocalCluster| {
-        cluster
-            .status(leader)
-            .is_some_and(|status| status["role"] == "follower" && status["has_quorum"] == true)
+        cluster.status(leader).is_some_and(|status| status["role"] == "follower" && status["has_quorum"] == true)
     };
     assert!(cluster.wait_until(PATIENCE, is_back), "it does not come back");
     let mut on_it = client(&[cluster.address(leader).to_string()], PATIENCE);
@@ -385,29 +321,13 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
         let status = cluster.status(victim).unwrap_or_default();
         status["diverged"].is_u64() && status["voter"] == false
     };
-    assert!(
-        cluster.wait_until(PATIENCE, is_diverged),
-        "nobody notices: {:?}",
-        cluster.status(victim)
-    );
+    assert!(cluster.wait_until(PATIENCE, is_diverged), "nobody notices: {:?}", cluster.status(victim));
     let (code, words) = verify(&cluster);
     assert_eq!(code, Some(1), "{words}");
-    assert!(
-        words.contains(&format!("DIFFERENT from slot {slot} on")),
-        "slot {slot}: {words}"
-    );
-    let get = RequestOp::GetStale {
-        key: Bytes::from("before"),
-        at_least: Slot::ZERO,
-    };
+    assert!(words.contains(&format!("DIFFERENT from slot {slot} on")), "slot {slot}: {words}");
+    let get = RequestOp::GetStale { key: Bytes::from("before"), at_least: Slot::ZERO };
     let outcome = RawClient::connect(&cluster.address(victim).to_string()).request(SessionRef::default(), 0, get);
-    let refused = matches!(
-        outcome,
-        Some(Outcome::NotDone {
-            code: Code::Diverged,
-            ..
-        })
-    );
+    let refused = matches!(outcome, Some(Outcome::NotDone { code: Code::Diverged, .. }));
     assert!(refused, "{outcome:?}");
     writer.put("meanwhile", "4").expect("two of three go on");
     cluster.kill_node(victim);
@@ -451,20 +371,10 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
     let duration = Duration::from_secs(10);
     let has_all_kinds =
         |seed: &u64| torture::schedule::draw(*seed, 5, duration).len() >= torture::schedule::FaultKind::ALL.len();
-    let seed = (fastrand::u64(..1_000_000)..)
-        .find(has_all_kinds)
-        .expect("most seeds have");
-    let settings = torture::Settings {
-        seed,
-        duration,
-        directory: directory.path().to_path_buf(),
-        is_verbose: true,
-    };
+    let seed = (fastrand::u64(..1_000_000)..).find(has_all_kinds).expect("most seeds have");
+    let settings = torture::Settings { seed, duration, directory: directory.path().to_path_buf(), is_verbose: true };
     println!("seed {seed}: make torture DURATION=10s SEED={seed}");
-    let minimum = torture::Operations {
-        native: 1001,
-        redis: 101,
-    };
+    let minimum = torture::Operations { native: 1001, redis: 101 };
     let report = loop {
         let ports = Ports::reserve();
         let options = support::options(directory.path(), &ports, 5, &["--allow-faults"]);
@@ -507,11 +417,7 @@ fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
         let status = launcher.wait().expect("it ends");
 
         // Ctrl-C is the normal end of `synod cluster`, but interrupts a torture test.
-        let expected = if flags.is_empty() {
-            (Some(0), None)
-        } else {
-            (None, Some(2))
-        };
+        let expected = if flags.is_empty() { (Some(0), None) } else { (None, Some(2)) };
         assert_eq!((status.code(), status.signal()), expected, "{flags:?}");
         for port in ports.base..ports.base + 5 {
             let listener = std::net::TcpListener::bind(("127.0.0.1", port));

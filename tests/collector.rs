@@ -46,10 +46,7 @@ fn every_node_collects_the_reports_of_all_nodes_and_names_those_that_are_missing
     }
     cluster.nodes.kill_node(3);
     let nodes = nodes_seen_from(&mut cluster, 1, &[3]);
-    assert!(
-        nodes[1]["status"].is_object() && nodes[2]["problem"].is_string(),
-        "{nodes:?}"
-    );
+    assert!(nodes[1]["status"].is_object() && nodes[2]["problem"].is_string(), "{nodes:?}");
     assert_eq!(nodes[2]["page"], cluster.nodes.debug_address(3).to_string());
 }
 
@@ -60,41 +57,26 @@ fn the_page_has_each_node_carry_out_its_commands() {
     let follower = leader % 3 + 1;
     let is_done = cluster.wait_until(PATIENCE, |nodes| {
         let body = format!("{leader} put color blue");
-        http_post(nodes.debug_address(follower), "/do", &body)
-            .1
-            .contains("\"code\":null")
+        http_post(nodes.debug_address(follower), "/do", &body).1.contains("\"code\":null")
     });
     assert!(is_done);
     for node in 1..=3 {
         let found = send(&cluster, follower, &format!("{node} get color"));
-        assert_eq!(
-            (&found["node"], &found["reply"]["value"]),
-            (&node.into(), &"blue".into())
-        );
+        assert_eq!((&found["node"], &found["reply"]["value"]), (&node.into(), &"blue".into()));
     }
     let missing = send(&cluster, leader, &format!("{follower} get nothing"));
     assert_eq!(missing["code"], "not_found");
 
     // A node that is cut off can still be seen, and be healed.
     let cut = send(&cluster, leader, &format!("{follower} fault isolate 1m"));
-    assert!(
-        cut["reply"]["faults"][0].as_str().unwrap().starts_with("isolate"),
-        "{cut}"
-    );
+    assert!(cut["reply"]["faults"][0].as_str().unwrap().starts_with("isolate"), "{cut}");
     let seen = &nodes_seen_from(&mut cluster, leader, &[])[usize::from(follower) - 1];
-    assert!(
-        seen["status"]["faults"][0].as_str().unwrap().starts_with("isolate"),
-        "{seen}"
-    );
+    assert!(seen["status"]["faults"][0].as_str().unwrap().starts_with("isolate"), "{seen}");
     let healed = send(&cluster, leader, &format!("{follower} fault clear"));
     assert_eq!(healed["reply"]["faults"], Value::Array(Vec::new()));
 
     // The connection ends before the node can reply.
-    let (code, text) = http_post(
-        cluster.nodes.debug_address(leader),
-        "/do",
-        &format!("{follower} fault crash"),
-    );
+    let (code, text) = http_post(cluster.nodes.debug_address(leader), "/do", &format!("{follower} fault crash"));
     assert!(code == 504 && text.contains("closed"), "{text}");
 }
 
@@ -108,10 +90,7 @@ fn two_nodes_duel_and_the_cluster_recovers() {
     let before = round(&cluster.nodes).unwrap_or_default();
     for node in [1, 2] {
         let begun = send(&cluster, node, &format!("{node} fault duel 5m"));
-        assert!(
-            begun["reply"]["faults"][0].as_str().unwrap().starts_with("duel"),
-            "{begun}"
-        );
+        assert!(begun["reply"]["faults"][0].as_str().unwrap().starts_with("duel"), "{begun}");
     }
     let climbs = cluster.wait_until(PATIENCE, |nodes| round(nodes).is_some_and(|round| round >= before + 5));
     assert!(climbs, "the ballots do not climb");
@@ -119,15 +98,9 @@ fn two_nodes_duel_and_the_cluster_recovers() {
         send(&cluster, node, &format!("{node} fault clear"));
     }
     let is_done = cluster.wait_until(PATIENCE, |nodes| {
-        let is_over = |id| {
-            nodes
-                .status(id)
-                .is_some_and(|status| status["faults"] == Value::Array(Vec::new()))
-        };
+        let is_over = |id| nodes.status(id).is_some_and(|status| status["faults"] == Value::Array(Vec::new()));
         [1, 2].into_iter().all(is_over)
-            && http_post(nodes.debug_address(3), "/do", "3 put color blue")
-                .1
-                .contains("\"code\":null")
+            && http_post(nodes.debug_address(3), "/do", "3 put color blue").1.contains("\"code\":null")
     });
     assert!(is_done, "no write is done after the duel");
     cluster.wait_for_leader();

@@ -42,17 +42,7 @@ fn status_shows_the_same_as_text_and_as_json() {
     let (_cluster, leader, mut nc) = at_leader_with_a_key();
     let status = nc.ok("status");
     let json = nc.json("status");
-    for name in [
-        "id",
-        "role",
-        "leader",
-        "ballot",
-        "promised",
-        "first_open",
-        "chosen",
-        "applied",
-        "revision",
-    ] {
+    for name in ["id", "role", "leader", "ballot", "promised", "first_open", "chosen", "applied", "revision"] {
         let text = value_of(&status, name).to_string();
         let value = json[name].as_str().map_or_else(|| json[name].to_string(), String::from);
         assert_eq!(text, value, "{name}");
@@ -61,9 +51,7 @@ fn status_shows_the_same_as_text_and_as_json() {
     assert_eq!((&json["voter"], &json["founded"]), (&true.into(), &true.into()));
     assert_eq!(json["faults"], Value::Array(vec![]));
     assert!(json["uptime_ms"].as_u64() > Some(0) && json["voter_reason"].is_string());
-    wait_for("both peers are up", || {
-        nc.json("status")["peers_up"].as_array().map(Vec::len) == Some(2)
-    });
+    wait_for("both peers are up", || nc.json("status")["peers_up"].as_array().map(Vec::len) == Some(2));
 }
 
 #[test]
@@ -72,27 +60,18 @@ fn peers_ballots_and_slots_show_agreement() {
     let peers = nc.json("peers");
     let peer = &peers["peers"][0];
     assert_eq!(peer["id"], another(&cluster, leader));
-    assert!(
-        peer["up"] == true && peer["accepted"] == true && peer["address"].is_string(),
-        "{peers}"
-    );
+    assert!(peer["up"] == true && peer["accepted"] == true && peer["address"].is_string(), "{peers}");
     let text = nc.ok("peers");
     assert!(text.len() == 2 && text[0].starts_with("peer "), "{text:?}");
 
     let ballots = nc.json("ballots");
     assert_eq!(ballots["leader"], nc.json("status")["ballot"], "{ballots}");
-    assert!(
-        ballots["accepted"].is_array() && ballots["highest_seen"].is_string(),
-        "{ballots}"
-    );
+    assert!(ballots["accepted"].is_array() && ballots["highest_seen"].is_string(), "{ballots}");
     assert!(nc.ok("ballots").iter().any(|line| line.starts_with("promised ")));
 
     let slots = nc.json("slots");
     let rows = slots["slots"].as_array().unwrap();
-    let put = rows
-        .iter()
-        .find(|row| row["ops"][0] == "put \"color\"")
-        .expect("the slot of the put");
+    let put = rows.iter().find(|row| row["ops"][0] == "put \"color\"").expect("the slot of the put");
     assert!(put["commands"] == 1 && put["stamp_ms"].is_u64(), "{put}");
     let slot = &put["slot"];
     let text = nc.ok(&format!("slots {slot} 1"));
@@ -105,59 +84,29 @@ fn peers_ballots_and_slots_show_agreement() {
 fn sessions_timers_config_and_metrics_are_shown() {
     let (cluster, _, mut nc) = at_leader_with_a_key();
     let mut client = RawClient::connect(&cluster.addresses()[0]);
-    let name = SessionRef {
-        id: 7,
-        opened: Slot::ZERO,
-    };
+    let name = SessionRef { id: 7, opened: Slot::ZERO };
     let opened = client.request(name, 0, RequestOp::Write(Op::Open));
     assert!(matches!(opened, Some(Outcome::Done(_))), "{opened:?}");
     let sessions = nc.json("sessions");
     let session = &sessions["sessions"][0];
     assert_eq!(session["id"].as_str().map(str::len), Some(32), "{sessions}");
-    assert!(
-        sessions["living"].as_u64() >= Some(1) && session["low"].is_u64(),
-        "{sessions}"
-    );
+    assert!(sessions["living"].as_u64() >= Some(1) && session["low"].is_u64(), "{sessions}");
     let text = nc.ok("sessions 1");
-    assert!(
-        text[0].starts_with("living ") && text[1].starts_with("session "),
-        "{text:?}"
-    );
+    assert!(text[0].starts_with("living ") && text[1].starts_with("session "), "{text:?}");
 
     let timers = nc.json("timers");
-    let names: Vec<&Value> = timers["timers"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|row| &row["name"])
-        .collect();
+    let names: Vec<&Value> = timers["timers"].as_array().unwrap().iter().map(|row| &row["name"]).collect();
     assert!(names.contains(&&"heartbeat".into()), "{timers}");
-    assert!(
-        nc.ok("timers")
-            .iter()
-            .any(|line| line.starts_with("timer heartbeat due_in_ms="))
-    );
+    assert!(nc.ok("timers").iter().any(|line| line.starts_with("timer heartbeat due_in_ms=")));
 
     let config = nc.json("config");
-    assert_eq!(
-        (&config["heartbeat"], &config["allow_faults"]),
-        (&"50ms".into(), &true.into())
-    );
-    assert!(
-        nc.ok("config")
-            .iter()
-            .any(|line| line.starts_with("cluster 1=127.0.0.1:"))
-    );
+    assert_eq!((&config["heartbeat"], &config["allow_faults"]), (&"50ms".into(), &true.into()));
+    assert!(nc.ok("config").iter().any(|line| line.starts_with("cluster 1=127.0.0.1:")));
 
     let metrics = nc.json("metrics");
+    assert!(metrics["syncs"].as_u64() > Some(0) && metrics["frames_out_heartbeat"].as_u64() > Some(0), "{metrics}");
     assert!(
-        metrics["syncs"].as_u64() > Some(0) && metrics["frames_out_heartbeat"].as_u64() > Some(0),
-        "{metrics}"
-    );
-    assert!(
-        nc.ok("metrics")
-            .iter()
-            .all(|line| line.split(' ').nth(1).is_some_and(|value| value.parse::<u64>().is_ok()))
+        nc.ok("metrics").iter().all(|line| line.split(' ').nth(1).is_some_and(|value| value.parse::<u64>().is_ok()))
     );
 }
 
@@ -174,9 +123,7 @@ fn trace_shows_what_all_nodes_did() {
     wait_for("text shows the leader and a heartbeat that arrived", || {
         let text = nc.ok("trace");
         text[..3].iter().any(|line| line.starts_with(&leads))
-            && text
-                .iter()
-                .any(|line| line.contains(" HEARTBEAT ballot=") && line.ends_with("us"))
+            && text.iter().any(|line| line.contains(" HEARTBEAT ballot=") && line.ends_with("us"))
     });
     // What was typed meanwhile waits.
     nc.send(b"trace 5\nping\n");
@@ -193,11 +140,7 @@ fn tail_help_ping_and_quit_answer() {
     assert_eq!(nc.ok("tail 3").len(), 3);
     wait_for("a heartbeat is among the last events", || {
         let events = nc.json("tail 50");
-        events["events"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|event| event["message"] == "HEARTBEAT")
+        events["events"].as_array().unwrap().iter().any(|event| event["message"] == "HEARTBEAT")
     });
 
     let help = nc.ok("help");
@@ -220,10 +163,7 @@ fn documented_names() -> BTreeMap<String, Vec<String>> {
         if let Some(heading) = line.strip_prefix("## `") {
             command = heading.split([' ', '`']).next().unwrap().to_string();
         } else if let Some(row) = line.strip_prefix("| `") {
-            names
-                .entry(command.clone())
-                .or_default()
-                .push(row.split('`').next().unwrap().to_string());
+            names.entry(command.clone()).or_default().push(row.split('`').next().unwrap().to_string());
         }
     }
     names
@@ -257,12 +197,8 @@ fn without_rows(documented: &[String], view: &Value) -> Vec<String> {
 fn documented_names_match_the_json_output() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
     let documented = documented_names();
-    wait_for("followers have answered", || {
-        nc.json("status")["followers"].as_array().map(Vec::len) == Some(2)
-    });
-    for command in [
-        "status", "ready", "peers", "slots", "digests", "sessions", "timers", "config",
-    ] {
+    wait_for("followers have answered", || nc.json("status")["followers"].as_array().map(Vec::len) == Some(2));
+    for command in ["status", "ready", "peers", "slots", "digests", "sessions", "timers", "config"] {
         let view = nc.json(command);
         assert_eq!(names_in(&view), without_rows(&documented[command], &view), "{command}");
     }
@@ -275,12 +211,7 @@ fn documented_names_match_the_json_output() {
 fn a_lease_is_granted_used_and_revoked() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
 
-    let [id, other] = [(); 2].map(|()| {
-        nc.json("lease grant 1min --prefix svc/")["id"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    });
+    let [id, other] = [(); 2].map(|()| nc.json("lease grant 1min --prefix svc/")["id"].as_str().unwrap().to_owned());
     assert!(id.starts_with("svc/") && id.len() == 20 && id != other, "{id} {other}");
     nc.ok(&format!("put stock 1 --lease {id}"));
     nc.ok(&format!("lease attach {id} color"));
@@ -303,20 +234,14 @@ fn watch_shows_changes_until_another_line_arrives() {
     let revision: u64 = value_of(&nc.ok("get color"), "revision").parse().unwrap();
     nc.send(b"watch color\n");
     let mut other = Nc::connect(&cluster, leader);
-    let mut are_watched = |count: u64| {
-        wait_for("the node knows its watches", || {
-            other.json("status")["watches"] == count
-        })
-    };
+    let mut are_watched =
+        |count: u64| wait_for("the node knows its watches", || other.json("status")["watches"] == count);
     are_watched(1);
     let mut writer = Nc::connect(&cluster, leader);
     for line in ["put color red", "put size 5", "del color"] {
         writer.ok(line);
     }
-    assert_eq!(
-        nc.line(),
-        format!("put \"color\" value=\"red\" revision={}", revision + 1)
-    );
+    assert_eq!(nc.line(), format!("put \"color\" value=\"red\" revision={}", revision + 1));
     assert_eq!(nc.line(), format!("del \"color\" revision={}", revision + 3));
     assert_eq!(nc.ask("get size --stale"), ["OK"], "the watch has ended");
     assert_eq!(value_of(&nc.reply(), "value"), "\"5\"");
@@ -352,10 +277,7 @@ fn data_commands_go_through_consensus_from_any_node() {
     let exists = at_leader.err("put color red --if-absent", "exists");
     assert_eq!(value_of(&exists, "current"), "\"blue\"");
     assert_eq!(value_of(&nc.ok("put color red --prev"), "previous"), "\"blue\"");
-    assert_eq!(
-        value_of(&nc.err("cas color --old blue green", "cas_failed"), "current"),
-        "\"red\""
-    );
+    assert_eq!(value_of(&nc.err("cas color --old blue green", "cas_failed"), "current"), "\"red\"");
     nc.ok("cas color --old red green");
     let found = nc.json("get color");
     assert_eq!((&found["outcome"], &found["answer"]), (&"done".into(), &"found".into()));
@@ -370,10 +292,7 @@ fn data_commands_go_through_consensus_from_any_node() {
     nc.err("get color", "not_found");
     nc.send(b"json get color\n");
     let absent = nc.reply();
-    assert!(
-        absent[0].contains("\"answer\":\"not_found\"") && absent[1] == "ERR not_found",
-        "{absent:?}"
-    );
+    assert!(absent[0].contains("\"answer\":\"not_found\"") && absent[1] == "ERR not_found", "{absent:?}");
 
     // Values are quoted, so they cannot be confused with the end of a reply.
     nc.send(b"put 'a key' \"OK\t\x01 \\\"quoted\\\"\"\n");
@@ -385,11 +304,7 @@ fn data_commands_go_through_consensus_from_any_node() {
     assert_eq!(nc.json("get raw")["value_base64"], "//4=");
 
     let sessions = nc.json("sessions");
-    assert_eq!(
-        (&sessions["living"], &sessions["clients"]),
-        (&0.into(), &2.into()),
-        "writes need no session"
-    );
+    assert_eq!((&sessions["living"], &sessions["clients"]), (&0.into(), &2.into()), "writes need no session");
 }
 
 #[test]
@@ -409,10 +324,7 @@ fn every_data_command_works_on_one_line() {
         ("ttl user:2", "ttl_ms none"),
         ("expire user:2 1h", "slot "),
         ("ttl user:2", "ttl_ms 3"),
-        (
-            "txn if user:1 = ann; put user:1 eve; get user:1; else; get user:2",
-            "held true",
-        ),
+        ("txn if user:1 = ann; put user:1 eve; get user:1; else; get user:2", "held true"),
         ("finish-upgrade", "protocol 3"),
         ("del user:1 user:2", "held true"),
     ] {
@@ -434,10 +346,7 @@ fn every_data_command_works_on_one_line() {
     nc.ok("put word blue");
     nc.err("incr word", "not_a_number");
     assert_eq!(nc.json("ttl word")["ttl_ms"], Value::Null);
-    assert_eq!(
-        nc.json("txn if word = blue; incr n; get word")["answers"][1]["value"],
-        "blue"
-    );
+    assert_eq!(nc.json("txn if word = blue; incr n; get word")["answers"][1]["value"], "blue");
 }
 
 #[test]
@@ -513,34 +422,20 @@ fn without_a_quorum_a_write_reports_its_outcome_by_its_deadline() {
     for id in cluster.nodes.ids().into_iter().filter(|id| *id != leader) {
         cluster.nodes.kill_node(id);
     }
-    wait_for("the leader steps down", || {
-        cluster
-            .nodes
-            .status(leader)
-            .is_some_and(|status| status["role"] != "leader")
-    });
+    wait_for("the leader steps down", || cluster.nodes.status(leader).is_some_and(|status| status["role"] != "leader"));
     // The gateway's tests show in simulated time that the reply comes by this timeout.
     assert_eq!(nc.json("config")["request_timeout"], "1s");
     let end = nc.ask("put k 2").pop().unwrap();
     assert!(end.starts_with("ERR no_"), "{end}");
     nc.send(b"json put k 3\n");
     let reply = nc.reply();
-    assert!(
-        reply[0].starts_with(r#"{"outcome":"not_done","code":"no_"#),
-        "{reply:?}"
-    );
+    assert!(reply[0].starts_with(r#"{"outcome":"not_done","code":"no_"#), "{reply:?}");
 
     let not_ready = nc.ask("ready");
     assert_eq!(not_ready.last().map(String::as_str), Some("ERR not_ready"));
-    assert_eq!(
-        (value_of(&not_ready, "alive"), value_of(&not_ready, "can_write")),
-        ("true", "false")
-    );
+    assert_eq!((value_of(&not_ready, "alive"), value_of(&not_ready, "can_write")), ("true", "false"));
     assert_eq!(value_of(&not_ready, "has_quorum"), "false");
-    assert!(
-        value_of(&not_ready, "can_write_reason").contains("no_quorum"),
-        "{not_ready:?}"
-    );
+    assert!(value_of(&not_ready, "can_write_reason").contains("no_quorum"), "{not_ready:?}");
 }
 
 #[test]
@@ -573,14 +468,8 @@ fn faults_are_listed_until_they_expire() {
     let mut nc = Nc::connect(&cluster, follower);
     for (fault, shown) in [
         ("fault acceptor down 300ms", "acceptor down 300ms, "),
-        (
-            &format!("fault drop {leader}:out 30% 300ms"),
-            &format!("drop {leader}:out 30% 300ms, "),
-        ),
-        (
-            &format!("fault delay {leader} 20ms 300ms"),
-            &format!("delay {leader} 20ms 300ms, "),
-        ),
+        (&format!("fault drop {leader}:out 30% 300ms"), &format!("drop {leader}:out 30% 300ms, ")),
+        (&format!("fault delay {leader} 20ms 300ms"), &format!("delay {leader} 20ms 300ms, ")),
         ("fault slow-sync 5ms 300ms", "slow-sync 5ms 300ms, "),
         ("fault isolate 300ms", "isolate 300ms, "),
     ] {
@@ -590,9 +479,7 @@ fn faults_are_listed_until_they_expire() {
         let faults = serde_json::from_str::<Value>(&nc.reply()[0]).unwrap()["faults"].take();
         let text = faults[0].as_str().unwrap_or_default();
         assert!(text.starts_with(shown) && text.ends_with(" left"), "{fault}: {faults}");
-        wait_for(&format!("{fault} ends"), || {
-            nc.json("status")["faults"] == Value::Array(vec![])
-        });
+        wait_for(&format!("{fault} ends"), || nc.json("status")["faults"] == Value::Array(vec![]));
     }
     nc.err("fault drop 9", "bad_request");
     nc.err(&format!("fault delay {follower} 1ms"), "bad_request");
@@ -600,10 +487,7 @@ fn faults_are_listed_until_they_expire() {
     nc.ok("fault acceptor down");
     wait_for("the acceptor is down", || nc.json("status")["acceptor_up"] == false);
     let status = nc.ok("status");
-    assert_eq!(
-        (value_of(&status, "voter"), value_of(&status, "promised")),
-        ("false", "none")
-    );
+    assert_eq!((value_of(&status, "voter"), value_of(&status, "promised")), ("false", "none"));
     nc.ok("fault isolate 1m");
     assert_eq!(nc.json("status")["faults"].as_array().map(Vec::len), Some(2));
     nc.ok("fault acceptor up");
@@ -641,12 +525,7 @@ fn the_crash_command_aborts_the_node_and_loses_no_write() {
     let mut other = Nc::connect(&cluster, another(&cluster, leader));
     assert_eq!(value_of(&other.ok("get k"), "value"), "\"kept\"");
     cluster.nodes.start_node(leader).unwrap();
-    wait_for("it is back", || {
-        cluster
-            .nodes
-            .status(leader)
-            .is_some_and(|status| status["leader"].is_u64())
-    });
+    wait_for("it is back", || cluster.nodes.status(leader).is_some_and(|status| status["leader"].is_u64()));
 }
 
 #[test]
@@ -654,12 +533,7 @@ fn the_cluster_serves_while_acceptors_fail_at_random() {
     let spec = "mtbf=300ms,mttr=100ms,seed=7";
     let cluster = start_cluster(
         3,
-        &[
-            ["--acceptor-failures", spec],
-            ["--request-timeout", "30s"],
-            SHORT_ELECTION_TIMEOUT,
-        ]
-        .concat(),
+        &[["--acceptor-failures", spec], ["--request-timeout", "30s"], SHORT_ELECTION_TIMEOUT].concat(),
     );
     let mut nc = Nc::connect(&cluster, 1);
     assert_eq!(nc.json("config")["acceptor_failures"], spec);
@@ -671,9 +545,7 @@ fn the_cluster_serves_while_acceptors_fail_at_random() {
         number += 1;
         nc.ok(&format!("put counter {number}"));
         let faults = nc.json("status")["faults"].clone();
-        seen |= faults[0]
-            .as_str()
-            .is_some_and(|text| text.starts_with("acceptor down by chance, "));
+        seen |= faults[0].as_str().is_some_and(|text| text.starts_with("acceptor down by chance, "));
         std::thread::sleep(Duration::from_millis(5));
     }
     assert_eq!(nc.json("get counter")["value"], number.to_string());
@@ -691,9 +563,7 @@ fn hundreds_of_idle_and_slow_debug_clients_do_not_block_a_node() {
     wait_for("all are connected", || nc.json("metrics")["debug_connections"] == 401);
     // Connections above the limit get an error.
     let more: Vec<Nc> = (0..120).map(|_| Nc::connect(&cluster, leader)).collect();
-    wait_for("all are accepted", || {
-        nc.json("metrics")["connections_refused"] == 401 + 120 - 512
-    });
+    wait_for("all are accepted", || nc.json("metrics")["connections_refused"] == 401 + 120 - 512);
     let refused: Vec<String> = more.into_iter().map(Nc::rest).filter(|rest| !rest.is_empty()).collect();
     assert_eq!(refused, vec!["ERR too_many_connections\n"; 9]);
     let cpu_time = |nc: &mut Nc| Duration::from_micros(nc.json("status")["cpu_us"].as_u64().unwrap());
@@ -731,13 +601,8 @@ fn an_unfounded_node_reports_that_it_waits() {
     let mut nc = Nc::connect(&cluster, 1);
     let reply = nc.ask("ready");
     assert_eq!(value_of(&reply, "can_write"), "false");
-    assert!(
-        value_of(&reply, "can_write_reason").contains("not_founded"),
-        "{reply:?}"
-    );
-    wait_for("it knows whom it waits for", || {
-        nc.json("status")["waits_for"].to_string().contains('3')
-    });
+    assert!(value_of(&reply, "can_write_reason").contains("not_founded"), "{reply:?}");
+    wait_for("it knows whom it waits for", || nc.json("status")["waits_for"].to_string().contains('3'));
     nc.err("put k v", "not_founded");
 }
 

@@ -157,10 +157,7 @@ fn check_replaced(cluster: &mut Cluster, id: NodeId, ending: Ending, cell: &str)
     match ending {
         Recovers => assert!(read == answer("new") && is_voter, "{cell}"),
         Serves(value) => assert!(read == answer(value) && is_voter, "{cell}"),
-        Waits => assert!(
-            read.is_none() && !is_voter && reason.contains("needs 3 peers"),
-            "{cell}"
-        ),
+        Waits => assert!(read.is_none() && !is_voter && reason.contains("needs 3 peers"), "{cell}"),
         Refused(words) => {
             let mut refusals = cluster.refusals.iter();
             let is_told = refusals.any(|(by, whom, told)| (*by == id || *whom == id) && told.contains(words));
@@ -183,10 +180,7 @@ fn replaced_directories_lose_no_write_while_a_majority_is_intact() {
         (NewestBackup, [OF_BACKUP, OF_BACKUP, OF_BACKUP, Serves("new")]),
         (ShortForeignBackup, [OF_BACKUP, OF_BACKUP, OF_BACKUP, Serves("foreign")]),
         (LongForeignBackup, [OF_BACKUP, OF_BACKUP, OF_BACKUP, Serves("foreign")]),
-        (
-            OtherCluster,
-            [OF_OTHER_CLUSTER, OF_OTHER_CLUSTER, Serves("foreign"), Serves("foreign")],
-        ),
+        (OtherCluster, [OF_OTHER_CLUSTER, OF_OTHER_CLUSTER, Serves("foreign"), Serves("foreign")]),
     ];
     for (directory, endings) in table {
         for (count, ending) in [ONE, MINORITY, MAJORITY, SIZE].into_iter().zip(endings) {
@@ -258,9 +252,7 @@ fn the_founding_backup_can_be_restored_into_a_node_again() {
 #[test]
 fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
     let all = Directories::make();
-    let [first, second, third, ..] = ids()[..] else {
-        unreachable!("five")
-    };
+    let [first, second, third, ..] = ids()[..] else { unreachable!("five") };
     let mut more = ids();
     more.push(NodeId(6));
     for directory in [OldCopy, Damaged] {
@@ -275,10 +267,7 @@ fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
             cluster.run_for(Duration::from_secs(2));
             let machine = cluster.machine(first).expect("it runs");
             let keeps_members = !machine.is_founded() || machine.member_ids() == ids();
-            assert!(
-                keeps_members && machine.replica().leader().is_none(),
-                "{directory:?}, {members:?}"
-            );
+            assert!(keeps_members && machine.replica().leader().is_none(), "{directory:?}, {members:?}");
         }
     }
 }
@@ -294,9 +283,7 @@ fn an_unfounded_node_with_a_roster_keeps_its_members() {
         cluster.step();
     }
     assert!(!cluster.machine(first).expect("it runs").is_founded());
-    let words = cluster
-        .start_with(first, &[first])
-        .expect_err("it would found a cluster of one");
+    let words = cluster.start_with(first, &[first]).expect_err("it would found a cluster of one");
     assert!(words.contains("begun to found a cluster of nodes 1, 2, 3"), "{words}");
 }
 

@@ -16,17 +16,10 @@ fn every_relative_link_leads_to_a_file_and_a_heading() {
     for (path, text) in &documents {
         for link in links(text).filter(|link| !link.contains("://") && !link.starts_with("mailto:")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() {
-                path.clone()
-            } else {
-                path.with_file_name(file)
-            };
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
             let target = target.canonicalize().ok().filter(|target| target.starts_with(root));
             let is_there = target.is_some_and(|target| {
-                anchor.is_empty()
-                    || documents
-                        .get(&target)
-                        .is_some_and(|text| anchors(text).contains(anchor))
+                anchor.is_empty() || documents.get(&target).is_some_and(|text| anchors(text).contains(anchor))
             });
             if !is_there {
                 broken.push(format!("{}: {link}", path.display()));

@@ -19,10 +19,7 @@ fn a_node_reads_flags_from_variables_of_env_files() {
         .expect("synodd runs");
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{text}");
-    assert!(
-        text.contains("data") && !text.contains("data\\r") && !text.contains('\r'),
-        "{text}"
-    );
+    assert!(text.contains("data") && !text.contains("data\\r") && !text.contains('\r'), "{text}");
     let files = std::fs::read_dir(directory.path()).expect("a directory").count();
     assert_eq!(files, 1, "no directory with a carriage return in its name is made");
 }

@@ -26,10 +26,7 @@ fn synod(cluster: &TestCluster, words: &[&str]) -> (Option<i32>, String, String)
 /// The same with standard input.
 fn synod_with(cluster: &TestCluster, words: &[&str], input: &str) -> (Option<i32>, String, String) {
     let mut child = command(cluster, words);
-    let child = child
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    let child = child.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = child.spawn().expect("synod runs");
     let mut stdin = child.stdin.take().expect("piped");
     stdin.write_all(input.as_bytes()).expect("it reads all");
@@ -83,10 +80,7 @@ fn an_export_fills_another_cluster_and_an_interrupted_import_continues() {
 /// Passes lines to an import that waits for more, and interrupts it. Returns the line with which it can continue.
 fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
     let mut import = command(cluster, &["import", "-"]);
-    let import = import
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    let import = import.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut import = import.spawn().expect("synod runs");
     let mut stdin = import.stdin.take().expect("piped");
     stdin.write_all(lines.concat().as_bytes()).expect("it reads all");
@@ -116,10 +110,7 @@ fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
 
 /// How an import that ended early says to continue, up to the number of the line.
 fn continuation(cluster: &TestCluster) -> String {
-    format!(
-        "to continue: synod import --endpoints {} --from-line ",
-        cluster.endpoints()
-    )
+    format!("to continue: synod import --endpoints {} --from-line ", cluster.endpoints())
 }
 
 fn bad_lines_are_named_and_what_was_written_is_counted(cluster: &TestCluster, folder: &Path) {
@@ -128,10 +119,7 @@ fn bad_lines_are_named_and_what_was_written_is_counted(cluster: &TestCluster, fo
     let file = write(folder, "bad.jsonl", text);
     let (code, _, said) = synod(cluster, &["import", &file]);
     assert_eq!(code, Some(2), "{said}");
-    assert!(
-        said.ends_with("bad.jsonl: line 3: the key is empty; nothing was written\n"),
-        "{said}"
-    );
+    assert!(said.ends_with("bad.jsonl: line 3: the key is empty; nothing was written\n"), "{said}");
     assert_eq!(synod(cluster, &["list", "new/"]).1, "");
 
     let (code, _, said) = synod_with(cluster, &["import", "-"], text);
@@ -153,10 +141,7 @@ fn keys_expire_and_the_last_line_of_a_key_counts(cluster: &TestCluster, folder: 
     assert_eq!(synod(cluster, &["get", "t"]).1, "2\n");
     assert!(synod(cluster, &["ttl", "t"]).1.starts_with("59m"));
     let (_, exported, _) = synod(cluster, &["export", "t"]);
-    assert!(
-        exported.starts_with("{\"key\":\"t\",\"value\":\"2\",\"ttl_ms\":35"),
-        "{exported}"
-    );
+    assert!(exported.starts_with("{\"key\":\"t\",\"value\":\"2\",\"ttl_ms\":35"), "{exported}");
     let if_absent = [&import[..], &["--if-absent"]].concat();
     assert_eq!(synod(cluster, &if_absent).1, done(0, 2));
     assert_eq!(synod(cluster, &["del", "t"]).0, Some(0));
@@ -173,10 +158,7 @@ fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) 
     let consul = r#"[{"key":"o/a","flags":0,"value":"eA=="},{"key":"o/c","flags":0,"value":"cmVk"}]"#;
     let cut = write(folder, "cut.json", consul.trim_end_matches(']'));
     let (code, _, said) = synod(cluster, &["import", &cut]);
-    assert!(
-        code == Some(2) && said.contains("cut off; nothing was written"),
-        "{said}"
-    );
+    assert!(code == Some(2) && said.contains("cut off; nothing was written"), "{said}");
     let file = write(folder, "consul.json", consul);
     assert_eq!(synod(cluster, &["import", "--from-line", "2", &file]).0, Some(0));
     assert_eq!(synod(cluster, &["list", "--values", "o/"]).1, "o/c\tred\no/e\tblue\n");
@@ -205,10 +187,7 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
     let (old, new) = (start_cluster(1, &[]), start_cluster(1, &[]));
     let folder = tempfile::tempdir().expect("a directory");
     let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/redis-7.0.rdb");
-    assert_eq!(
-        synod(&old, &["import", dump]),
-        (Some(0), "imported 16 keys\n".into(), String::new())
-    );
+    assert_eq!(synod(&old, &["import", dump]), (Some(0), "imported 16 keys\n".into(), String::new()));
     // More than one write, one page and one line take.
     let items: Vec<String> = (0..12_000).map(|number| format!("\"{number}\"")).collect();
     let queue = format!(r#"{{"key":"queue","type":"list","elements":[{}]}}"#, items.join(","));
@@ -220,9 +199,7 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
         assert!(code == Some(0) && note.starts_with("17 keys as of revision "), "{note}");
         let parse = |line| serde_json::from_str::<serde_json::Value>(line).expect("JSON");
         let mut lines: Vec<_> = text.lines().map(parse).collect();
-        lines
-            .iter_mut()
-            .for_each(|line| line["ttl_ms"] = line["ttl_ms"].is_u64().into());
+        lines.iter_mut().for_each(|line| line["ttl_ms"] = line["ttl_ms"].is_u64().into());
         (text, lines)
     };
     let (text, lines) = export(&old, &["export"]);
@@ -233,15 +210,10 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
 
     let file = write(folder.path(), "all.jsonl", &text);
     assert_eq!(synod(&new, &["import", &file]).0, Some(0));
-    let others = [
-        r#"{"key":"queue","type":"set","elements":["a"]}"#,
-        r#"{"key":"text","type":"set","elements":["a"]}"#,
-    ];
-    let kept = synod_with(
-        &new,
-        &["import", "--if-absent", "-"],
-        &(others.join("\n") + "\n{\"key\":\"set\",\"value\":\"\"}"),
-    );
+    let others =
+        [r#"{"key":"queue","type":"set","elements":["a"]}"#, r#"{"key":"text","type":"set","elements":["a"]}"#];
+    let kept =
+        synod_with(&new, &["import", "--if-absent", "-"], &(others.join("\n") + "\n{\"key\":\"set\",\"value\":\"\"}"));
     assert_eq!(kept.1, "imported 0 lines, kept 3 existing keys\n");
     assert_eq!(export(&new, &["export"]).1, lines);
 
@@ -276,11 +248,7 @@ fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
     let import = import.args(["--endpoints", &address, "import", &file]).output();
     let (code, _, error) = read(&import.expect("synod runs"));
     assert_eq!(code, Some(3), "{error}");
-    for words in [
-        "another client has changed a collection",
-        "\"queue\" is incomplete",
-        "--from-line 1",
-    ] {
+    for words in ["another client has changed a collection", "\"queue\" is incomplete", "--from-line 1"] {
         assert!(error.contains(words), "{error}");
     }
     assert_eq!(synod(&cluster, &["get", "queue"]).1, "text\n");
@@ -291,11 +259,8 @@ fn a_key_with_a_lease_is_exported_with_the_time_that_is_left() {
     let cluster = start_cluster(1, &[]);
     let folder = tempfile::tempdir().expect("a directory");
     let backup = folder.path().join("backup").display().to_string();
-    for words in [
-        &["lease", "grant", "1h", "--id", "l"][..],
-        &["put", "k", "v", "--lease", "l"],
-        &["backup", &backup],
-    ] {
+    for words in [&["lease", "grant", "1h", "--id", "l"][..], &["put", "k", "v", "--lease", "l"], &["backup", &backup]]
+    {
         let (code, _, error) = synod(&cluster, words);
         assert_eq!(code, Some(0), "{error}");
     }

@@ -66,19 +66,9 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
     let recorded = format!("{all} --record {record}");
     wait_for_reason(&mut cluster, 2, "waits for a cluster");
     expect(&cluster, &format!("{recorded} --restored"), 3, "the nodes are empty");
-    expect(
-        &cluster,
-        &recorded,
-        0,
-        "is founded with nodes 1 2 3: the store is empty",
-    );
+    expect(&cluster, &recorded, 0, "is founded with nodes 1 2 3: the store is empty");
     expect(&cluster, "put color blue", 0, "OK");
-    expect(
-        &cluster,
-        &all,
-        0,
-        "founded already, with nodes 1 2 3: it began empty, and has 1 key",
-    );
+    expect(&cluster, &all, 0, "founded already, with nodes 1 2 3: it began empty, and has 1 key");
     expect(&cluster, &format!("backup {backup}"), 0, "");
 
     // A node that was not added waits, and is no founder of another cluster.
@@ -94,34 +84,19 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
         cluster.kill_node(id);
         start(&mut cluster, id);
     }
-    expect(
-        &cluster,
-        &format!("--endpoints {} get color", cluster.address(2)),
-        0,
-        "blue",
-    );
+    expect(&cluster, &format!("--endpoints {} get color", cluster.address(2)), 0, "blue");
     start(&mut cluster, 1);
     wait_for_voter(&mut cluster, 1);
 
     (1..=3).for_each(|id| empty(&mut cluster, id));
     (1..=3).for_each(|id| start(&mut cluster, id));
-    expect(
-        &cluster,
-        &recorded,
-        3,
-        "restore a backup and run `synod init --restored`",
-    );
+    expect(&cluster, &recorded, 3, "restore a backup and run `synod init --restored`");
     wait_for_reason(&mut cluster, 1, "waits for a cluster");
 
     for id in 1..=3 {
         empty(&mut cluster, id);
         let data = cluster.data_dir(id);
-        expect(
-            &cluster,
-            &format!("restore {backup} --data-dir {}", data.display()),
-            0,
-            "",
-        );
+        expect(&cluster, &format!("restore {backup} --data-dir {}", data.display()), 0, "");
         start(&mut cluster, id);
         if id < 3 {
             expect(&cluster, &all, 3, "n3 is empty: restore the same backup on all nodes");
@@ -148,9 +123,7 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
         code == 3 && text.contains(&silent)
     });
     let absent = format!("{} --timeout 300ms", init(&cluster, &[1, 2, 3]));
-    cluster.wait_for("init names n3", |cluster| {
-        synod(cluster, &absent).1.contains("nothing was changed: n3 at")
-    });
+    cluster.wait_for("init names n3", |cluster| synod(cluster, &absent).1.contains("nothing was changed: n3 at"));
 
     cluster.set_uses_join(false);
     cluster.set_listed(vec![3, 4]);
@@ -166,12 +139,7 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
     let record = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&record, "00000000000000c1\r\n").expect("it is written");
     let recorded = format!("{both} --record {}", record.path().display());
-    expect(
-        &cluster,
-        &recorded,
-        3,
-        "records cluster 00000000000000c1, but the nodes serve",
-    );
+    expect(&cluster, &recorded, 3, "records cluster 00000000000000c1, but the nodes serve");
 }
 
 #[test]
@@ -187,12 +155,7 @@ fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
     let is_linked = |status: serde_json::Value| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2);
     cluster.wait_for("all links", |cluster| cluster.status(2).is_some_and(is_linked));
     cluster.kill_node(1);
-    expect(
-        &cluster,
-        &format!("--endpoints {} get color", cluster.address(3)),
-        0,
-        "blue",
-    );
+    expect(&cluster, &format!("--endpoints {} get color", cluster.address(3)), 0, "blue");
 }
 
 #[test]
@@ -201,24 +164,9 @@ fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
     expect(&cluster, &init(&cluster, &[1, 2, 3]), 0, "is founded");
     expect(&cluster, "put color blue", 0, "OK");
     let mut command = Command::new(support::SYNODD);
-    command.args([
-        "--id",
-        "3",
-        "--exit-with-parent",
-        "--segment-bytes",
-        "8MiB",
-        "--data-dir",
-    ]);
-    command
-        .arg(cluster.data_dir(4))
-        .stdin(Stdio::piped())
-        .stderr(Stdio::null());
-    command.args([
-        "--join",
-        &cluster.endpoints(),
-        "--advertise",
-        &cluster.address(4).to_string(),
-    ]);
+    command.args(["--id", "3", "--exit-with-parent", "--segment-bytes", "8MiB", "--data-dir"]);
+    command.arg(cluster.data_dir(4)).stdin(Stdio::piped()).stderr(Stdio::null());
+    command.args(["--join", &cluster.endpoints(), "--advertise", &cluster.address(4).to_string()]);
     let _second = Process::spawn(&mut command);
     let rival = format!("a member with its id runs at {}", cluster.address(3));
     wait_for_reason(&mut cluster, 4, &rival);
@@ -234,30 +182,13 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
     let mut cluster = support::prepare(1, &[]);
     let (address, port) = (cluster.address(1).to_string(), cluster.address(1).port());
     let mut command = Command::new(support::SYNODD);
-    command.args([
-        "--id",
-        "1",
-        "--exit-with-parent",
-        "--segment-bytes",
-        "8MiB",
-        "--data-dir",
-    ]);
-    command
-        .arg(cluster.data_dir(1))
-        .stdin(Stdio::piped())
-        .stderr(Stdio::null());
+    command.args(["--id", "1", "--exit-with-parent", "--segment-bytes", "8MiB", "--data-dir"]);
+    command.arg(cluster.data_dir(1)).stdin(Stdio::piped()).stderr(Stdio::null());
     let _node = Process::spawn(command.args(["--join", &format!("localhost:{port}"), "--listen", &address]));
     wait_for_reason(&mut cluster, 1, "waits for a cluster");
     let own = synod::client::probe::hello(&address, support::PATIENCE).expect("it answers");
-    let founder = RosterEntry {
-        node: own.node,
-        incarnation: own.incarnation,
-        base: own.base,
-    };
-    let trial = RequestOp::Init(Box::new(InitRequest {
-        is_trial: true,
-        founders: vec![(founder, address.clone())],
-    }));
+    let founder = RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base };
+    let trial = RequestOp::Init(Box::new(InitRequest { is_trial: true, founders: vec![(founder, address.clone())] }));
     // Each request finds the last result too old, as those of a slow command do.
     cluster.wait_for("the node would accept", |_| {
         std::thread::sleep(Duration::from_millis(2_100));

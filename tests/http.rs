@@ -54,10 +54,7 @@ fn each_node_shows_what_it_knows_and_whether_it_is_ready() {
         last = ready(nodes, leader);
         last.0 == 503
     });
-    assert!(
-        is_unready && last.1.lines().count() == 1 && last.1.len() > 10,
-        "{last:?}"
-    );
+    assert!(is_unready && last.1.lines().count() == 1 && last.1.len() > 10, "{last:?}");
     assert_eq!(get(address, "/livez", "127.0.0.1").0, 200);
 }
 
@@ -77,11 +74,7 @@ fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
     }
     let run = |words: &[&str], input: &str| {
         let mut command = Command::new(&promtool);
-        let command = command
-            .args(words)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        let command = command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{promtool}: {error}"));
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();

@@ -13,10 +13,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     let script = r#"case " $* " in *" -D "* | *" -t "*) exit 64 ;; esac; PATH=${PATH#*:} exec install "$@""#;
     fs::write(directory.path().join("install.sh"), format!("#!/bin/sh\n{script}\n")).expect("written");
     // Another process creates the program: a file that a forked test still has open for writing cannot be executed.
-    let copied = Command::new("install")
-        .arg(install.with_extension("sh"))
-        .arg(&install)
-        .status();
+    let copied = Command::new("install").arg(install.with_extension("sh")).arg(&install).status();
     assert!(copied.expect("install runs").success());
     let edited = directory.path().join("etc/synod/backup.env");
     fs::create_dir_all(directory.path().join("etc/synod")).expect("a directory");
@@ -39,10 +36,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/man/man1/synod.1", ".SH SYNOPSIS"),
         ("share/man/man1/synod-put.1", ".SH SYNOPSIS"),
         ("lib/systemd/system/synodd@.service", "\nExecStart=/usr/bin/synodd\n"),
-        (
-            "lib/systemd/system/synod-backup.service",
-            "\nExecStart=/usr/share/synod/scheduled-backup ",
-        ),
+        ("lib/systemd/system/synod-backup.service", "\nExecStart=/usr/share/synod/scheduled-backup "),
         ("lib/systemd/system/synod-backup.timer", "\nOnCalendar="),
         ("share/synod/scheduled-backup", "synod backup"),
         ("share/synod/restart-node", "synod ready --all"),
@@ -62,24 +56,15 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     }
 
     let (unit, flags) = (
-        [
-            "lib/systemd/system/synodd@.service",
-            "share/synod/synodd-tls.conf",
-            "../etc/synod/synodd.env",
-        ]
-        .map(read)
-        .concat(),
+        ["lib/systemd/system/synodd@.service", "share/synod/synodd-tls.conf", "../etc/synod/synodd.env"]
+            .map(read)
+            .concat(),
         read("share/man/man1/synodd.1"),
     );
-    let variables: Vec<&str> = unit
-        .split(|c: char| !c.is_ascii_uppercase() && c != '_')
-        .filter(|word| word.starts_with("SYNOD_"))
-        .collect();
+    let variables: Vec<&str> =
+        unit.split(|c: char| !c.is_ascii_uppercase() && c != '_').filter(|word| word.starts_with("SYNOD_")).collect();
     assert!(variables.len() >= 3, "{variables:?}");
     for variable in variables {
-        assert!(
-            flags.contains(&variable.replace('_', "\\_")) || flags.contains(variable),
-            "{variable}"
-        );
+        assert!(flags.contains(&variable.replace('_', "\\_")) || flags.contains(variable), "{variable}");
     }
 }

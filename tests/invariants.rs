@@ -47,9 +47,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 
 fn register() -> Vec<Row> {
     let page = read("docs/invariants.md");
-    let (tables, _) = page
-        .split_once("\n## Mistakes")
-        .expect("the list of mistakes ends the tables");
+    let (tables, _) = page.split_once("\n## Mistakes").expect("the list of mistakes ends the tables");
     let rows = tables.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -74,24 +72,15 @@ fn names_in(line: &str) -> Vec<&str> {
     let comment = line.find("//").map_or("", |at| &line[at..]);
     let messages = line.split('"').skip(1).step_by(2);
     let in_messages = messages.filter_map(|message| Some(message.split_once(": ")?.0));
-    quoted(comment)
-        .chain(in_messages)
-        .filter(|text| is_name(text))
-        .collect()
+    quoted(comment).chain(in_messages).filter(|text| is_name(text)).collect()
 }
 
 /// The names in the store and in the simulator, each with a file that has it.
 fn names_in_code() -> BTreeMap<String, PathBuf> {
     let mut names = BTreeMap::new();
-    for path in sources(&[
-        "src/paxos",
-        "src/proto",
-        "src/client",
-        "src/engine",
-        "src/gateway",
-        "src/node",
-        "src/lab/sim",
-    ]) {
+    for path in
+        sources(&["src/paxos", "src/proto", "src/client", "src/engine", "src/gateway", "src/node", "src/lab/sim"])
+    {
         for line in read(&path).lines() {
             names.extend(names_in(line).into_iter().map(|name| (name.to_string(), path.clone())));
         }
@@ -145,25 +134,15 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
     for Row { name, noticed_by, .. } in &rows {
         assert!(!noticed_by.is_empty(), "{name}: what notices that it is broken?");
         for test in quoted(noticed_by) {
-            assert!(
-                is_test(test) || is_script(test),
-                "{name}: there is no test or script {test}"
-            );
+            assert!(is_test(test) || is_script(test), "{name}: there is no test or script {test}");
         }
         let (has_check, has_lesson) = (noticed_by.contains("simulator"), noticed_by.contains("lesson"));
         assert_eq!(has_check, checks().contains(name.as_str()), "{name}: the simulator");
-        assert_eq!(
-            has_lesson,
-            LESSONS.iter().any(|lesson| lesson.name == *name),
-            "{name}: the lesson"
-        );
+        assert_eq!(has_lesson, LESSONS.iter().any(|lesson| lesson.name == *name), "{name}: the lesson");
     }
     let page = read("docs/invariants.md");
     let (_, mistakes) = page.split_once("\n## Mistakes").expect("a list of mistakes");
-    for line in mistakes
-        .lines()
-        .filter(|line| line.starts_with("| ") && line.contains('`'))
-    {
+    for line in mistakes.lines().filter(|line| line.starts_with("| ") && line.contains('`')) {
         let (_, prevented_by) = line.trim_end_matches(" |").rsplit_once(" | ").expect("two columns");
         for name in quoted(prevented_by) {
             let is_known = rows.iter().any(|row| row.name == name) || is_test(name) || is_script(name);

@@ -46,10 +46,7 @@ fn keys_go_with_their_lease(client: &mut Client) {
     assert_eq!(client.revoke_lease(id.clone()).expect("an answer"), None);
     let error = client.put_with_lease("svc/a", "up", id).expect_err("the lease is gone");
     let cause = Cause::Rejected(ActionError::NoLease);
-    assert!(
-        matches!(&error, Error::NotDone(failure) if failure.cause == cause),
-        "{error}"
-    );
+    assert!(matches!(&error, Error::NotDone(failure) if failure.cause == cause), "{error}");
 }
 
 fn a_command_has_its_lease_while_it_runs(cluster: &TestCluster, client: &mut Client) {
@@ -64,10 +61,7 @@ fn a_command_has_its_lease_while_it_runs(cluster: &TestCluster, client: &mut Cli
     let lease = client.leases(Range::of_prefix("lost/")).expect("an answer").remove(0);
     client.revoke_lease(lease.id).expect("an answer");
     let (code, _, stderr) = end(losing);
-    assert!(
-        code == Some(4) && stderr.contains("the lease is lost: it was revoked"),
-        "{stderr}"
-    );
+    assert!(code == Some(4) && stderr.contains("the lease is lost: it was revoked"), "{stderr}");
     assert!(test_kill_process(pid).is_err());
 
     assert_eq!(end(outlasting), (Some(7), "up\n".into(), String::new()));
@@ -87,11 +81,7 @@ fn a_lease_is_renewed_until_it_is_revoked(cluster: &TestCluster, client: &mut Cl
     let (mut last_ms, mut renewals) = (u64::MAX, 0);
     wait_for("the lease is renewed again and again", || {
         thread::sleep(Duration::from_millis(100));
-        let remaining_ms = client
-            .lease(id.clone())
-            .expect("an answer")
-            .expect("it lives")
-            .remaining_ms;
+        let remaining_ms = client.lease(id.clone()).expect("an answer").expect("it lives").remaining_ms;
         renewals += u32::from(remaining_ms > last_ms);
         last_ms = remaining_ms;
         renewals == 2

@@ -33,16 +33,10 @@ const LINKS: [(u16, u16); 6] = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)];
 fn whoever_can_exchange_messages_with_a_majority_has_a_leader_within_two_seconds() {
     let seed = seed_led_by(NodeId(1));
     for set in 0..1_u32 << LINKS.len() {
-        let works = |link: &(u16, u16)| {
-            LINKS
-                .iter()
-                .position(|other| other == link)
-                .is_some_and(|at| set & 1 << at != 0)
-        };
-        let name = format!(
-            "seed {seed}, n1 led, links {:?}",
-            LINKS.iter().filter(|link| works(link)).collect::<Vec<_>>()
-        );
+        let works =
+            |link: &(u16, u16)| LINKS.iter().position(|other| other == link).is_some_and(|at| set & 1 << at != 0);
+        let name =
+            format!("seed {seed}, n1 led, links {:?}", LINKS.iter().filter(|link| works(link)).collect::<Vec<_>>());
         let (mut cluster, _) = settled(3, seed);
         for (from, to) in LINKS.into_iter().filter(|link| !works(link)) {
             cluster.cut(NodeId(from), NodeId(to));
@@ -67,10 +61,7 @@ fn clusters_of_one_three_five_and_seven_serve_at_every_node_within_two_seconds()
     for nodes in [1, 3, 5, 7] {
         for seed in 0..20 {
             let served = Scenario::new(nodes, seed).served(Served::ByAll, LEADER_WITHIN);
-            assert!(
-                served.is_some(),
-                "seed {seed}: not all of {nodes} nodes serve within 2 s"
-            );
+            assert!(served.is_some(), "seed {seed}: not all of {nodes} nodes serve within 2 s");
         }
     }
 }
@@ -125,16 +116,8 @@ fn a_node_that_returns_from_a_partition_deposes_nobody() {
             cluster.heal();
             cluster.run_for(Duration::from_secs(2));
             let status = cluster.status(leader);
-            assert_eq!(
-                (status.role, status.ballot),
-                ("leader", ballot),
-                "seed {seed}: {away} returned"
-            );
-            assert_eq!(
-                cluster.status(away).leader,
-                Some(leader),
-                "seed {seed}: {away} returned"
-            );
+            assert_eq!((status.role, status.ballot), ("leader", ballot), "seed {seed}: {away} returned");
+            assert_eq!(cluster.status(away).leader, Some(leader), "seed {seed}: {away} returned");
         }
     }
 }
@@ -226,16 +209,10 @@ fn if_all_syncs_take_longer_than_an_election_timeout_a_leader_stays_and_another_
         };
         let campaigns = cluster.campaigns();
         assert!(applies_writes(&mut cluster, leader), "seed {seed}");
-        assert_eq!(
-            (cluster.leader(), cluster.campaigns()),
-            (Some(leader), campaigns),
-            "seed {seed}"
-        );
+        assert_eq!((cluster.leader(), cluster.campaigns()), (Some(leader), campaigns), "seed {seed}");
         cluster.kill(leader);
         cluster.run_until(Duration::from_secs(5), |cluster| cluster.leader().is_some());
-        let next = cluster
-            .leader()
-            .unwrap_or_else(|| panic!("seed {seed}: no leader within 5 s"));
+        let next = cluster.leader().unwrap_or_else(|| panic!("seed {seed}: no leader within 5 s"));
         assert!(applies_writes(&mut cluster, next), "seed {seed}: after the kill");
     }
 }

@@ -38,10 +38,7 @@ pub(crate) fn end(child: Child) -> (Option<i32>, String, String) {
 
 /// Options of a lock that needs no renewal during a test.
 fn long_lock() -> LockOptions {
-    LockOptions {
-        ttl: Duration::from_secs(600),
-        ..LockOptions::default()
-    }
+    LockOptions { ttl: Duration::from_secs(600), ..LockOptions::default() }
 }
 
 /// The process id that a script writes to this file.
@@ -60,10 +57,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
 
     // Each reads the number, waits, and writes the next one. Together they would lose some.
     fs::write(file("count"), "0\n").expect("written");
-    let add = format!(
-        "n=$(cat {0}); sleep 0.1; echo $((n + 1)) > {0}; echo $SYNOD_TOKEN",
-        path("count")
-    );
+    let add = format!("n=$(cat {0}); sleep 0.1; echo $((n + 1)) > {0}; echo $SYNOD_TOKEN", path("count"));
     let adders: Vec<Child> = (0..5).map(|_| start(&cluster, "lock count --", &add)).collect();
     let mut tokens = Vec::new();
     for adder in adders {
@@ -82,10 +76,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
 
     // A signal reaches the command, which still has the lock while it ends. Others do not get it meanwhile.
     let ending = format!("while [ -e {} ]; do sleep 0.05; done; exit 5", path("pid"));
-    let script = format!(
-        "trap '{ending}' TERM; echo $$ > {}; while :; do sleep 0.05; done",
-        path("pid")
-    );
+    let script = format!("trap '{ending}' TERM; echo $$ > {}; while :; do sleep 0.05; done", path("pid"));
     let holder = start(&cluster, "lock signals --", &script);
     pid_in(&file("pid"));
     kill_process(Pid::from_child(&holder), Signal::TERM).expect("it runs");
@@ -103,11 +94,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert_eq!(code, Some(4), "the lock was removed: {stderr}");
 
     // A lock outlives the leader, and those who wait for it find another node.
-    let holder = start(
-        &cluster,
-        "lock leader --ttl 3s --",
-        &format!("echo $$ > {}; sleep 4", path("leader")),
-    );
+    let holder = start(&cluster, "lock leader --ttl 3s --", &format!("echo $$ > {}; sleep 4", path("leader")));
     pid_in(&file("leader"));
     let next = start(&cluster, "lock leader --", "echo next");
     let mut client = client(&cluster.addresses(), PATIENCE);
@@ -120,10 +107,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert_eq!((code, stdout.as_str(), stderr.as_str()), (Some(0), "next\n", ""));
 
     // The guard of the library.
-    let options = LockOptions {
-        wait: Duration::ZERO,
-        ..long_lock()
-    };
+    let options = LockOptions { wait: Duration::ZERO, ..long_lock() };
     let guard = client.lock("guard", &options).expect("an answer").expect("it is free");
     assert!(client.lock("guard", &options).expect("an answer").is_none());
     drop(guard);
@@ -133,36 +117,24 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
         guard.expect("it is free again")
     };
     lose(&options).renew().expect("a renewal is not due");
-    let options = LockOptions {
-        ttl: Duration::from_secs(3),
-        ..options.clone()
-    };
+    let options = LockOptions { ttl: Duration::from_secs(3), ..options.clone() };
     let mut guard = lose(&options);
     thread::sleep(options.ttl / 3);
     let error = guard.renew().expect_err("the key has gone");
-    assert!(
-        matches!(&error, Error::NotDone(failure) if failure.cause == Cause::LockLost),
-        "{error}"
-    );
+    assert!(matches!(&error, Error::NotDone(failure) if failure.cause == Cause::LockLost), "{error}");
     assert!(!guard.is_held() && !guard.release().expect("nothing is sent"));
 
     // Without the cluster, the command has to end, and cannot refuse.
     // It is killed a tenth of the TTL early, which leaves a busy machine a second.
     let ttl = Duration::from_secs(10);
-    let script = format!(
-        "trap 'echo told' TERM; echo $$ > {}; while :; do sleep 0.05; done",
-        path("pid")
-    );
+    let script = format!("trap 'echo told' TERM; echo $$ > {}; while :; do sleep 0.05; done", path("pid"));
     let holder = start(&cluster, "lock lost --ttl 10s --", &script);
     let pid = pid_in(&file("pid"));
     cluster.nodes.kill_all();
     let killed = now();
     wait_for("the command ends", || test_kill_process(pid).is_err());
     let lasted = now() - killed;
-    assert!(
-        lasted < ttl,
-        "the command ended {lasted:?} after the last possible renewal"
-    );
+    assert!(lasted < ttl, "the command ended {lasted:?} after the last possible renewal");
     let (code, stdout, stderr) = end(holder);
     assert_eq!((code, stdout.as_str()), (Some(4), "told\n"), "{stderr}");
     assert!(stderr.contains("the lock is lost: "), "{stderr}");
@@ -173,18 +145,13 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
 #[test]
 fn a_waiter_whose_watch_is_silent_tries_again_before_it_gives_up() {
     let cluster = start_cluster(1, &[]);
-    let options = LockOptions {
-        wait: Duration::from_secs(4),
-        ..long_lock()
-    };
+    let options = LockOptions { wait: Duration::from_secs(4), ..long_lock() };
     let holder = client(&cluster.addresses(), PATIENCE).lock("job", &options);
     let holder = holder.expect("an answer").expect("it is free");
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = proxy.local_addr().expect("an address");
     let waiter = thread::spawn(move || {
-        client(&[address.to_string()], PATIENCE)
-            .lock("job", &options)
-            .map(|lock| lock.is_some())
+        client(&[address.to_string()], PATIENCE).lock("job", &options).map(|lock| lock.is_some())
     });
 
     let (near, _) = proxy.accept().expect("the connection for requests");
@@ -200,8 +167,5 @@ fn a_waiter_whose_watch_is_silent_tries_again_before_it_gives_up() {
         silent.is_some()
     });
     assert!(holder.release().expect("an answer"));
-    assert!(
-        waiter.join().expect("no panic").expect("an answer"),
-        "the lock was free"
-    );
+    assert!(waiter.join().expect("no panic").expect("an answer"), "the lock was free");
 }

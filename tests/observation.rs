@@ -92,10 +92,7 @@ fn doctor_measures_a_disk_and_leaves_nothing() {
     let findings = findings(&shown);
     let subjects = ["sync", "file_system", "free_space", "open_files", "clock"];
     for subject in subjects {
-        assert!(
-            findings.iter().any(|(found, ..)| found == subject),
-            "{subject}: {shown:?}"
-        );
+        assert!(findings.iter().any(|(found, ..)| found == subject), "{subject}: {shown:?}");
     }
     assert_eq!(directory.path().read_dir().expect("it is there").count(), 0);
     let file = directory.path().join("file");
@@ -113,10 +110,7 @@ fn doctor_names_the_node_that_needs_a_change() {
     assert!(broken.status.success(), "{broken:?}");
     let shown = synod(&cluster, &["--output", "json", "doctor"]);
     assert_eq!(shown.status.code(), Some(1));
-    assert!(
-        findings(&shown).contains(&("faults".into(), "change".into(), Some(2))),
-        "{shown:?}"
-    );
+    assert!(findings(&shown).contains(&("faults".into(), "change".into(), Some(2))), "{shown:?}");
     cluster.nodes.kill_node(3);
     let shown = synod(&cluster, &["doctor"]);
     assert!(stdout(&shown).contains("node 3 does not answer"), "{shown:?}");
@@ -129,15 +123,8 @@ fn findings(shown: &Output) -> Vec<(String, String, Option<u64>)> {
     let object = json(shown);
     let text = |value: &Value| value.as_str().expect("text").to_owned();
     let found = object["findings"].as_array().expect("a list").iter();
-    let found: Vec<_> = found
-        .map(|finding| {
-            (
-                text(&finding["subject"]),
-                text(&finding["level"]),
-                finding["node"].as_u64(),
-            )
-        })
-        .collect();
+    let found: Vec<_> =
+        found.map(|finding| (text(&finding["subject"]), text(&finding["level"]), finding["node"].as_u64())).collect();
     let is_to_change = found.iter().any(|(_, level, _)| level == "change");
     assert_eq!(shown.status.code(), Some(is_to_change.into()), "{shown:?}");
     found
@@ -152,14 +139,7 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
     assert!(synod(&cluster, &["put", KEY, "secret value"]).status.success());
     let shown = synod(&cluster, &["trace", KEY]);
     let text = stdout(&shown);
-    for part in [
-        "put \"<img",
-        "ACCEPT ",
-        "ACCEPTED ",
-        "synced in",
-        "done after",
-        "reaches back",
-    ] {
+    for part in ["put \"<img", "ACCEPT ", "ACCEPTED ", "synced in", "done after", "reaches back"] {
         assert!(text.contains(part), "{part}: {shown:?}");
     }
     assert!(!text.contains('\x1b') && !text.contains("HEARTBEAT"), "{text:?}");
@@ -167,20 +147,13 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
     assert!(stdout(&reasons).contains("\nACCEPTED: Node "), "{reasons:?}");
     let explained = synod(&cluster, &["explain", KEY]);
     let text = stdout(&explained);
-    assert!(
-        text.starts_with("put \"<img onerror") && text.contains("of 3 nodes"),
-        "{explained:?}"
-    );
+    assert!(text.starts_with("put \"<img onerror") && text.contains("of 3 nodes"), "{explained:?}");
     assert!(!text.contains('\x1b'), "{text:?}");
     assert_eq!(synod(&cluster, &["explain", "nothing"]).status.code(), Some(1));
     let diagram = synod(&cluster, &["trace", KEY, "--mermaid"]);
     assert!(stdout(&diagram).starts_with("sequenceDiagram\n"), "{diagram:?}");
     let trace = json(&synod(&cluster, &["--output", "json", "trace", "--all"]));
-    let mut kinds = trace["messages"]
-        .as_array()
-        .expect("a list")
-        .iter()
-        .map(|message| &message["kind"]);
+    let mut kinds = trace["messages"].as_array().expect("a list").iter().map(|message| &message["kind"]);
     assert!(kinds.any(|kind| kind == "HEARTBEAT"), "{trace}");
 
     let directory = tempfile::tempdir().expect("a directory");
@@ -193,25 +166,15 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
 
     let written = synod(&cluster, &["bundle", &bundle]);
     assert!(stdout(&written).contains("3 reports"), "{written:?}");
-    assert_eq!(
-        synod(&cluster, &["bundle", &bundle]).status.code(),
-        Some(3),
-        "it exists"
-    );
+    assert_eq!(synod(&cluster, &["bundle", &bundle]).status.code(), Some(3), "it exists");
     let text = std::fs::read_to_string(&bundle).expect("it is written");
     assert!(!text.contains("onerror") && !text.contains("secret value"), "{text}");
     let nowhere = ["--endpoints", "127.0.0.1:1"];
-    let read = synod(
-        &cluster,
-        &[&nowhere[..], &["trace", "key-1", "--from", &bundle]].concat(),
-    );
+    let read = synod(&cluster, &[&nowhere[..], &["trace", "key-1", "--from", &bundle]].concat());
     assert!(stdout(&read).contains("put \"key-1\""), "{read:?}");
 
     assert_eq!(synod(&cluster, &["trace", "nothing"]).status.code(), Some(1));
-    assert_eq!(
-        synod(&cluster, &[&nowhere[..], &["trace"]].concat()).status.code(),
-        Some(5)
-    );
+    assert_eq!(synod(&cluster, &[&nowhere[..], &["trace"]].concat()).status.code(), Some(5));
     let far = r#"{"reports":[{"node":1,"now_us":9223372036854775807}]}"#;
     for (text, code, part) in [("{}", 2, "not a bundle"), (far, 6, "now_us is not")] {
         std::fs::write(&bundle, text).expect("it can be written");

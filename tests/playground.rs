@@ -28,11 +28,7 @@ fn refusal(script: &[u8]) -> String {
 }
 
 fn exercise(name: &str) -> &'static str {
-    EXERCISES
-        .iter()
-        .find(|(known, _)| *known == name)
-        .expect("an exercise")
-        .1
+    EXERCISES.iter().find(|(known, _)| *known == name).expect("an exercise").1
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -93,17 +89,12 @@ fn the_rescue_is_readable_and_marked() {
          already, so it proposes it again."
     );
     let marked = messages.iter().filter(|message| message["mark"] == true);
-    let marked: Vec<Value> = marked
-        .map(|it| json!([it["kind"], it["ballot"], it["value"]]))
-        .collect();
+    let marked: Vec<Value> = marked.map(|it| json!([it["kind"], it["ballot"], it["value"]])).collect();
     assert_eq!(marked, [json!(["ACCEPT", "2.3", "x=1"])]);
     let card = &scene["cards"][2];
     assert_eq!(card["facts"][0], json!(["promised", "2.3"]));
     assert_eq!(card["facts"][1], json!(["votes", "1 of 2, slot 3"]));
-    assert_eq!(
-        card["rows"][1],
-        json!({ "label": "slot 3", "text": "x=1 @2.3", "tone": "accepted" })
-    );
+    assert_eq!(card["rows"][1], json!({ "label": "slot 3", "text": "x=1 @2.3", "tone": "accepted" }));
 }
 
 #[test]
@@ -166,16 +157,8 @@ fn a_script_loads_as_editors_save_it() {
     let text = exercise("rescue");
     let windows = format!("\u{feff}{}", text.replace('\n', "  \r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let commands: String = text
-        .split_inclusive('\n')
-        .filter(|line| line.starts_with(['>', '#']))
-        .collect();
-    for variant in [
-        windows.as_bytes(),
-        &utf16,
-        text.trim_end().as_bytes(),
-        commands.as_bytes(),
-    ] {
+    let commands: String = text.split_inclusive('\n').filter(|line| line.starts_with(['>', '#'])).collect();
+    for variant in [windows.as_bytes(), &utf16, text.trim_end().as_bytes(), commands.as_bytes()] {
         assert_eq!(try_play(variant).map(|run| run.text).as_deref(), Ok(text));
     }
 }
@@ -191,18 +174,9 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
         ("> put n1 x=1".into(), "line 1: the first command must be `cluster`"),
         ("> cluster 300".into(), "line 1: \"300\" is not a number from 1 to 9"),
         ("> cluster 3 golden=off".into(), "line 1: there is no rule \"golden\""),
-        (
-            saved.replacen("x=1", "x=2", 1),
-            "line 6: the script has \"n1 -> n2 n3  ACCEPT",
-        ),
-        (
-            saved[..saved.find("n2 -> n1").expect("a vote")].into(),
-            "line 7: the output \"n2 -> n1",
-        ),
-        (
-            saved.replace("> settle", "settle"),
-            "line 7: \"settle\" is neither a command nor its output",
-        ),
+        (saved.replacen("x=1", "x=2", 1), "line 6: the script has \"n1 -> n2 n3  ACCEPT"),
+        (saved[..saved.find("n2 -> n1").expect("a vote")].into(), "line 7: the output \"n2 -> n1"),
+        (saved.replace("> settle", "settle"), "line 7: \"settle\" is neither a command nor its output"),
         (after("explode n1"), "line 2: there is no command \"explode n1\""),
         (after("deliver n1 -> n2 ACC"), "line 2: there is no message ACC"),
         (after("crash n4"), "line 2: there is no n4"),
@@ -212,18 +186,9 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
         (after(LED), "line 2: a script has one `cluster` command"),
         (after("wait 25h"), "line 2: 25h is longer than a day"),
         (after("run 24h"), "line 2: the run is too long"),
-        (
-            after(&format!("put n1 x=1{}", "; repeat".repeat(40))),
-            "line 2: more than 1000 messages",
-        ),
-        (
-            after(&format!("put n1 x={}", "1".repeat(1_000))),
-            "line 2: the line is too long",
-        ),
-        (
-            after("settle") + &"> settle\n".repeat(COMMANDS_MAX),
-            "line 1001: the script is too long",
-        ),
+        (after(&format!("put n1 x=1{}", "; repeat".repeat(40))), "line 2: more than 1000 messages"),
+        (after(&format!("put n1 x={}", "1".repeat(1_000))), "line 2: the line is too long"),
+        (after("settle") + &"> settle\n".repeat(COMMANDS_MAX), "line 1001: the script is too long"),
         ("#".repeat(BYTES_MAX + 1), "the script is too long"),
     ] {
         let error = refusal(script.as_bytes());
@@ -257,25 +222,12 @@ fn the_server_is_on_loopback_and_serves_only_its_own_page() {
         (format!("POST /load {own}"), &long, 413, "too long"),
         (format!("POST /lesson {own}"), "golden", 400, "no such lesson"),
         (format!("GET /lesson {own}"), "", 404, "no such page"),
-        (
-            format!("POST /run {own}\r\nOrigin: http://other.test"),
-            script,
-            403,
-            "other sites",
-        ),
+        (format!("POST /run {own}\r\nOrigin: http://other.test"), script, 403, "other sites"),
         ("POST /run HTTP/1.1\r\nHost: localhost".into(), script, 403, "X-Synod"),
-        (
-            "GET / HTTP/1.1\r\nHost: other.test".into(),
-            "",
-            403,
-            "Host is not known",
-        ),
+        ("GET / HTTP/1.1\r\nHost: other.test".into(), "", 403, "Host is not known"),
     ] {
         let response = request(address, &head, body);
         let is_expected = response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(text);
-        assert!(
-            is_expected && !response.contains("Access-Control"),
-            "{head}: {response}"
-        );
+        assert!(is_expected && !response.contains("Access-Control"), "{head}: {response}");
     }
 }

@@ -110,11 +110,7 @@ fn a_restore_stops_at_a_mistyped_file_name_and_ends_by_comparing_the_keys() {
 fn the_slot_identifies_the_restored_backup_after_keys_have_gone() {
     let [start, found] = blocks("Restoring");
     let (old, place) = (start_cluster(1, &[]), directory());
-    run(
-        &old,
-        place.path(),
-        "synod put a 1; synod put b 1; synod backup monday.snap",
-    );
+    run(&old, place.path(), "synod put a 1; synod put b 1; synod backup monday.snap");
     let checked = run(&old, place.path(), "synod inspect --check monday.snap");
     let mut new = Machines::new(place.path());
     new.start(&start, "monday.snap");
@@ -125,9 +121,7 @@ fn the_slot_identifies_the_restored_backup_after_keys_have_gone() {
         let number = |rest: &str| rest.split(',').next()?.parse().ok();
         text.split(before).skip(1).filter_map(number).collect()
     };
-    let [slot] = slots(&checked, "slot ")[..] else {
-        panic!("{checked}")
-    };
+    let [slot] = slots(&checked, "slot ")[..] else { panic!("{checked}") };
     assert_eq!(slots(&shown, "restored from slot "), [slot; 2], "{shown}");
 }
 
@@ -139,10 +133,7 @@ fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
     let mut new = Machines::new(place.path());
     new.start(start.split_once("&&").expect("two commands").1, "");
     let (is_done, shown) = outcome(&mut new.shell(1, &found, "monday.snap"));
-    assert!(
-        !is_done && shown.contains("empty") && !shown.contains("of 1 keys"),
-        "{shown}"
-    );
+    assert!(!is_done && shown.contains("empty") && !shown.contains("of 1 keys"), "{shown}");
 }
 
 #[test]
@@ -153,17 +144,11 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
         synod backup /backup/monday.snap
         synod del --prefix app/ --yes; synod del config/port; synod del other; synod put app/b new";
     run(&cluster, place.path(), before);
-    cluster.wait_for_line(&[
-        "user \"admin\" at 127.0.0.1:",
-        "asks to delete 3 keys that begin with \"app/\"",
-    ]);
+    cluster.wait_for_line(&["user \"admin\" at 127.0.0.1:", "asks to delete 3 keys that begin with \"app/\""]);
     run(&cluster, place.path(), &prefix);
     run(&cluster, place.path(), &single);
     let listed = run(&cluster, place.path(), "synod list --values '' 2>/dev/null");
-    assert_eq!(
-        listed,
-        "app/a\told\napp/b\tnew\napp/c\told\nconfig/port\told\nconfig/url\told\n"
-    );
+    assert_eq!(listed, "app/a\told\napp/b\tnew\napp/c\told\nconfig/port\told\nconfig/url\told\n");
 }
 
 #[test]
@@ -184,11 +169,7 @@ fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_w
     let (lost, empty, place) = (start_cluster(1, &[]), start_cluster(1, &[]), directory());
     let name = |year: u16| format!("synod-{year}0101T000000Z.snap");
     let take = |cluster, command: &str, year| {
-        run(
-            cluster,
-            place.path(),
-            &format!("{command}; synod backup {}", name(year)),
-        );
+        run(cluster, place.path(), &format!("{command}; synod backup {}", name(year)));
         place.path().join(name(year))
     };
     let cut = |file, length| {
@@ -228,27 +209,18 @@ fn a_scheduled_backup_is_dated_checked_and_shown_in_the_metrics() {
     let (cluster, place) = (start_cluster(1, &[]), directory());
     let last_backup = || {
         let (_, page) = support::http_get(cluster.debug_address(1), "/metrics", "localhost");
-        let value = page
-            .lines()
-            .find_map(|line| line.strip_prefix("synod_backup_timestamp_seconds "));
+        let value = page.lines().find_map(|line| line.strip_prefix("synod_backup_timestamp_seconds "));
         value.expect("the metric exists").parse::<u64>().expect("whole seconds")
     };
     // The node sends the whole snapshot, and the reader of the pipe is gone.
-    run(
-        &cluster,
-        place.path(),
-        "synod put key secret; mkfifo pipe; exec 3<>pipe 4>pipe 3<&-; ! synod backup - >&4",
-    );
+    run(&cluster, place.path(), "synod put key secret; mkfifo pipe; exec 3<>pipe 4>pipe 3<&-; ! synod backup - >&4");
     assert_eq!(last_backup(), 0, "a failed backup does not count");
 
     let take = take.replace("/usr/local/share/synod", concat!(env!("CARGO_MANIFEST_DIR"), "/dist"));
     run(&cluster, place.path(), &take);
     assert!(last_backup() > 1_700_000_000);
     let checked = run(&cluster, place.path(), &check);
-    assert!(
-        checked.contains(", taken 2") && checked.contains("clean") && !checked.contains("secret"),
-        "{checked}"
-    );
+    assert!(checked.contains(", taken 2") && checked.contains("clean") && !checked.contains("secret"), "{checked}");
 }
 
 #[test]

@@ -40,11 +40,7 @@ impl Prometheus {
         let program = std::env::var("PROMETHEUS").unwrap_or_else(|_| "prometheus".into());
         let process = Command::new(&program)
             .current_dir(directory.path())
-            .args([
-                "--config.file=prometheus.yml",
-                "--storage.tsdb.path=data",
-                "--log.level=warn",
-            ])
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=warn"])
             .arg(format!("--web.listen-address={address}"))
             .stdin(Stdio::null())
             .spawn();
@@ -63,10 +59,7 @@ impl Prometheus {
         stream.read_to_string(&mut response).ok()?;
         let (head, body) = response.split_once("\r\n\r\n")?;
         let answer: Value = serde_json::from_str(body).ok()?;
-        assert!(
-            answer["status"] == "success" || head.contains(" 503 "),
-            "{path}: {answer}"
-        );
+        assert!(answer["status"] == "success" || head.contains(" 503 "), "{path}: {answer}");
         answer.get("data").cloned()
     }
 
@@ -95,9 +88,7 @@ fn dashboard_queries() -> Vec<String> {
     let targets = panels.filter_map(|panel| panel["targets"].as_array()).flatten();
     let filled = |target: &Value| {
         let query = target["expr"].as_str().unwrap().to_owned();
-        VARIABLES
-            .into_iter()
-            .fold(query, |query, (name, value)| query.replace(name, value))
+        VARIABLES.into_iter().fold(query, |query, (name, value)| query.replace(name, value))
     };
     targets.map(filled).collect()
 }

@@ -24,9 +24,7 @@ use synod::wire::{Code, Frame, Record, body};
 use values::{ballot, bodies, frames, hex, incarnation, noop, records, roster, start_of_2};
 
 fn example<'a>(examples: &'a BTreeMap<&'static str, Example>, name: &str) -> &'a Example {
-    examples
-        .get(name)
-        .unwrap_or_else(|| panic!("the documents have no example {name}"))
+    examples.get(name).unwrap_or_else(|| panic!("the documents have no example {name}"))
 }
 
 #[test]
@@ -35,33 +33,17 @@ fn documented_frames_match_the_encoder() {
     for (name, request_id, expected) in frames() {
         let shown = example(&examples, name);
         let encoded = frame::encode_to_bytes(&expected, request_id);
-        assert_eq!(
-            hex(&shown.bytes),
-            hex(&encoded),
-            "{name}: the bytes should be the right ones"
-        );
+        assert_eq!(hex(&shown.bytes), hex(&encoded), "{name}: the bytes should be the right ones");
         let mut buffer = BytesMut::from(&shown.bytes[..]);
         let (header, body) = frame::next_frame(&mut buffer, FRAME_BYTES_MAX)
             .unwrap_or_else(|error| panic!("{name}: {error}"))
             .unwrap_or_else(|| panic!("{name}: bytes are missing"));
         assert!(buffer.is_empty(), "{name}: bytes are left over");
         let frame_type = FrameType::of(&expected);
-        assert_eq!(
-            header,
-            Header {
-                frame_type,
-                more: false,
-                request_id
-            },
-            "{name}"
-        );
+        assert_eq!(header, Header { frame_type, more: false, request_id }, "{name}");
         assert!(shown.caption.starts_with(expected.name()), "{name}: {}", shown.caption);
         if let Frame::Paxos(message) = &expected {
-            assert_eq!(
-                shown.caption,
-                message.to_string(),
-                "{name}: the caption is the message's Display"
-            );
+            assert_eq!(shown.caption, message.to_string(), "{name}: the caption is the message's Display");
         }
         assert_eq!(frame::decode(header, body), Ok(expected), "{name}");
     }
@@ -101,14 +83,8 @@ fn inspected(bytes: &[u8]) -> Vec<serde_json::Value> {
         .output()
         .expect("synod runs");
     let shown = String::from_utf8(inspect.stdout).expect("JSON is text");
-    assert!(
-        inspect.status.success(),
-        "{shown}{}",
-        String::from_utf8_lossy(&inspect.stderr)
-    );
-    let lines = shown
-        .lines()
-        .map(|line| serde_json::from_str(line).expect("a JSON object a line"));
+    assert!(inspect.status.success(), "{shown}{}", String::from_utf8_lossy(&inspect.stderr));
+    let lines = shown.lines().map(|line| serde_json::from_str(line).expect("a JSON object a line"));
     lines.collect()
 }
 
@@ -137,10 +113,7 @@ fn synod_inspect_shows_what_version_2_adds() {
     let hello = &shown("hello-version-2")[1];
     assert_eq!((&hello["protocol"], &hello["log_time_ms"]), (&2.into(), &61_250.into()));
     let client = &shown("hello-secret")[1];
-    assert!(
-        client["has_secret"] == true && !client.to_string().contains("syn_"),
-        "{client}"
-    );
+    assert!(client["has_secret"] == true && !client.to_string().contains("syn_"), "{client}");
     let batch = &shown("body-batch-2")[1];
     assert_eq!(batch["unix_ms"], 1_767_225_600_000u64);
     let txn = &batch["commands"][1];
@@ -153,23 +126,14 @@ fn synod_inspect_shows_what_version_2_adds() {
     assert_eq!(shown("reply-nodes")[1]["nodes"][1]["address"], "127.0.0.1:7002");
     let snapshot = shown("disk-snapshot-2");
     let part = |name: &str| snapshot.iter().find(|part| part["part"] == name).expect("it is shown");
-    assert_eq!(
-        (&part("SNAPSHOT")["clients"], &part("SNAPSHOT")["protocol"]),
-        (&1.into(), &2.into())
-    );
-    assert_eq!(
-        (&part("CLIENT")["low"], &part("KEY")["expires_ms"]),
-        (&3.into(), &91_001.into())
-    );
+    assert_eq!((&part("SNAPSHOT")["clients"], &part("SNAPSHOT")["protocol"]), (&1.into(), &2.into()));
+    assert_eq!((&part("CLIENT")["low"], &part("KEY")["expires_ms"]), (&3.into(), &91_001.into()));
     assert_eq!(part("KEPT_REPLY")["answers"][0]["answer"], "done");
 }
 
 /// The identity in the document, before the node's next start.
 fn identity() -> Identity {
-    let earlier = Start {
-        counter: 4,
-        token: 0x4444_4444_4444_4444,
-    };
+    let earlier = Start { counter: 4, token: 0x4444_4444_4444_4444 };
     Identity {
         format: 3,
         node: NodeId(2),
@@ -198,22 +162,12 @@ fn documented_disk_bytes_match_the_storage() {
     let examples = examples();
     let shown = |name| hex(&example(&examples, name).bytes);
     assert_eq!(shown("disk-identity"), hex(&identity().encode()));
-    let header = SegmentHeader {
-        format: 3,
-        segment: 1,
-        size: 0x10000,
-        log_id: identity().log_id,
-    }
-    .encode();
+    let header = SegmentHeader { format: 3, segment: 1, size: 0x10000, log_id: identity().log_id }.encode();
     assert_eq!(shown("disk-segment"), hex(&header));
 
     let options = Options::new(NodeId(2), "synod", 1);
     let (slot, ballot_1) = (Slot(9), ballot(1, 1));
-    let accepted = Record::Accepted {
-        slot,
-        ballot: ballot_1,
-        entry: noop(),
-    };
+    let accepted = Record::Accepted { slot, ballot: ballot_1, entry: noop() };
     let records = [Record::Promised(ballot(2, 3)), accepted];
     // Appending these records to an empty log creates the unit of the document …
     let disk = directory(&examples, &[]);
@@ -240,12 +194,7 @@ fn documented_disk_bytes_match_the_storage() {
 /// The state in the document: a session that has written one key.
 fn state_of_two_slots() -> State {
     let mut state = State::new();
-    let command = |opened, number, op| Command {
-        writer: SessionRef { id: 7, opened }.into(),
-        number,
-        low: number,
-        op,
-    };
+    let command = |opened, number, op| Command { writer: SessionRef { id: 7, opened }.into(), number, low: number, op };
     let put = Op::Put {
         key: Bytes::from_static(b"color"),
         value: Bytes::from_static(b"blue"),
@@ -253,12 +202,7 @@ fn state_of_two_slots() -> State {
         want_previous: false,
     };
     let mut applied = Vec::new();
-    state.apply(
-        Slot(1),
-        LogTime(61_000),
-        &[command(Slot::ZERO, 0, Op::Open)],
-        &mut applied,
-    );
+    state.apply(Slot(1), LogTime(61_000), &[command(Slot::ZERO, 0, Op::Open)], &mut applied);
     state.apply(Slot(2), LogTime(61_001), &[command(Slot(1), 1, put)], &mut applied);
     state
 }
@@ -300,13 +244,7 @@ fn every_documented_example_is_tested() {
     let names = frames().into_iter().map(|(name, ..)| name);
     let names = names.chain(bodies().into_iter().map(|(name, _)| name));
     let names = names.chain(records().into_iter().map(|(name, _)| name));
-    let on_disk = [
-        "disk-identity",
-        "disk-segment",
-        "disk-unit",
-        "disk-snapshot",
-        "disk-snapshot-2",
-    ];
+    let on_disk = ["disk-identity", "disk-segment", "disk-unit", "disk-snapshot", "disk-snapshot-2"];
     for name in names.chain(on_disk) {
         examples.remove(name);
     }
@@ -329,10 +267,7 @@ fn every_type_kind_and_code_is_documented() {
         let record = records().into_iter().find(|(_, record)| record.kind() == kind);
         let (_, record) = record.unwrap_or_else(|| panic!("no example of {kind:?}"));
         let row = format!("| {} | `{}` |", kind.byte(), record.name());
-        assert!(
-            FILE_FORMATS.lines().any(|line| line.starts_with(&row)),
-            "no row {row:?}"
-        );
+        assert!(FILE_FORMATS.lines().any(|line| line.starts_with(&row)), "no row {row:?}");
     }
     for code in Code::ALL {
         let class = if code.is_unknown() { "unknown" } else { "not done" };
@@ -372,9 +307,7 @@ fn documented_limits_and_cluster_id_match_the_code() {
 #[test]
 fn the_documented_client_program_works() {
     let blocks = DOCUMENT.split("```python example-program\n").skip(1);
-    let programs: Vec<&str> = blocks
-        .map(|block| block.split_once("```").expect("its end").0)
-        .collect();
+    let programs: Vec<&str> = blocks.map(|block| block.split_once("```").expect("its end").0).collect();
     assert_eq!(programs.len(), 2, "one at the top, one in the appendix");
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         eprintln!("skipped: there is no python3");
@@ -391,14 +324,8 @@ fn the_documented_client_program_works() {
             .expect("synod runs");
         assert!(upgrade.status.success(), "{upgrade:?}");
         let port = cluster.nodes.address(1).port().to_string();
-        let output = std::process::Command::new("python3")
-            .args(["-c", program, &port])
-            .output()
-            .expect("python3 runs");
-        let (stdout, stderr) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
+        let output = std::process::Command::new("python3").args(["-c", program, &port]).output().expect("python3 runs");
+        let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert_eq!((stdout.trim_end(), output.status.code()), ("blue", Some(0)), "{stderr}");
     }
 }

@@ -33,11 +33,7 @@ impl Filler {
         let value = bytes::Bytes::from(vec![fastrand::u8(..); self.value_bytes]);
         let action = |index| {
             let (key, value, ttl) = (format!("{group}/{index}").into(), value.clone(), Ttl::Never);
-            if is_delete {
-                Action::Del { key }
-            } else {
-                Action::Put { key, value, ttl }
-            }
+            if is_delete { Action::Del { key } } else { Action::Put { key, value, ttl } }
         };
         let then = (0..self.keys_per_group).map(action).collect();
         RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))
@@ -53,10 +49,7 @@ impl Filler {
         let (mut groups, until) = (0, now() + 4 * TIMEOUT);
         let group_bytes = self.keys_per_group * (160 + self.value_bytes);
         while now() < until {
-            assert!(
-                (groups * group_bytes) as u64 <= bytes_max,
-                "{groups} groups exceed the quota"
-            );
+            assert!((groups * group_bytes) as u64 <= bytes_max, "{groups} groups exceed the quota");
             match self.hasty.run(self.op(groups, false)).unwrap() {
                 End::Done(_) => groups += 1,
                 End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace) => {
@@ -156,19 +149,13 @@ fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
     let follower = cluster.wait_for_leader() % 3 + 1;
     let set = || redis_set(cluster.redis_address(follower), "second", &value);
     let error = set();
-    assert!(
-        error.starts_with("-OOM ") && error.contains("memory quota of n1"),
-        "{error}"
-    );
+    assert!(error.starts_with("-OOM ") && error.contains("memory quota of n1"), "{error}");
 
     let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
     assert!(metrics.contains("\nsynod_quota_bytes 1048576\n"), "{metrics}");
     assert!(metrics.contains("\nsynod_quota_used_bytes 921"), "{metrics}");
     let (doctor, upgrade) = (synod(&cluster, &["doctor"]), synod(&cluster, &["finish-upgrade"]));
-    assert!(
-        !doctor.status.success() && upgrade.status.success(),
-        "{doctor:?} {upgrade:?}"
-    );
+    assert!(!doctor.status.success() && upgrade.status.success(), "{doctor:?} {upgrade:?}");
     for text in [&doctor.stdout, &upgrade.stderr].map(|bytes| String::from_utf8_lossy(bytes)) {
         assert!(text.contains("87% of the"), "{text}");
     }
@@ -188,10 +175,7 @@ fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted()
     cluster.nodes.start_node(follower).unwrap();
     let is_known = |nodes: &LocalCluster| numbers(nodes, "quota_node") == [u64::from(follower); 3];
     assert!(cluster.wait_until(TIMEOUT, |nodes| {
-        is_known(nodes)
-            && numbers(nodes, "quota_bytes")
-                .iter()
-                .all(|bytes| *bytes < MEMORY_KIB << 10)
+        is_known(nodes) && numbers(nodes, "quota_bytes").iter().all(|bytes| *bytes < MEMORY_KIB << 10)
     }));
     // The clients stay with the follower. Their replies pass through it, so the writes cannot outrun it, however slow it is.
     let address = [cluster.address(follower).to_string()];

@@ -22,14 +22,8 @@ impl Redis {
 
     /// The first line of the reply.
     fn call(&mut self, words: &[&str]) -> String {
-        let bulks: String = words
-            .iter()
-            .map(|word| format!("${}\r\n{word}\r\n", word.len()))
-            .collect();
-        self.0
-            .get_mut()
-            .write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes())
-            .unwrap();
+        let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+        self.0.get_mut().write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes()).unwrap();
         self.reply()
     }
 
@@ -61,17 +55,7 @@ impl Redis {
 }
 
 fn start(quota: &str) -> TestCluster {
-    let mut cluster = start_cluster(
-        1,
-        &[
-            "--quota",
-            quota,
-            "--redis-listen",
-            REDIS_ADDRESS,
-            "--redis-timeout",
-            "40s",
-        ],
-    );
+    let mut cluster = start_cluster(1, &["--quota", quota, "--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s"]);
     cluster.wait_for_leader();
     cluster
 }
@@ -84,17 +68,10 @@ fn usage(nodes: &LocalCluster) -> Option<u64> {
 fn what_redis_allows_at_maxmemory_and_locks_work_at_the_quota_within_a_reserve() {
     let cluster = start("256KiB");
     let (mut redis, native) = (Redis::connect(&cluster), client(&cluster.addresses(), TIMEOUT));
-    let options = LockOptions {
-        ttl: Duration::from_secs(600),
-        ..LockOptions::default()
-    };
-    let Once::Held(job) = native.lock_once(b"nightly", &options).unwrap() else {
-        panic!("the lock is free")
-    };
+    let options = LockOptions { ttl: Duration::from_secs(600), ..LockOptions::default() };
+    let Once::Held(job) = native.lock_once(b"nightly", &options).unwrap() else { panic!("the lock is free") };
     redis.ask("XGROUP CREATE jobs workers 0 MKSTREAM");
-    redis.ask(&(0..100).fold("SADD set a b c".into(), |line: String, member| {
-        format!("{line} {member}")
-    }));
+    redis.ask(&(0..100).fold("SADD set a b c".into(), |line: String, member| format!("{line} {member}")));
     for bytes in [20_000, 1_000, 10] {
         redis.fill(&["XADD", "jobs", "*", "job", &"x".repeat(bytes)]);
     }
@@ -103,26 +80,16 @@ fn what_redis_allows_at_maxmemory_and_locks_work_at_the_quota_within_a_reserve()
     assert_eq!(redis.ask("RENAME set a-longer-name"), "+OK");
     assert_eq!(redis.ask("SMOVE a-longer-name other a"), ":1");
     assert_eq!(redis.transaction(&["SCARD other", "SMOVE a-longer-name third b"]), "*2");
-    assert!(
-        redis
-            .transaction(&["SMOVE a-longer-name fourth c", "SET k v"])
-            .starts_with("-OOM")
-    );
+    assert!(redis.transaction(&["SMOVE a-longer-name fourth c", "SET k v"]).starts_with("-OOM"));
     for (script, is_allowed) in [
-        (
-            "redis.call('xreadgroup', 'group', 'workers', 'w', 'count', 1, 'streams', 'jobs', '>')",
-            true,
-        ),
+        ("redis.call('xreadgroup', 'group', 'workers', 'w', 'count', 1, 'streams', 'jobs', '>')", true),
         ("redis.call('get', 'k') redis.call('rpush', 'l', 1)", false),
         ("redis.call('del', 'k') redis.call('rpush', 'l', 1)", true),
         ("#!lua\nredis.call('del', 'k') redis.call('rpush', 'l', 1)", false),
         ("#!lua flags=allow-oom\nredis.call('rpush', 'l', 1)", true),
     ] {
         let reply = redis.call(&["EVAL", script, "0"]);
-        assert!(
-            reply.starts_with(if is_allowed { "$-1" } else { "-OOM" }),
-            "{script}: {reply}"
-        );
+        assert!(reply.starts_with(if is_allowed { "$-1" } else { "-OOM" }), "{script}: {reply}");
     }
 
     // The reserve has 64 KiB, and scripts that add data get half of it.
@@ -179,10 +146,7 @@ fn a_command_that_consumes_more_than_the_log_can_keep_has_no_effect() {
         redis.transaction(&["GET text", "GET text", "GETSET text new"]),
         redis.transaction(&["GET text", "GET text", "SET text new GET"]),
     ] {
-        assert!(
-            reply.starts_with("-ERR nothing was done") && reply.contains("take fewer"),
-            "{reply}"
-        );
+        assert!(reply.starts_with("-ERR nothing was done") && reply.contains("take fewer"), "{reply}");
     }
     assert_eq!(redis.transaction(&["LRANGE jobs 0 -1", "EXPIRE jobs 600"]), "*2");
     assert_eq!(redis.ask("XREADGROUP GROUP readers r STREAMS events >"), "*1");

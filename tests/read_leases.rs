@@ -47,14 +47,8 @@ fn votes_alone_renew_a_read_lease_and_bind_their_acceptors() {
 
 #[test]
 fn a_read_lease_binds_a_quorum_under_lost_heartbeats_rivals_and_restarts() {
-    let faults = [
-        Fault::HeartbeatLoss,
-        Fault::Duel,
-        Fault::RestartAround,
-        Fault::CutOneWay,
-        Fault::ClockRate,
-        Fault::Shutdown,
-    ];
+    let faults =
+        [Fault::HeartbeatLoss, Fault::Duel, Fault::RestartAround, Fault::CutOneWay, Fault::ClockRate, Fault::Shutdown];
     let mut missing = Vec::from(faults);
     for seed in 1..100 {
         let report = sim::run(&options(seed, &faults), &Transcript::default());
@@ -69,16 +63,10 @@ fn a_read_lease_binds_a_quorum_under_lost_heartbeats_rivals_and_restarts() {
 
 #[test]
 fn the_checker_notices_a_read_lease_that_outlasts_its_grants() {
-    for (rule, fault) in [
-        ("lease-from-sending", Fault::LongDelay),
-        ("wait-for-leases", Fault::RestartAround),
-    ] {
+    for (rule, fault) in [("lease-from-sending", Fault::LongDelay), ("wait-for-leases", Fault::RestartAround)] {
         let violation = (1..20).find_map(|seed| {
             let rules = Rules::KEPT.without(rule).expect("a rule's name");
-            let options = Options {
-                rules,
-                ..options(seed, &[fault])
-            };
+            let options = Options { rules, ..options(seed, &[fault]) };
             sim::run(&options, &Transcript::default()).err()
         });
         let found = violation.map(|violation| violation.rule);

@@ -32,9 +32,7 @@ fn a_node_may_be_restarted_only_while_all_others_are_ready() {
     });
 
     assert!(cluster.kill_node(2));
-    cluster.wait_for("node 1 is named", |cluster| {
-        refuses(cluster, "--all --except 2,3", "not ready: node 1: it ")
-    });
+    cluster.wait_for("node 1 is named", |cluster| refuses(cluster, "--all --except 2,3", "not ready: node 1: it "));
     let address = cluster.debug_address(1);
     assert_eq!(ready(&cluster, &address.to_string()).0, 1);
     assert_eq!(ready(&cluster, &format!("--live {address}")).0, 0);

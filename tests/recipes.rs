@@ -23,10 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const PROGRAMS: [(&str, &str); 3] = [
     ("reload", "echo $(cat config.tsv)"),
     ("serve", "exec sleep 120"),
-    (
-        "report",
-        "echo run >>runs; until [ -e finish ]; do sleep 0.1; done; [ $(wc -l <runs) -gt 1 ]",
-    ),
+    ("report", "echo run >>runs; until [ -e finish ]; do sleep 0.1; done; [ $(wc -l <runs) -gt 1 ]"),
 ];
 
 #[derive(Clone, Copy)]
@@ -65,12 +62,7 @@ impl Scene {
             fs::write(&path, format!("#!/bin/sh\n{code}\n")).expect("written");
             fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("executable");
         }
-        Scene {
-            language,
-            cluster: start_cluster(3, &["--api-listen", API_ADDRESS]),
-            directory,
-            programs: Vec::new(),
-        }
+        Scene { language, cluster: start_cluster(3, &["--api-listen", API_ADDRESS]), directory, programs: Vec::new() }
     }
 
     /// Starts a recipe's program with its arguments, and returns its number.
@@ -226,11 +218,7 @@ fn discovery(language: Language) {
     scene.wait_until("the dead instance expires", |_| version("dies").is_none());
 
     assert_eq!(scene.run("discover"), "services/web/stays\tstays:80\n");
-    assert_eq!(
-        version("stays"),
-        registered,
-        "neither the failover nor a renewal changes the key"
-    );
+    assert_eq!(version("stays"), registered, "neither the failover nor a renewal changes the key");
     assert!(scene.is_running(stays));
 }
 
@@ -263,10 +251,7 @@ fn election(language: Language) {
         // `synod lock` may have ended the job before its next write. A job that was suspended would still try.
         let token = scene.numbers(first)[0][0].to_string();
         let resumed = scene.start_with("lead", &[("SYNOD_TOKEN", &token)]);
-        assert_eq!(
-            (scene.wait_for_exit(resumed), scene.output(resumed)),
-            (Some(1), String::new())
-        );
+        assert_eq!((scene.wait_for_exit(resumed), scene.output(resumed)), (Some(1), String::new()));
     }
 
     scene.signal(second, Signal::KILL);
@@ -294,19 +279,13 @@ fn job_that_runs_once(language: Language) {
     codes.sort_unstable();
     assert_eq!(codes, [Some(0), Some(0), Some(1)]);
     scene.run("nightly");
-    assert_eq!(
-        runs(&scene),
-        2,
-        "one run has failed and one has succeeded; a late machine adds none"
-    );
+    assert_eq!(runs(&scene), 2, "one run has failed and one has succeeded; a late machine adds none");
 }
 
 #[test]
 fn the_scenarios_run_every_block_of_the_page() {
     let started = ["publish", "configure", "register", "discover", "campaign", "nightly"];
-    let started = started
-        .iter()
-        .flat_map(|name| [format!("{name}.sh"), format!("{name}.py")]);
+    let started = started.iter().flat_map(|name| [format!("{name}.sh"), format!("{name}.py")]);
     let mut expected: Vec<String> = started.chain(["lead.sh".into(), "synod.py".into()]).collect();
     expected.sort();
     assert_eq!(blocks().into_keys().collect::<Vec<_>>(), expected);

@@ -86,10 +86,7 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     let began = now();
     let replies = at_leader.talk("SET k v EX 100 | GET k | TTL k");
     let ttl: u64 = replies.strip_prefix("+OK $1 v :").expect(&replies).parse().unwrap();
-    assert!(
-        (100 - began.elapsed().as_secs_f64().round() as u64..=100).contains(&ttl),
-        "{ttl}"
-    );
+    assert!((100 - began.elapsed().as_secs_f64().round() as u64..=100).contains(&ttl), "{ttl}");
     let replies = client.talk("GET k | RENAME k l | MULTI | APPEND l w | GET l | EXEC | DBSIZE");
     assert_eq!(replies, "$1 v +OK +OK +QUEUED +QUEUED *2 :2 $2 vw :1");
     assert_eq!(at_leader.talk("WATCH l"), "+OK");
@@ -98,15 +95,9 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     // A command that is refused for its size does not stop those behind it.
     let replies = client
         .talk("SETRANGE a 1048575 x | MULTI | BITOP NOT b a | BITOP NOT c a | BITOP NOT d a | EXEC | DEL a b | GET l");
-    assert!(
-        replies.contains("-ERR nothing was done: its changes exceed") && replies.ends_with(":1 $1 x"),
-        "{replies}"
-    );
+    assert!(replies.contains("-ERR nothing was done: its changes exceed") && replies.ends_with(":1 $1 x"), "{replies}");
     let facts = client.talk("INFO replication | CLIENT LIST");
-    assert!(
-        facts.contains("role:master") && facts.contains("addr=127.0.0.1:"),
-        "{facts}"
-    );
+    assert!(facts.contains("role:master") && facts.contains("addr=127.0.0.1:"), "{facts}");
 
     for number in 1..=300 {
         if number == 100 {
@@ -118,14 +109,11 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
 
 #[test]
 fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
-    let mut cluster = start_cluster(
-        3,
-        &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT, &["--redis-timeout", "5s"]].concat(),
-    );
+    let mut cluster =
+        start_cluster(3, &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT, &["--redis-timeout", "5s"]].concat());
     let addresses = [cluster.redis_address(1), cluster.sentinel_address(1)];
     let mut idle = addresses.map(Redis::connect);
-    idle.iter_mut()
-        .for_each(|client| assert_eq!(client.talk("PING"), "+PONG"));
+    idle.iter_mut().for_each(|client| assert_eq!(client.talk("PING"), "+PONG"));
     for id in [2, 3] {
         cluster.kill_node(id);
     }
@@ -177,10 +165,7 @@ fn all_sentinel_ports_name_the_leader_and_announce_its_successor() {
         };
         // A node that shuts down also tells its own subscribers.
         let ids = cluster.ids().into_iter();
-        let subscribers: Vec<_> = ids
-            .filter(|id| *id != leader || signal == Signal::TERM)
-            .map(subscribe)
-            .collect();
+        let subscribers: Vec<_> = ids.filter(|id| *id != leader || signal == Signal::TERM).map(subscribe).collect();
         let from = format!("synod 127.0.0.1 {} 127.0.0.1 ", cluster.redis_address(leader).port());
         if signal == Signal::KILL {
             cluster.kill_node(leader);
@@ -190,9 +175,7 @@ fn all_sentinel_ports_name_the_leader_and_announce_its_successor() {
         }
         for subscriber in subscribers {
             let mut lines = subscriber.lines().map(Result::unwrap);
-            let port = lines
-                .find_map(|line| Some(line.strip_prefix(&from)?.to_owned()))
-                .unwrap();
+            let port = lines.find_map(|line| Some(line.strip_prefix(&from)?.to_owned())).unwrap();
             let mut client = Redis::connect(format!("127.0.0.1:{port}").parse().unwrap());
             assert_eq!(client.talk("PING"), "+PONG");
         }
@@ -208,9 +191,7 @@ fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(1));
     let value = "v".repeat(256);
-    let requests: Vec<String> = (0..COMMANDS)
-        .map(|number| format!("SET k{} {value}\r\n", number % 999))
-        .collect();
+    let requests: Vec<String> = (0..COMMANDS).map(|number| format!("SET k{} {value}\r\n", number % 999)).collect();
     assert!(client.exchange(&requests.concat()) == b"+OK\r\n".repeat(COMMANDS));
     let replies = client.exchange(&"GET k7\r\n".repeat(COMMANDS));
     assert!(replies == format!("$256\r\n{value}\r\n").repeat(COMMANDS).as_bytes());
@@ -222,10 +203,7 @@ fn a_pipeline_outlasts_its_leader_and_each_command_runs_once() {
     let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
     let leader = cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(leader % 3 + 1));
-    client
-        .0
-        .write_all("INCR n\r\n".repeat(COMMANDS as usize).as_bytes())
-        .unwrap();
+    client.0.write_all("INCR n\r\n".repeat(COMMANDS as usize).as_bytes()).unwrap();
     let (mut replies, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
     let expected: String = (1..=COMMANDS).map(|number| format!(":{number}\r\n")).collect();
     while replies.len() < expected.len() {
@@ -236,11 +214,7 @@ fn a_pipeline_outlasts_its_leader_and_each_command_runs_once() {
         }
         replies.extend_from_slice(&buffer[..count]);
     }
-    assert!(
-        replies == expected.as_bytes(),
-        "{}",
-        String::from_utf8_lossy(&replies[replies.len() - 500..])
-    );
+    assert!(replies == expected.as_bytes(), "{}", String::from_utf8_lossy(&replies[replies.len() - 500..]));
 }
 
 #[test]
@@ -297,10 +271,7 @@ fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
     client.send(&"GET k\r\n".repeat(COMMANDS));
     Redis::connect(cluster.nodes.redis_address(1)).wait_for("INFO errorstats", "NOTDONE");
     let replies = client.exchange("");
-    let (value, refusal) = (
-        &b"$1048576\r\n"[..],
-        &b"-NOTDONE too many replies are unread, nothing was done\r\n"[..],
-    );
+    let (value, refusal) = (&b"$1048576\r\n"[..], &b"-NOTDONE too many replies are unread, nothing was done\r\n"[..]);
     // Nothing was read before the first refusal, so the system has some replies, and the node the rest.
     let values = replies.len() / (1 << 20);
     assert!((64..COMMANDS).contains(&values), "{values} values");
@@ -319,10 +290,7 @@ fn without_a_majority_every_command_has_an_answer_and_the_connection_stays() {
     }
     // The leader does not know yet that it is alone.
     let reply = client.talk("SET k w");
-    assert!(
-        reply.starts_with("-UNCERTAIN ") || reply.starts_with("-LOADING "),
-        "{reply}"
-    );
+    assert!(reply.starts_with("-UNCERTAIN ") || reply.starts_with("-LOADING "), "{reply}");
     cluster.wait_for("it steps down", |nodes| nodes.leader().is_none());
     let replies = client.talk("GET k | GET k | PING | INCR n");
     let loading = "-LOADING the node cannot reach a majority, nothing was done";
@@ -352,13 +320,7 @@ fn subscribers_at_every_node_see_changes_of_keys() {
     let change = |key, event| {
         message(&format!("__keyspace@0__:{key}"), event) + &message(&format!("__keyevent@0__:{event}"), key)
     };
-    let expected = [
-        change("a", "set"),
-        change("a", "del"),
-        change("b", "set"),
-        change("b", "expired"),
-    ]
-    .concat();
+    let expected = [change("a", "set"), change("a", "del"), change("b", "set"), change("b", "expired")].concat();
     assert_eq!(subscriber.read(expected.len()), expected);
 }
 
@@ -388,18 +350,8 @@ fn a_web_page_reaches_no_command() {
 #[test]
 fn the_documentation_has_a_row_for_every_command() {
     let pages = [include_str!("../docs/redis.md"), include_str!("../docs/redis-types.md")];
-    let tables = pages.map(|page| {
-        page.split_once("\n## Commands\n")
-            .unwrap()
-            .1
-            .split_once("\n## ")
-            .unwrap()
-            .0
-    });
-    let rows = tables
-        .iter()
-        .flat_map(|table| table.lines())
-        .filter(|line| line.starts_with('|'));
+    let tables = pages.map(|page| page.split_once("\n## Commands\n").unwrap().1.split_once("\n## ").unwrap().0);
+    let rows = tables.iter().flat_map(|table| table.lines()).filter(|line| line.starts_with('|'));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     let documented: BTreeSet<String> = quoted.map(str::to_lowercase).collect();
     let known: BTreeSet<String> = table::descriptions()

@@ -30,10 +30,7 @@ fn whenever_a_simulated_cluster_stops_its_acknowledged_writes_are_salvaged() {
             break;
         }
         eprintln!("seed {seed}");
-        let options = Options {
-            fault_duration: Duration::from_secs(10),
-            ..Options::new(seed)
-        };
+        let options = Options { fault_duration: Duration::from_secs(10), ..Options::new(seed) };
         total += &sim::salvage::run(&options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
     let counts = EVENTS.map(|event| (event, total.marked(event)));
@@ -54,9 +51,7 @@ fn synod(place: &Path, line: &str) -> (i32, String, String) {
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = fs::read_dir(directory).expect("it is there");
     let paths = entries.map(|entry| entry.expect("it can be listed").path());
-    paths
-        .map(|path| (path.clone(), fs::read(path).expect("it can be read")))
-        .collect()
+    paths.map(|path| (path.clone(), fs::read(path).expect("it can be read"))).collect()
 }
 
 #[test]
@@ -77,27 +72,18 @@ fn the_last_acknowledged_write_is_salvaged_from_each_directory_that_voted_for_it
             code == 0 && report.starts_with(&format!("n{id}: configuration 1, chosen up to slot ")),
             "{report}{warnings}"
         );
-        let missing = format!(
-            "read 1 of 3 voters. Writes that only n{} and n3 stored are missing",
-            3 - id
-        );
+        let missing = format!("read 1 of 3 voters. Writes that only n{} and n3 stored are missing", 3 - id);
         assert!(warnings.contains(&missing), "{warnings}");
         let (_, exported, _) = synod(place, &format!("export --backup {id}.snap --key last"));
         assert_eq!(exported, "{\"key\":\"last\",\"value\":\"precious\"}\n");
     }
     let (_, report, warnings) = synod(place, "--output json salvage both.snap --data-dir 1 --data-dir 2");
     let report: Value = serde_json::from_str(&report).unwrap_or_else(|_| panic!("{warnings}"));
-    assert!(
-        report["complete"] == true && report["keys"] == 2 && report["taken"].is_string(),
-        "{report}"
-    );
+    assert!(report["complete"] == true && report["keys"] == 2 && report["taken"].is_string(), "{report}");
 
     let last = &report["slot"];
     let (code, _, warnings) = synod(place, &format!("salvage skipped.snap --data-dir 1 --skip {last}"));
-    assert!(
-        code == 0 && warnings.contains(&format!("slot {last} was skipped")),
-        "{warnings}"
-    );
+    assert!(code == 0 && warnings.contains(&format!("slot {last} was skipped")), "{warnings}");
     for (line, expected, part) in [
         ("1.snap --data-dir 1", 3, "--force replaces it"),
         ("1/new.snap --data-dir 1", 3, "1 must not change"),
@@ -115,9 +101,6 @@ fn the_last_acknowledged_write_is_salvaged_from_each_directory_that_voted_for_it
     bytes[4096 + 50] ^= 1; // in the first record
     fs::write(&segment, bytes).expect("it can be written");
     let (code, _, error) = synod(place, "salvage new.snap --data-dir 2 --data-dir 1");
-    assert!(
-        code == 6 && error.contains("1/wal-0000000001.log is damaged at offset"),
-        "{error}"
-    );
+    assert!(code == 6 && error.contains("1/wal-0000000001.log is damaged at offset"), "{error}");
     assert!(!place.join("new.snap").exists() && !place.join("new.snap.tmp").exists());
 }

@@ -48,39 +48,23 @@ fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
     assert_eq!(synod(&cluster, &["list", "c/", "--values"], 3), rows);
     assert_eq!(synod(&cluster, &["list", "c/", "--values", "--limit", "3"], 3), rows);
     let json = synod(&cluster, &["--output", "json", "list", "c/", "--values"], 1);
-    assert!(
-        json[0].contains(r#"{"key":"c/b","type":"hash","version":2,"#),
-        "{json:?}"
-    );
+    assert!(json[0].contains(r#"{"key":"c/b","type":"hash","version":2,"#), "{json:?}");
     let changes = [1, 2, 3].map(|revision| format!("{revision}\tput\t{}", rows[revision - 1]));
     assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--initial"], 3), changes);
     assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--from", "0"], 3), changes);
     let json = [r#"{"revision":2,"change":"put","key":"c/b","value":"","type":"hash"}"#];
-    assert_eq!(
-        synod(&cluster, &["--output", "json", "watch", "c/b", "--from", "0"], 1),
-        json
-    );
+    assert_eq!(synod(&cluster, &["--output", "json", "watch", "c/b", "--from", "0"], 1), json);
     let hook = "echo $SYNOD_TYPE:$SYNOD_VALUE; test $SYNOD_KEY != c/c";
     assert_eq!(
-        synod(
-            &cluster,
-            &["watch", "--prefix", "c/", "--initial", "--", "sh", "-c", hook],
-            3
-        ),
+        synod(&cluster, &["watch", "--prefix", "c/", "--initial", "--", "sh", "-c", hook], 3),
         ["string:", "hash:", "string:\x01\x01"]
     );
 
     let debug = |line, count| talk(cluster.debug_address(1), line, count);
-    let entries = [
-        r#"entry "c/a" value="" version=1 created=1"#,
-        r#"entry "c/b" type=hash version=2 created=2"#,
-    ];
+    let entries = [r#"entry "c/a" value="" version=1 created=1"#, r#"entry "c/b" type=hash version=2 created=2"#];
     assert_eq!(debug("list c/ --values\n", 2), entries);
     assert!(debug("json list c/ --values\n", 1)[0].contains(r#"{"key":"c/b","type":"hash","#));
-    assert_eq!(
-        debug("watch c/b --from 0\n", 1),
-        [r#"put "c/b" value="" revision=2 type=hash"#]
-    );
+    assert_eq!(debug("watch c/b --from 0\n", 1), [r#"put "c/b" value="" revision=2 type=hash"#]);
     assert_eq!(debug("json watch c/b --from 0\n", 1), json);
 
     let string = |value: &'static str| TypedValue::String(value.into());
@@ -112,11 +96,7 @@ fn version_zero_means_absent() {
         let txn = Txn::when([Condition { key, test }]).then([Action::put("c", "v")]);
         assert_eq!(client.txn(txn).unwrap().held, is_new);
 
-        let answer = if is_new {
-            r#""answer":"written""#
-        } else {
-            r#""answer":"cas_failed""#
-        };
+        let answer = if is_new { r#""answer":"written""# } else { r#""answer":"cas_failed""# };
         for line in ["cas d --version 0 v", "cas e --version 0 v --ttl 1h"] {
             let words: Vec<&str> = ["--output", "json"].into_iter().chain(line.split(' ')).collect();
             assert!(synod(&cluster, &words, 1)[0].contains(answer), "{line}");
@@ -142,22 +122,13 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
         value: "v".into(),
         want_previous: false,
     };
-    let (client, valid_until) = (
-        SessionRef {
-            id: 1,
-            opened: Slot::ZERO,
-        },
-        LogTime(nodes.log_time.0 + 60_000),
-    );
+    let (client, valid_until) = (SessionRef { id: 1, opened: Slot::ZERO }, LogTime(nodes.log_time.0 + 60_000));
     let once = |op| RequestOp::WriteOnce { valid_until, op };
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
         assert!(matches!(answer(client, 1, once(op)), Ok(Answer::Written { .. })));
     }
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
-        assert!(matches!(
-            answer(client, 2, once(op)),
-            Ok(Answer::CasFailed { current: Some(_) })
-        ));
+        assert!(matches!(answer(client, 2, once(op)), Ok(Answer::CasFailed { current: Some(_) })));
     }
     // An older node proposes a retry as the cas that it is.
     assert_eq!(answer(client, 2, once(cas("g", 1))), Err(Code::NumberReused));
@@ -166,9 +137,6 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
         panic!("no session");
     };
     let mut in_session = |number| answer(SessionRef { opened, ..client }, number, RequestOp::Write(cas("h", 0)));
-    assert!(matches!(
-        [1, 1].map(&mut in_session),
-        [Ok(Answer::Written { .. }), Ok(Answer::Written { .. })]
-    ));
+    assert!(matches!([1, 1].map(&mut in_session), [Ok(Answer::Written { .. }), Ok(Answer::Written { .. })]));
     assert!(matches!(in_session(2), Ok(Answer::CasFailed { current: Some(_) })));
 }

@@ -15,27 +15,17 @@ fn golden_scripts_match_their_recorded_output() {
     let mut differing = 0;
     for path in scripts().into_iter().filter(|path| name(path).contains(&wanted)) {
         let recorded = std::fs::read_to_string(&path).expect("a script can be read");
-        assert!(
-            recorded.starts_with("# "),
-            "{}: begins with its property, as a comment",
-            name(&path)
-        );
+        assert!(recorded.starts_with("# "), "{}: begins with its property, as a comment", name(&path));
         let played = play(&path, &recorded);
         if records {
             std::fs::write(&path, &played).expect("a script can be written");
         } else if played != recorded {
             differing += 1;
-            eprintln!(
-                "{} plays otherwise than recorded (-: recorded, +: played now):\n",
-                path.display()
-            );
+            eprintln!("{} plays otherwise than recorded (-: recorded, +: played now):\n", path.display());
             eprintln!("{}", diff(&recorded, &played));
         }
     }
-    assert_eq!(
-        differing, 0,
-        "scripts differ; if that is meant, record them: make scripts"
-    );
+    assert_eq!(differing, 0, "scripts differ; if that is meant, record them: make scripts");
 }
 
 /// The scenarios, and the playground's exercises and solutions.
@@ -82,11 +72,8 @@ fn diff(old: &str, new: &str) -> String {
     let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {
         for j in (0..new.len()).rev() {
-            common[i][j] = if old[i] == new[j] {
-                common[i + 1][j + 1] + 1
-            } else {
-                common[i + 1][j].max(common[i][j + 1])
-            };
+            common[i][j] =
+                if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
         }
     }
     let (mut i, mut j, mut lines) = (0, 0, Vec::new());

@@ -36,15 +36,9 @@ fn lines_of_standard_input_run_like_command_lines() {
     let lines = "\u{feff}put 'a key' \"a  value\"\r\n\n# nothing\nsynod get 'a key' # all of it\nincr n 2\nincr n";
     assert_eq!(run(&[], lines), done("OK 1\na  value\n2\n3\n"));
     // A process of its own has the flags of the shell, and a line can override them.
-    assert_eq!(
-        run(&["--output", "json"], "list --output text\nget n --output text"),
-        done("a key\nn\n3\n")
-    );
+    assert_eq!(run(&["--output", "json"], "list --output text\nget n --output text"), done("a key\nn\n3\n"));
     let (_, stdout, _) = run(&["--output", "json"], "list --count\nget n");
-    assert!(
-        stdout.lines().count() == 2 && stdout.lines().all(|line| line.starts_with('{')),
-        "{stdout}"
-    );
+    assert!(stdout.lines().count() == 2 && stdout.lines().all(|line| line.starts_with('{')), "{stdout}");
     assert_eq!(run(&[], "put a 1\nexit\nput a 2\n").1.lines().count(), 1);
     assert_eq!(run(&[], "help ttl\n").0, Some(0));
 
@@ -61,18 +55,11 @@ fn lines_of_standard_input_run_like_command_lines() {
         ("shell\n", 2, "cannot run in this shell"),
         ("cluster --nodes 1\n", 2, "cannot run in this shell"),
         ("del --prefix a\n", 2, "--yes"),
-        (
-            "--endpoints=127.0.0.1:1\nget n --endpoints 127.0.0.1:1 --timeout 100ms\n",
-            5,
-            "are the nodes up?",
-        ),
+        ("--endpoints=127.0.0.1:1\nget n --endpoints 127.0.0.1:1 --timeout 100ms\n", 5, "are the nodes up?"),
     ] {
         let (ended, _, stderr) = run(&[], lines);
         assert_eq!(ended, Some(code), "{lines}{stderr}");
-        assert!(
-            stderr.contains(part) && stderr.is_empty() == part.is_empty(),
-            "{lines}{stderr}"
-        );
+        assert!(stderr.contains(part) && stderr.is_empty() == part.is_empty(), "{lines}{stderr}");
     }
     assert_eq!(run(&[], "get none").0, Some(1), "nothing was written");
 
@@ -119,10 +106,7 @@ fn lines_of_standard_input_run_like_command_lines() {
         ("cas f --old=\"@\\x61\" b".into(), "b", ""),
     ] {
         let (_, _, stderr) = run(&[], &line);
-        assert!(
-            stderr.contains(message) && stderr.is_empty() == message.is_empty(),
-            "{line}: {stderr}"
-        );
+        assert!(stderr.contains(message) && stderr.is_empty() == message.is_empty(), "{line}: {stderr}");
         assert_eq!(run(&[], "get f --raw"), done(value), "{line}");
     }
 }
@@ -156,12 +140,7 @@ impl Terminal {
                 let _ = sender.send(bytes[..count].to_vec());
             }
         });
-        let mut terminal = Terminal {
-            child,
-            output,
-            seen: String::new(),
-            directory,
-        };
+        let mut terminal = Terminal { child, output, seen: String::new(), directory };
         terminal.expect(&[PROMPT]);
         terminal
     }
@@ -216,17 +195,11 @@ fn the_prompt_completes_keys_and_survives_ctrl_c() {
     terminal.send("\x03", &[PROMPT]);
     terminal.send("get k\r", &["secret", PROMPT]);
 
-    terminal.send(
-        "put colour red --if-absent\r",
-        &["not written: the key exists, with version 1", PROMPT],
-    );
+    terminal.send("put colour red --if-absent\r", &["not written: the key exists, with version 1", PROMPT]);
     terminal.send("del --prefix co\r", &["\"colour\"", "[y/N]"]);
     terminal.send("n\r", &["nothing was removed", PROMPT]);
     let history = terminal.exit();
-    assert!(
-        history.contains("get colour") && !history.contains("secret"),
-        "{history}"
-    );
+    assert!(history.contains("get colour") && !history.contains("secret"), "{history}");
 }
 
 #[test]
@@ -241,16 +214,10 @@ fn pasted_lines_are_one_command_each_with_and_without_bracketed_paste() {
         let lines = "txn - <<END\rif n = 5\rdel precious\rEND";
         terminal.send(&paste(lines), &["did not hold", PROMPT]);
         // Without <<END, the lines up to Ctrl-D are the input.
-        terminal.send(
-            &(paste("txn -\rif n = 5\rdel precious") + "\x04"),
-            &["did not hold", PROMPT],
-        );
+        terminal.send(&(paste("txn -\rif n = 5\rdel precious") + "\x04"), &["did not hold", PROMPT]);
         terminal.send(&paste("if n = 5\rdel precious"), &["unrecognized", PROMPT]);
         terminal.send("get precious\r", &["kept", PROMPT]);
     }
     let history = terminal.exit();
-    assert!(
-        history.contains("\nincr n 300\n") && !history.contains("secret"),
-        "{history}"
-    );
+    assert!(history.contains("\nincr n 300\n") && !history.contains("secret"), "{history}");
 }

@@ -7,11 +7,7 @@ use synod::sim::prng::Prng;
 use synod::sim::shrink::{Budget, shrink_by};
 use synod::sim::{Options, Report, Transcript, Violation, attempt};
 
-const BUDGET: Budget = Budget {
-    runs: 600,
-    events: 8_000_000,
-    nodes_min: 1,
-};
+const BUDGET: Budget = Budget { runs: 600, events: 8_000_000, nodes_min: 1 };
 
 /// Reports a harmless run as a failure if it has faults 2 and 5, and an operation with the number 3.
 fn strict(options: &Options, transcript: &Transcript) -> Result<Report, Violation> {
@@ -19,10 +15,7 @@ fn strict(options: &Options, transcript: &Transcript) -> Result<Report, Violatio
     let summary = transcript.summary();
     let has = |number| summary.faults.contains(&number);
     match has(2) && has(5) && summary.ops.iter().any(|id| id.number == 3) {
-        true => Err(Violation {
-            rule: "two",
-            text: "as the test has it".into(),
-        }),
+        true => Err(Violation { rule: "two", text: "as the test has it".into() }),
         false => Ok(report),
     }
 }
@@ -30,10 +23,7 @@ fn strict(options: &Options, transcript: &Transcript) -> Result<Report, Violatio
 #[test]
 #[ignore = "part of `make lessons`"]
 fn a_failure_of_two_faults_and_one_operation_keeps_only_these() {
-    let mut short = (1..50).map(|seed| Options {
-        fault_duration: Duration::from_secs(5),
-        ..Options::new(seed)
-    });
+    let mut short = (1..50).map(|seed| Options { fault_duration: Duration::from_secs(5), ..Options::new(seed) });
     let options = short.find(|options| Plan::draw(options, Prng::new(options.seed)).faults.len() > 20);
     let options = options.expect("a seed with many faults");
     eprintln!("{}", options.command());

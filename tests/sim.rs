@@ -60,9 +60,7 @@ const EVENTS: &[&str] = &[
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
-    let seeds = soak
-        .as_ref()
-        .map_or(5, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let seeds = soak.as_ref().map_or(5, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
     for seed in (1..=seeds).chain(fresh..fresh + 2) {
@@ -78,11 +76,7 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         }
         total += &run(&Options::new(seed)).counts;
     }
-    assert!(
-        missing(&total).is_empty(),
-        "these never happened: {:?}",
-        missing(&total)
-    );
+    assert!(missing(&total).is_empty(), "these never happened: {:?}", missing(&total));
 }
 
 /// `make soak` runs ten times its seeds.
@@ -109,13 +103,7 @@ fn no_store_is_founded_without_an_init_of_its_own() {
 /// begins at a seed that does.
 #[test]
 fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
-    let faults = [
-        Fault::Partition,
-        Fault::CutBothWays,
-        Fault::Kill,
-        Fault::Duel,
-        Fault::Loss,
-    ];
+    let faults = [Fault::Partition, Fault::CutBothWays, Fault::Kill, Fault::Duel, Fault::Loss];
     let options = |seed| Options {
         faults: faults.into_iter().fold(FaultSet::NONE, FaultSet::with),
         fault_duration: Duration::from_secs(8),
@@ -127,10 +115,7 @@ fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
         ..Options::new(seed)
     };
     let seed = (282..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
-    eprintln!(
-        "the search for a void entry should begin at seed {}",
-        seed.expect("no entry was void")
-    );
+    eprintln!("the search for a void entry should begin at seed {}", seed.expect("no entry was void"));
 }
 
 /// The search begins at a seed that shows it.
@@ -222,10 +207,7 @@ fn without_faults_every_operation_is_done() {
         assert!(report.counts.marked("Redis replies") > 300, "seed {seed}");
         assert!(report.counts.marked("HTTP answers repeated") > 0, "seed {seed}");
         assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
-        assert!(
-            Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0),
-            "seed {seed}"
-        );
+        assert!(Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0), "seed {seed}");
     }
 }
 
@@ -269,13 +251,9 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
             .min_by_key(|(operations, options)| (options.size(), *operations))
             .unwrap_or_else(|| panic!("{name} is broken, and no seed shows it"));
         let found = sim::attempt(&failed, &Transcript::default()).expect_err("it failed");
-        let budget = Budget {
-            runs: 300,
-            ..Budget::default()
-        };
-        let shrunk: Vec<_> = (0..times)
-            .map(|_| shrink(&failed, budget, &mut |_| ()).expect("it fails again"))
-            .collect();
+        let budget = Budget { runs: 300, ..Budget::default() };
+        let shrunk: Vec<_> =
+            (0..times).map(|_| shrink(&failed, budget, &mut |_| ()).expect("it fails again")).collect();
         let smallest = &shrunk[0];
         eprintln!("{name}: {}", smallest.options.command());
         let (violation, happened) = (&smallest.violation, smallest.transcript.summary());
@@ -286,10 +264,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
         let replayed = sim::attempt(&smallest.options, &Transcript::default()).expect_err("it fails");
         assert_eq!(&replayed, violation, "{name}");
         for again in &shrunk {
-            assert_eq!(
-                (again.options.command(), again.mermaid()),
-                (smallest.options.command(), smallest.mermaid())
-            );
+            assert_eq!((again.options.command(), again.mermaid()), (smallest.options.command(), smallest.mermaid()));
         }
     }
 }
@@ -322,10 +297,7 @@ fn every_lesson_has_a_smallest_run_and_a_diagram() {
             let story = lesson.story(&smallest, true, false);
             // A question mark would stand for a name that no step has given a value.
             let mut notes = story.lines().filter(|line| line.trim_start().starts_with('^'));
-            assert!(
-                story.lines().count() < 30 && !notes.any(|note| note.contains('?')),
-                "{story}"
-            );
+            assert!(story.lines().count() < 30 && !notes.any(|note| note.contains('?')), "{story}");
             let page = page(&[(lesson, smallest)]);
             assert!(page.contains("```mermaid\nsequenceDiagram"), "{name}: {page}");
         }

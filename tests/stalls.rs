@@ -85,9 +85,7 @@ fn with_a_longer_timeout_every_kind_of_command_outlasts_a_stall_of_the_majority(
 #[test]
 fn a_stall_that_outlasts_the_timeout_ends_commands_and_closes_the_port() {
     let (mut cluster, [leader, alone, other]) = started(0, 10 * SECOND);
-    [leader, other]
-        .into_iter()
-        .for_each(|node| cluster.pause(node, 20 * SECOND));
+    [leader, other].into_iter().for_each(|node| cluster.pause(node, 20 * SECOND));
     let sockets = ["INCR zn", "GET zn"].map(|line| redis(&mut cluster, alone, line));
     cluster.run_for(9 * SECOND);
     assert_eq!(sockets.map(|socket| replies(&mut cluster, socket)), ["", ""]);

@@ -42,11 +42,7 @@ impl Writer {
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
-        Writer {
-            is_over,
-            written,
-            thread,
-        }
+        Writer { is_over, written, thread }
     }
 
     /// Stops it after one more write.
@@ -77,16 +73,10 @@ impl Change {
         let cluster = start_cluster(3, &[]);
         let directory = tempfile::tempdir().expect("a directory");
         let members = cluster.nodes.ids().into_iter();
-        let members: Vec<String> = members
-            .map(|id| format!("{id}={}", cluster.nodes.address(id)))
-            .collect();
+        let members: Vec<String> = members.map(|id| format!("{id}={}", cluster.nodes.address(id))).collect();
         let list = members.join(",").parse().expect("a list");
         let folder = Folder::create(&directory.path().join("certs"), "synod", list, today()).expect("certificates");
-        Change {
-            cluster,
-            folder,
-            directory,
-        }
+        Change { cluster, folder, directory }
     }
 
     /// How this user connects.
@@ -98,11 +88,7 @@ impl Change {
     /// Restarts one node after the other with certificates and these flags.
     fn restart(&mut self, flags: &[&str]) {
         let node = format!("{}/certs/node-{{id}}", self.directory.path().display());
-        let files = [
-            ("--tls-ca", "ca.crt"),
-            ("--tls-cert", "tls.crt"),
-            ("--tls-key", "tls.key"),
-        ];
+        let files = [("--tls-ca", "ca.crt"), ("--tls-cert", "tls.crt"), ("--tls-key", "tls.key")];
         let files = files.map(|(flag, file)| format!("{flag}={node}/{file}"));
         let flags = files.iter().map(String::as_str).chain(flags.iter().copied());
         restart_all(&mut self.cluster, &flags.collect::<Vec<_>>());
@@ -161,9 +147,7 @@ fn wait_for_links(cluster: &mut TestCluster) {
 /// The sum of a field of all nodes' status.
 fn sum(cluster: &TestCluster, field: &str) -> u64 {
     let values = cluster.nodes.ids().into_iter().map(|id| cluster.nodes.status(id));
-    values
-        .map(|status| status.expect("it answers")[field].as_u64().expect(field))
-        .sum()
+    values.map(|status| status.expect("it answers")[field].as_u64().expect(field)).sum()
 }
 
 #[test]
@@ -171,9 +155,7 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     let mut change = Change::start();
     let plain = Writer::start(&change.cluster, Security::default());
     change.restart(&["--tls-mode=allow"]);
-    change
-        .cluster
-        .wait_for("the writer is connected", |cluster| sum(cluster, "plain_clients") > 0);
+    change.cluster.wait_for("the writer is connected", |cluster| sum(cluster, "plain_clients") > 0);
     plain.stop(&mut change.cluster);
     let secure = Writer::start(&change.cluster, change.security("admin"));
     // Nodes that were restarted first were dialled by nodes that knew no TLS yet.
@@ -232,10 +214,7 @@ fn a_node_with_a_wrong_certificate_is_named_on_both_sides_and_joins_once_it_has_
     let stranger = tempfile::tempdir().expect("a directory");
     let list = "3=127.0.0.1:1".parse().expect("a list");
     let strange = Folder::create(&stranger.path().join("certs"), "synod", list, today()).expect("certificates");
-    let Files {
-        ca: strange_ca,
-        own: strange_own,
-    } = strange.files(&Holder::Node(NodeId(3)));
+    let Files { ca: strange_ca, own: strange_own } = strange.files(&Holder::Node(NodeId(3)));
     let (strange_certificate, strange_key) = strange_own.expect("a node has its own");
     let right = [&ca, &certificate, &key].map(|file| fs::read(file).expect("it is there"));
     let copy = |from: &Path, to: &Path| fs::copy(from, to).expect("it can be written");

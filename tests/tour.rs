@@ -29,9 +29,7 @@ impl Drop for Running {
 /// The commands of the page, one script for each block.
 fn scripts() -> Vec<&'static str> {
     let blocks = PAGE.split("```sh\n").skip(1);
-    blocks
-        .map(|rest| rest.split("```").next().unwrap_or_default())
-        .collect()
+    blocks.map(|rest| rest.split("```").next().unwrap_or_default()).collect()
 }
 
 /// The lines of a stream, as they arrive.
@@ -52,9 +50,7 @@ fn wait_for(lines: &Receiver<String>, choose: impl Fn(&str) -> Option<String>) -
     let until = support::now() + PATIENCE;
     loop {
         let left = until.saturating_duration_since(support::now());
-        let line = lines
-            .recv_timeout(left)
-            .expect("the launcher prints what the page promises");
+        let line = lines.recv_timeout(left).expect("the launcher prints what the page promises");
         if let Some(found) = choose(&line) {
             return found;
         }
@@ -114,10 +110,7 @@ fn the_commands_of_the_tour_work_in_order() {
                 assert!(!is_of_start, "a start that succeeds shows no routine lines: {line}");
                 Some(line.split_once("to start it again: ")?.1.to_string())
             });
-            let node = Command::new("bash")
-                .args(["-c", &format!("exec {command}")])
-                .stderr(Stdio::null())
-                .spawn();
+            let node = Command::new("bash").args(["-c", &format!("exec {command}")]).stderr(Stdio::null()).spawn();
             restarted = Some(Running(node.expect("bash runs")));
             let all_up =
                 format!("{exports}\nuntil [ \"$(synod status | grep -c ' follower ')\" = 4 ]; do sleep 0.1; done");

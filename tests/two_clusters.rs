@@ -30,9 +30,7 @@ fn side(value: &'static str) -> (TestCluster, String, String) {
     let (address, mut id) = (cluster.endpoints(), None);
     wait_for("status prints the id", || {
         let (_, text) = synod(&address, "", "status");
-        id = text
-            .lines()
-            .find_map(|line| Some(line.strip_prefix("cluster id: ")?.to_owned()));
+        id = text.lines().find_map(|line| Some(line.strip_prefix("cluster id: ")?.to_owned()));
         id.is_some()
     });
     (cluster, address, id.expect("waited for"))
@@ -98,10 +96,7 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
     // The first line runs in the shell itself, or as a process.
     let shells = ["get side", "list", "watch side --initial"].map(|first| {
         let mut shell = command(&format!("{old},{new}"), "", "shell");
-        let piped = shell
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        let piped = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut shell = piped.spawn().expect("synod runs");
         writeln!(shell.stdin.as_mut().expect("piped"), "{first}").expect("written");
         let mut line = String::new();
@@ -140,10 +135,6 @@ fn a_child_gets_the_cluster_that_was_found_unless_it_has_other_endpoints() {
     for parent in ["lock job", "lease run 60s", "watch side --initial"] {
         let output = command(&old, "", parent).args(["--", "sh", "-c", &script]).output();
         let output = output.expect("synod runs").stdout;
-        assert_eq!(
-            String::from_utf8_lossy(&output),
-            format!("{old_id}\nold\nnew\n"),
-            "{parent}"
-        );
+        assert_eq!(String::from_utf8_lossy(&output), format!("{old_id}\nold\nnew\n"), "{parent}");
     }
 }

@@ -51,10 +51,7 @@ fn synod_as(variables: &[(&str, OsString)], secret: &str, words: &[&str]) -> Com
 /// The exit code, and all output.
 fn run(command: &mut Command) -> (Option<i32>, String) {
     let Output { status, stdout, stderr } = command.output().expect("synod runs");
-    (
-        status.code(),
-        String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned(),
-    )
+    (status.code(), String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned())
 }
 
 /// A running command. Dropping it ends the process.
@@ -88,18 +85,10 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
         (&shop, &["put", "other", "1"], "shop may not write \"other\""),
         (&shop, &["list"], "shop may not read all keys"),
         (&guest, &["del", "shop/1"], "guest may not write \"shop/1\""),
-        (
-            unknown,
-            &["get", "shop/1"],
-            "no user of this node has the client's secret",
-        ),
+        (unknown, &["get", "shop/1"], "no user of this node has the client's secret"),
         ("", &["get", "shop/1"], "this needs a user"),
         (&shop, &["debug", "1", "config"], "requires the admin right"),
-        (
-            unknown,
-            &["debug", "1", "ping"],
-            "no user of this node has the client's secret",
-        ),
+        (unknown, &["debug", "1", "ping"], "no user of this node has the client's secret"),
     ];
     for (secret, words, part) in refusals {
         let (code, said) = run_as(secret, words);
@@ -107,10 +96,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     }
     let backup = directory.path().join("backup");
     let (code, said) = run_as(&shop, &["backup", backup.to_str().expect("text")]);
-    assert!(
-        code != Some(0) && said.contains("requires the admin right") && !backup.exists(),
-        "{said}"
-    );
+    assert!(code != Some(0) && said.contains("requires the admin right") && !backup.exists(), "{said}");
 
     // The guest watches, the shop goes on writing, and the guest is removed.
     let watching = synod_as(&variables, &guest, &["watch", "--prefix", "shop/", "--initial"])
@@ -121,11 +107,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let mut lines = BufReader::new(watching.0.stdout.take().expect("it is piped")).lines();
     assert!(lines.next().expect("a line").expect("text").contains("shop/1"));
     user(&file, &["remove", "guest"]);
-    cluster
-        .nodes
-        .ids()
-        .into_iter()
-        .for_each(|id| assert!(cluster.nodes.signal(id, Signal::HUP)));
+    cluster.nodes.ids().into_iter().for_each(|id| assert!(cluster.nodes.signal(id, Signal::HUP)));
     let mut written = 0;
     let ended = cluster.wait_until(PATIENCE, |_| {
         written += 1;
@@ -151,10 +133,7 @@ fn a_user_whose_secret_cannot_be_printed_is_not_added() {
     let mut add = synod(&["user", "add", "shop", "read", "--users"]);
     let (code, said) = run(add.arg(&file).stdout(OwnedFd::from(output)));
     drop(reader);
-    assert!(
-        code == NOT_DONE && said.contains("shop was not added"),
-        "{code:?} {said}"
-    );
+    assert!(code == NOT_DONE && said.contains("shop was not added"), "{code:?} {said}");
     assert!(!user(&file, &["list"]).contains("shop"));
 }
 
@@ -167,28 +146,20 @@ fn denials_at_every_port_are_logged() {
     let path = file.to_str().expect("text");
     // Each node logs one denial, so that the limit on log lines holds none back.
     let mut cluster = start_cluster(3, &[TLS, "--users", path, "--redis-listen", REDIS_ADDRESS]);
-    let ca = cluster
-        .certificates()
-        .expect("it has some")
-        .files(&Holder::Node(NodeId(1)))
-        .ca;
+    let ca = cluster.certificates().expect("it has some").files(&Holder::Node(NodeId(1))).ca;
     let credentials = Credentials::load(&Files { ca, own: None }).expect("a CA");
     let mut socket = TcpStream::connect(cluster.redis_address(1)).expect("the port is open");
     let mut session = Session::dial(&credentials, Expected::AnyNode { cluster: String::new() });
     session.complete_handshake(&mut socket).expect("TLS");
     let commands = format!("AUTH {shop}\r\nSET other 1\r\n");
-    session
-        .write_vectored(&mut socket, &[IoSlice::new(commands.as_bytes())])
-        .expect("the node reads");
+    session.write_vectored(&mut socket, &[IoSlice::new(commands.as_bytes())]).expect("the node reads");
     assert_eq!(http_get(cluster.debug_address(2), "/metrics", "localhost").0, 401);
     let mut debug = TcpStream::connect(cluster.debug_address(3)).expect("the port is open");
     debug.write_all(b"config\n").expect("the node reads");
     let until = now() + PATIENCE;
-    for denial in [
-        "Redis SET: shop may not write \"other\"",
-        "HTTP: this needs a user",
-        "debug port: this needs a user",
-    ] {
+    for denial in
+        ["Redis SET: shop may not write \"other\"", "HTTP: this needs a user", "debug port: this needs a user"]
+    {
         while !cluster.log().iter().any(|line| line.contains(denial)) {
             assert!(now() < until, "no node has logged {denial:?}");
             cluster.rest(Duration::from_millis(20));

@@ -45,10 +45,7 @@ fn output(cluster: &TestCluster, words: &[&str]) -> (Option<i32>, String, String
 
 /// Starts a watch. Returns its lines as they arrive.
 fn watch(cluster: &TestCluster, words: &[&str]) -> (Running, Receiver<String>) {
-    let spawned = synod(cluster, words)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
+    let spawned = synod(cluster, words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut running = Running(spawned.expect("synod runs"));
     let lines = lines_of(running.0.stdout.take().expect("it is piped"));
     (running, lines)
@@ -98,10 +95,7 @@ fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
     assert!(spawned.0.wait().expect("it ends").success());
 
     let (code, _, error) = output(cluster, &["watch", "color", "--from", "999"]);
-    assert!(
-        code == Some(2) && error.contains("the revision of the store is 3"),
-        "{error}"
-    );
+    assert!(code == Some(2) && error.contains("the revision of the store is 3"), "{error}");
 }
 
 fn a_command_runs_once_for_a_burst(cluster: &TestCluster) {
@@ -145,10 +139,7 @@ fn a_command_runs_for_each_change(cluster: &TestCluster) {
     assert!(error.contains(&format!("--from {before} ")), "{error}");
 
     let (code, _, error) = output(cluster, &["watch", "--prefix", "job/", "--initial", "--", "false"]);
-    assert!(
-        code == Some(1) && error.contains("--initial") && !error.contains("--from"),
-        "{error}"
-    );
+    assert!(code == Some(1) && error.contains("--initial") && !error.contains("--from"), "{error}");
 
     let (code, _, error) = output(cluster, &["watch", "color", "--", "no-such-command"]);
     assert!(code == Some(127) && error.contains("not found"), "{error}");
@@ -182,11 +173,7 @@ fn the_death_of_its_node_costs_no_change_and_repeats_none(cluster: &mut TestClus
     writer.join().expect("every write is done");
     assert_eq!(killed.len(), 1, "one node served the watch");
     let last = crate::support::client(&cluster.addresses(), PATIENCE).put("n/last", "v");
-    assert_eq!(
-        next(&lines),
-        format!("{}\tput\tn/last\tv", last.expect("put")),
-        "a line too many"
-    );
+    assert_eq!(next(&lines), format!("{}\tput\tn/last\tv", last.expect("put")), "a line too many");
     cluster.start_node(killed[0]).expect("it starts again");
     cluster.wait_for_leader();
 }
@@ -199,9 +186,11 @@ fn forgotten_changes_end_a_watch(cluster: &mut TestCluster) {
         status.is_some_and(|status| status[name].as_u64() >= Some(revision))
     };
     for id in &ids {
-        assert!(cluster.wait_until(PATIENCE, |nodes| {
-            nodes.status(*id).is_some_and(|status| status["revision"] == revision)
-        }));
+        assert!(
+            cluster.wait_until(PATIENCE, |nodes| {
+                nodes.status(*id).is_some_and(|status| status["revision"] == revision)
+            })
+        );
         cluster.ask(*id, "snapshot").expect("it answers");
         assert!(cluster.wait_until(PATIENCE, |nodes| {
             let status = nodes.status(*id);
@@ -220,16 +209,9 @@ fn forgotten_changes_end_a_watch(cluster: &mut TestCluster) {
     }
     cluster.wait_for_leader();
     client(&cluster.addresses(), PATIENCE).put("size", "6").expect("put");
-    assert_eq!(
-        next(&lines),
-        format!("{}\tput\tsize\t6", revision + 1),
-        "a watch outlives all nodes"
-    );
+    assert_eq!(next(&lines), format!("{}\tput\tsize\t6", revision + 1), "a watch outlives all nodes");
     let (code, _, error) = output(cluster, &["watch", "color", "--from", "1"]);
-    assert!(
-        code == Some(3) && error.contains("compacted") && error.contains("--initial"),
-        "{error}"
-    );
+    assert!(code == Some(3) && error.contains("compacted") && error.contains("--initial"), "{error}");
 }
 
 /// The node that serves a watch, among those that are not left out.
@@ -248,13 +230,7 @@ fn subscribe(address: std::net::SocketAddr, request: &str) -> (TcpStream, Receiv
 
 #[test]
 fn watches_leave_a_node_that_is_paused_or_cut_off() {
-    let flags = [
-        "--allow-faults",
-        "--redis-listen",
-        REDIS_ADDRESS,
-        "--redis-timeout",
-        "3s",
-    ];
+    let flags = ["--allow-faults", "--redis-listen", REDIS_ADDRESS, "--redis-timeout", "3s"];
     let mut cluster = start_cluster(3, &[&flags[..], &SHORT_ELECTION_TIMEOUT].concat());
     let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("k", "first").expect("put");
@@ -262,9 +238,7 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     assert!(next(&lines).ends_with("first"));
     let mut is_shown = |value: &'static str| {
         client.put("k", value).expect("put");
-        lines
-            .recv_timeout(LEAVES_WITHIN)
-            .is_ok_and(|line| line.ends_with(value))
+        lines.recv_timeout(LEAVES_WITHIN).is_ok_and(|line| line.ends_with(value))
     };
 
     let paused = node_of_watch(&cluster, 0);
@@ -285,13 +259,8 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     let error = std::iter::repeat_with(|| next(&messages)).find(|line| line.starts_with('-'));
     assert!(error.is_some_and(|error| error.contains("cut off")));
     assert_eq!(messages.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
-    cluster.wait_for("one watch is left", |nodes| {
-        nodes.status(isolated).is_some_and(|status| status["watches"] == 1)
-    });
-    assert!(
-        local.try_iter().all(|line| !line.starts_with("ERR")),
-        "the debug port keeps its watch"
-    );
+    cluster.wait_for("one watch is left", |nodes| nodes.status(isolated).is_some_and(|status| status["watches"] == 1));
+    assert!(local.try_iter().all(|line| !line.starts_with("ERR")), "the debug port keeps its watch");
 }
 
 #[test]
@@ -315,10 +284,7 @@ fn a_watch_survives_a_clean_restart_and_ends_with_its_cluster() {
     assert!(cluster.signal(1, Signal::TERM));
     cluster.wait_for_end(1);
     let note = next(&notes);
-    assert!(
-        note.contains("waiting") && note.contains(&cluster.addresses()[0]),
-        "{note}"
-    );
+    assert!(note.contains("waiting") && note.contains(&cluster.addresses()[0]), "{note}");
     cluster.start_node(1).expect("it starts again");
     assert_eq!(put(&cluster, "k"), 6);
     assert_eq!(next(&lines), "6\tput\tk\tv");
@@ -327,17 +293,9 @@ fn a_watch_survives_a_clean_restart_and_ends_with_its_cluster() {
     assert!(cluster.kill_node(1));
     let directory = cluster.data_dir(1).display().to_string();
     std::fs::remove_dir_all(&directory).expect("the node is dead");
-    assert_eq!(
-        output(&cluster, &["restore", &backup, "--data-dir", &directory]).0,
-        Some(0)
-    );
+    assert_eq!(output(&cluster, &["restore", &backup, "--data-dir", &directory]).0, Some(0));
     cluster.start_node(1).expect("it starts again");
     let reason = std::iter::repeat_with(|| next(&notes)).find(|note| note.contains("not done"));
-    assert!(
-        reason
-            .as_ref()
-            .is_some_and(|reason| reason.contains("cluster_replaced")),
-        "{reason:?}"
-    );
+    assert!(reason.as_ref().is_some_and(|reason| reason.contains("cluster_replaced")), "{reason:?}");
     assert_eq!(running.0.wait().expect("it ends").code(), Some(6));
 }

@@ -18,11 +18,7 @@ fn synod(cluster: &TestCluster, words: &[&str]) -> Command {
 
 /// Runs a command, and reads the nodes' logs meanwhile, because a node blocks if its log pipe is full.
 fn run(cluster: &mut TestCluster, command: &mut Command) -> Output {
-    let mut child = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
     while child.try_wait().expect("a child").is_none() {
         cluster.rest(Duration::from_millis(20));
     }
@@ -142,10 +138,7 @@ expect txn p99 < 30s
     assert_eq!(code, 0, "{}", said(&output));
     for (text, expected) in [
         ("txn\n  if a odd\nend\n", "line 2, column 3: unknown condition"),
-        (
-            "txn\n  put a 1 --ttl 0s\nend\n",
-            "line 2, column 3: a TTL must be above zero",
-        ),
+        ("txn\n  put a 1 --ttl 0s\nend\n", "line 2, column 3: a TTL must be above zero"),
         ("txn\nend\n", "line 1, column 1: the transaction is empty"),
         ("txn\n  get a\n", "line 1, column 1: this `txn` has no `end`"),
         ("del --prefix a\n", "line 1, column 1: del --prefix takes several"),
@@ -160,27 +153,15 @@ expect txn p99 < 30s
 fn a_failed_expectation_is_named_and_is_exit_code_1(cluster: &mut TestCluster) {
     let (code, output) = run_script(cluster, "put a 1\nget a\n  expect value 2\n", &[]);
     assert_eq!(code, 1, "{}", said(&output));
-    assert!(
-        said(&output).contains("line 3, column 3: main: expected value = \"2\""),
-        "{}",
-        said(&output)
-    );
+    assert!(said(&output).contains("line 3, column 3: main: expected value = \"2\""), "{}", said(&output));
     let (code, output) = run_script(cluster, "get a\nexpect ops > 1\nexpect p50 < 10s\n", &[]);
     assert_eq!(code, 1, "{}", said(&output));
-    assert!(
-        said(&output).contains("line 2, column 1: expected ops > 1, and it was 1"),
-        "{}",
-        said(&output)
-    );
+    assert!(said(&output).contains("line 2, column 1: expected ops > 1, and it was 1"), "{}", said(&output));
 }
 
 fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
     for (text, flags, expected) in [
-        (
-            "put bad 1\n  frobnicate\n",
-            &[][..],
-            "line 2, column 3: unknown verb `frobnicate`",
-        ),
+        ("put bad 1\n  frobnicate\n", &[][..], "line 2, column 3: unknown verb `frobnicate`"),
         ("put bad 1\nkill 1\n", &[], "line 2, column 1: `kill` and `start` need"),
         ("put bad 1\nget bad --stale\n", &["--check"], "a history cannot contain"),
         ("put bad 1\n", &["--set", "n=3"], "the script has no `param n`"),
@@ -196,12 +177,8 @@ fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
 
 fn a_script_is_read_from_standard_input_with_parameters(cluster: &mut TestCluster) {
     let mut command = synod(cluster, &["run", "-", "--set", "what=given"]);
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
     let mut input = child.stdin.take().expect("a pipe");
     input
         .write_all(b"param what default\nput piped $what\nget piped\nexpect value given\nprint it is $value\n")
@@ -221,18 +198,11 @@ fn a_script_saved_by_windows_is_read(cluster: &mut TestCluster) {
     }
     let (code, output) = run_script(cluster, b"get saved\r\nput saved gr\xfcn\r\n", &[]);
     assert_eq!(code, 2, "{}", said(&output));
-    assert!(
-        said(&output).contains("line 2: the byte 0xFC is not UTF-8"),
-        "{}",
-        said(&output)
-    );
+    assert!(said(&output).contains("line 2: the byte 0xFC is not UTF-8"), "{}", said(&output));
 }
 
 fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {
-    let full = std::fs::OpenOptions::new()
-        .write(true)
-        .open("/dev/full")
-        .expect("a full disk");
+    let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("a full disk");
     let mut child = synod(cluster, &["run", "-"])
         .stdin(Stdio::piped())
         .stdout(full)
@@ -244,11 +214,7 @@ fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {
     drop(input);
     let output = child.wait_with_output().expect("a child's output");
     assert_eq!(output.status.code(), Some(0), "the key was written: {}", said(&output));
-    assert!(
-        said(&output).contains("the results of the run cannot be written"),
-        "{}",
-        said(&output)
-    );
+    assert!(said(&output).contains("the results of the run cannot be written"), "{}", said(&output));
 }
 
 fn json_figures_have_the_documented_fields(cluster: &mut TestCluster) {
@@ -304,21 +270,8 @@ fn a_seed_repeats_the_operations(cluster: &mut TestCluster) {
 }
 
 fn every_preset_runs_operations(cluster: &mut TestCluster) {
-    for preset in [
-        "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-f", "scan", "txn", "put", "get", "mixed", "register",
-    ] {
-        let words = [
-            "--output",
-            "json",
-            "bench",
-            preset,
-            "--clients",
-            "4",
-            "--pipeline",
-            "2",
-            "--keys",
-            "100",
-        ];
+    for preset in ["ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-f", "scan", "txn", "put", "get", "mixed", "register"] {
+        let words = ["--output", "json", "bench", preset, "--clients", "4", "--pipeline", "2", "--keys", "100"];
         let mut command = synod(cluster, &words);
         command.args(["--duration", "300ms", "--warmup", "50ms", "--value-size", "64B"]);
         command.args(["--rate", "200"]); // fixes the number of operations
@@ -330,14 +283,8 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
         let seconds = figures["seconds"]["done"].as_array().expect("a column");
         let sum: u64 = seconds.iter().filter_map(Value::as_u64).sum();
         assert_eq!(figures["done"], sum, "{preset}: {figures}");
-        let costs = [
-            &figures["generator"]["cpu_s_per_million"],
-            &figures["nodes_cpu_s_per_million"],
-        ];
-        assert!(
-            costs.iter().all(|cost| cost.as_f64() > Some(0.0)),
-            "{preset}: {figures}"
-        );
+        let costs = [&figures["generator"]["cpu_s_per_million"], &figures["nodes_cpu_s_per_million"]];
+        assert!(costs.iter().all(|cost| cost.as_f64() > Some(0.0)), "{preset}: {figures}");
         if !["register", "put", "txn"].contains(&preset) {
             assert_eq!(figures["no"], 0, "keys were loaded first: {preset}: {figures}");
         }
@@ -347,23 +294,15 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
 fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestCluster) {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("history.jsonl");
-    let mut command = synod(
-        cluster,
-        &["--output", "json", "bench", "register", "--check", "--history"],
-    );
-    command
-        .arg(&path)
-        .args(["--clients", "8", "--pipeline", "2", "--keys", "20"]);
+    let mut command = synod(cluster, &["--output", "json", "bench", "register", "--check", "--history"]);
+    command.arg(&path).args(["--clients", "8", "--pipeline", "2", "--keys", "20"]);
     command.args(["--duration", "1s", "--warmup", "100ms", "--rate", "2000", "--seed", "1"]);
     let output = run(cluster, &mut command);
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     let figures = json(&output);
     assert_eq!(figures["check"]["verdict"], "linearizable", "{figures}");
     let cas = &figures["operations"]["cas"];
-    let (all, no) = (
-        cas["done"].as_f64().expect("a number"),
-        cas["no"].as_f64().expect("a number"),
-    );
+    let (all, no) = (cas["done"].as_f64().expect("a number"), cas["no"].as_f64().expect("a number"));
     assert!((all - no) / all >= 1.0 / 3.0, "a third or more match: {cas}");
     let total = figures["ops"].as_f64().expect("a number");
     for (name, share) in [("get", 0.4), ("put", 0.3), ("cas", 0.2), ("del", 0.1)] {
@@ -382,11 +321,7 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
         let names: Vec<&String> = fields.keys().collect();
         let (always, more) = names.split_at(6);
         assert_eq!(always, ["process", "type", "f", "key", "value", "time"], "{line}");
-        let place: &[&str] = if fields["type"] == "ok" {
-            &["slot", "revision"]
-        } else {
-            &[]
-        };
+        let place: &[&str] = if fields["type"] == "ok" { &["slot", "revision"] } else { &[] };
         let optional: Vec<&str> = more.iter().skip(place.len()).map(|name| name.as_str()).collect();
         assert!(
             more.iter().take(place.len()).eq(place)
@@ -399,29 +334,12 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
 
 fn transactions_and_scans_are_replayed(cluster: &mut TestCluster) {
     for preset in ["txn", "ycsb-e"] {
-        let words = [
-            "--output",
-            "json",
-            "bench",
-            preset,
-            "--check",
-            "--clients",
-            "8",
-            "--keys",
-            "50",
-        ];
+        let words = ["--output", "json", "bench", preset, "--check", "--clients", "8", "--keys", "50"];
         let mut command = synod(cluster, &words);
-        let output = run(
-            cluster,
-            command.args(["--duration", "500ms", "--warmup", "0s", "--rate", "1000"]),
-        );
+        let output = run(cluster, command.args(["--duration", "500ms", "--warmup", "0s", "--rate", "1000"]));
         assert_eq!(output.status.code(), Some(0), "{preset}: {}", said(&output));
         let check = &json(&output)["check"];
-        assert_eq!(
-            (&check["verdict"], &check["method"]),
-            (&"linearizable".into(), &"replay".into()),
-            "{check}"
-        );
+        assert_eq!((&check["verdict"], &check["method"]), (&"linearizable".into(), &"replay".into()), "{check}");
     }
 }
 
@@ -432,48 +350,18 @@ fn leases_are_replayed(cluster: &mut TestCluster) {
 }
 
 fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
-    let words = [
-        "--output",
-        "json",
-        "bench",
-        "get",
-        "--clients",
-        "4",
-        "--keys",
-        "50",
-        "--rate",
-        "200",
-    ];
+    let words = ["--output", "json", "bench", "get", "--clients", "4", "--keys", "50", "--rate", "200"];
     let mut command = synod(cluster, &words);
     let output = run(cluster, command.args(["--duration", "1s", "--warmup", "0s"]));
     let figures = json(&output);
-    assert_eq!(
-        figures["ops"], 200,
-        "every intended start of the second is one operation: {figures}"
-    );
+    assert_eq!(figures["ops"], 200, "every intended start of the second is one operation: {figures}");
 }
 
 fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
     let mut client = client(&cluster.addresses(), PATIENCE);
     let before = client.revision().expect("a revision");
-    let mut command = synod(
-        cluster,
-        &[
-            "--output",
-            "json",
-            "bench",
-            "put",
-            "--duration",
-            "60s",
-            "--warmup",
-            "0s",
-        ],
-    );
-    let mut child = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
+    let mut command = synod(cluster, &["--output", "json", "bench", "put", "--duration", "60s", "--warmup", "0s"]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
     // There are more writes than clients, so some client has had an answer.
     cluster.wait_for("it writes", |_| client.revision().expect("a revision") > before + 100);
     let pid = rustix::process::Pid::from_raw(i32::try_from(child.id()).expect("a pid")).expect("a pid");
@@ -497,14 +385,8 @@ fn a_workload_without_a_cluster_is_exit_code_5() {
     assert_eq!(output.status.code(), Some(5), "{}", said(&output));
     for (script, code) in [("get a", 5), ("get a\nexpect no_endpoint", 0), ("get a\nexpect ok", 1)] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        command
-            .args(["--endpoints", "127.0.0.1:9", "--timeout", "500ms", "run", "-"])
-            .stdin(Stdio::piped());
-        let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("synod runs");
+        command.args(["--endpoints", "127.0.0.1:9", "--timeout", "500ms", "run", "-"]).stdin(Stdio::piped());
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("synod runs");
         let mut input = child.stdin.take().expect("a pipe");
         input.write_all(script.as_bytes()).expect("it reads");
         drop(input);
@@ -515,10 +397,7 @@ fn a_workload_without_a_cluster_is_exit_code_5() {
 #[test]
 fn a_preset_prints_its_script_with_the_flags_applied() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let output = command
-        .args(["bench", "ycsb-f", "--clients", "3", "--show"])
-        .output()
-        .expect("synod runs");
+    let output = command.args(["bench", "ycsb-f", "--clients", "3", "--show"]).output().expect("synod runs");
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("param clients 3\n"), "{text}");
@@ -533,14 +412,7 @@ fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
         let directory = tempfile::tempdir().expect("a directory");
         let ports = Ports::reserve();
         let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args([
-                "cluster",
-                "--base-port",
-                &ports.base.to_string(),
-                "--run",
-                &path,
-                "--data-dir",
-            ])
+            .args(["cluster", "--base-port", &ports.base.to_string(), "--run", &path, "--data-dir"])
             .arg(directory.path())
             .args(["--", "--segment-bytes", "8MiB"])
             .stdin(Stdio::null())

@@ -42,10 +42,7 @@ impl Axis {
     fn of(numbers: impl Iterator<Item = f64> + Clone) -> Axis {
         let least = numbers.clone().fold(f64::INFINITY, f64::min).max(1.0);
         let most = numbers.fold(10.0, f64::max);
-        Axis {
-            from: least.log10().floor(),
-            to: most.log10().ceil().max(least.log10().floor() + 1.0),
-        }
+        Axis { from: least.log10().floor(), to: most.log10().ceil().max(least.log10().floor() + 1.0) }
     }
 
     fn at(&self, number: f64) -> f64 {
@@ -69,10 +66,7 @@ impl Chart {
 
     fn svg(&self) -> String {
         let points = || self.lines.iter().flat_map(|line| &line.points);
-        let (x, y) = (
-            Axis::of(points().map(|point| point.0)),
-            Axis::of(points().map(|point| point.1)),
-        );
+        let (x, y) = (Axis::of(points().map(|point| point.0)), Axis::of(points().map(|point| point.1)));
         let (title, subtitle) = (&self.title, &self.subtitle);
         let mut out = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{HEIGHT}\" font-family=\"sans-serif\" \
@@ -102,10 +96,7 @@ impl Chart {
                 format_args!("<line x1=\"{at:.1}\" y1=\"{TOP}\" x2=\"{at:.1}\" y2=\"{bottom}\" stroke=\"#ddd\"/>"),
             );
             let below = bottom + 18.0;
-            put(
-                out,
-                format_args!("<text x=\"{at:.1}\" y=\"{below}\" text-anchor=\"middle\">{number}</text>"),
-            );
+            put(out, format_args!("<text x=\"{at:.1}\" y=\"{below}\" text-anchor=\"middle\">{number}</text>"));
         }
         for number in y.lines() {
             let at = TOP + FIELD.1 * (1.0 - y.at(number));
@@ -114,19 +105,10 @@ impl Chart {
                 format_args!("<line x1=\"{LEFT}\" y1=\"{at:.1}\" x2=\"{right}\" y2=\"{at:.1}\" stroke=\"#ddd\"/>"),
             );
             let (beside, middle) = (LEFT - 8.0, at + 4.0);
-            put(
-                out,
-                format_args!("<text x=\"{beside}\" y=\"{middle:.1}\" text-anchor=\"end\">{number}</text>"),
-            );
+            put(out, format_args!("<text x=\"{beside}\" y=\"{middle:.1}\" text-anchor=\"end\">{number}</text>"));
         }
         let (middle, below, above) = (LEFT + FIELD.0 / 2.0, bottom + 42.0, TOP - 8.0);
-        put(
-            out,
-            format_args!(
-                "<text x=\"{middle}\" y=\"{below}\" text-anchor=\"middle\">{}</text>",
-                self.x
-            ),
-        );
+        put(out, format_args!("<text x=\"{middle}\" y=\"{below}\" text-anchor=\"middle\">{}</text>", self.x));
         put(out, format_args!("<text x=\"{LEFT}\" y=\"{above}\">{}</text>", self.y));
     }
 }
@@ -156,10 +138,7 @@ impl Line {
         let colour = COLOURS[self.colour % COLOURS.len()];
         let (x, y) = (LEFT + FIELD.0 + 20.0, TOP + 20.0 + 22.0 * place as f64);
         let (bar, beside) = (y - 6.0, x + 26.0);
-        put(
-            out,
-            format_args!("<rect x=\"{x}\" y=\"{bar}\" width=\"18\" height=\"4\" fill=\"{colour}\"/>"),
-        );
+        put(out, format_args!("<rect x=\"{x}\" y=\"{bar}\" width=\"18\" height=\"4\" fill=\"{colour}\"/>"));
         put(out, format_args!("<text x=\"{beside}\" y=\"{y}\">{}</text>", self.name));
     }
 }

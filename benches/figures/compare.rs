@@ -32,12 +32,7 @@ pub(crate) struct Args {
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     stores: Vec<Kind>,
     /// The tables to measure
-    #[arg(
-        long,
-        env = "TABLES",
-        value_delimiter = ' ',
-        default_value = "disks links slow-leader failover"
-    )]
+    #[arg(long, env = "TABLES", value_delimiter = ' ', default_value = "disks links slow-leader failover")]
     tables: Vec<Table>,
     /// Milliseconds added to every sync in the table `disks`
     #[arg(long, env = "SYNCS", value_delimiter = ' ', default_value = "0 2 10")]
@@ -91,12 +86,7 @@ struct Load {
 }
 
 const fn load(name: &'static str, readers: usize, writers: usize, role: Role) -> Load {
-    Load {
-        name,
-        readers,
-        writers,
-        role,
-    }
+    Load { name, readers, writers, role }
 }
 
 const WRITERS: Load = load("w64", 0, 64, Role::Leader);
@@ -183,17 +173,11 @@ impl Row {
 }
 
 fn disk(ms: u64) -> Delays {
-    Delays {
-        sync: Duration::from_millis(ms),
-        ..Delays::default()
-    }
+    Delays { sync: Duration::from_millis(ms), ..Delays::default() }
 }
 
 fn link(ms: u64) -> Delays {
-    Delays {
-        round_trip: Duration::from_millis(ms),
-        ..Delays::default()
-    }
+    Delays { round_trip: Duration::from_millis(ms), ..Delays::default() }
 }
 
 /// Runs the benchmark and prints its results.
@@ -219,13 +203,7 @@ pub(crate) fn run(args: &Args) {
         kinds.retain(|kind| *kind != Kind::Redis); // it has no peers
         print_head("round trip, ms", &kinds);
         for ms in &args.links {
-            rows.extend(measure(
-                args,
-                &kinds,
-                link(*ms),
-                &LINK_LOADS,
-                args.rounds.min(FEW_ROUNDS),
-            ));
+            rows.extend(measure(args, &kinds, link(*ms), &LINK_LOADS, args.rounds.min(FEW_ROUNDS)));
         }
     }
     let shares = || (0..args.rounds.min(FEW_ROUNDS)).map(|_| slow_leader(args)).collect();
@@ -276,12 +254,7 @@ fn measure(args: &Args, kinds: &[Kind], delays: Delays, loads: &[Load], rounds: 
         let load = load.name;
         Row { delays, load, figures }
     };
-    loads
-        .iter()
-        .filter(is_selected)
-        .map(measure)
-        .inspect(Row::print)
-        .collect()
+    loads.iter().filter(is_selected).map(measure).inspect(Row::print).collect()
 }
 
 /// The put rate some time after the leader's syncs became slow, as a share of the rate before.
@@ -323,11 +296,7 @@ fn print_targets(rows: &[Row], slow_leader: Option<Spread>, outages: Option<Spre
     println!("\n{}", head(&["target", "measured", "wanted", "met"]));
     let print = |(name, measured, relation, bound): (&str, Option<f64>, &str, f64)| {
         let measured = measured?;
-        let is_met = if relation == "<=" {
-            measured <= bound
-        } else {
-            measured >= bound
-        };
+        let is_met = if relation == "<=" { measured <= bound } else { measured >= bound };
         let met = if is_met { "yes" } else { "no" };
         println!("{}", row([name, &shown(measured), &format!("{relation} {bound}"), met]));
         Some(json!({ "what": name, "measured": measured, "met": is_met }))

@@ -32,10 +32,7 @@ impl Wrapper {
         let script = format!("#!/bin/sh\nexec env {} {command} \"$@\"\n", variables.join(" "));
         std::fs::write(&path, script).expect("the script can be written");
         std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).expect("the script exists");
-        Wrapper {
-            path,
-            _directory: directory,
-        }
+        Wrapper { path, _directory: directory }
     }
 
     /// Adds `delay` to every `fdatasync` of `program`. Its other system calls are not intercepted.
@@ -67,10 +64,7 @@ impl Link {
     pub(crate) fn open(front: SocketAddr, back: SocketAddr, round_trip: Duration) -> Link {
         let listener = TcpListener::bind(front).unwrap_or_else(|error| panic!("{front}: {error}"));
         let is_closed = Arc::<AtomicBool>::default();
-        let link = Link {
-            front,
-            is_closed: Arc::clone(&is_closed),
-        };
+        let link = Link { front, is_closed: Arc::clone(&is_closed) };
         thread::spawn(move || {
             let accepted = listener.incoming().flatten();
             for near in accepted.take_while(|_| !is_closed.load(Ordering::Relaxed)) {

@@ -63,11 +63,7 @@ impl LoadedCluster {
             fill.receive();
         }
         fill.finish();
-        let load = Writes {
-            clients: args.clients,
-            is_in_order: false,
-            ..writes
-        };
+        let load = Writes { clients: args.clients, is_in_order: false, ..writes };
         LoadedCluster {
             load: Load::start(&subject.cluster, load),
             subject,
@@ -114,9 +110,7 @@ impl LoadedCluster {
         let cluster = &self.subject.cluster;
         let of = |id: u16| -> Option<u64> {
             let lines = cluster.ask(id, "metrics").ok()?;
-            let line = lines
-                .lines()
-                .find(|line| line.split_whitespace().next() == Some(counter))?;
+            let line = lines.lines().find(|line| line.split_whitespace().next() == Some(counter))?;
             line.split_whitespace().nth(1)?.parse().ok()
         };
         let longest = cluster.ids().into_iter().filter_map(of).max();
@@ -200,23 +194,11 @@ pub(crate) fn run(args: &Args) {
             format!("2·D + 6·S + 64 MiB: {}", mib(2 * data + 6 * between + 64 * MIB)),
         ),
         ("longest slice of a snapshot, ms".into(), shown(slice), "20".into()),
-        (
-            "the same, with one being sent and loaded".into(),
-            shown(slice_sent),
-            "20".into(),
-        ),
+        ("the same, with one being sent and loaded".into(), shown(slice_sent), "20".into()),
         ("longest sync of the log, ms".into(), shown(sync), String::new()),
         ("a start reads back".into(), read_back, String::new()),
-        (
-            "restart to voting without lag, s".into(),
-            shown(restart.as_secs_f64()),
-            String::new(),
-        ),
-        (
-            "the same with an empty disk, s".into(),
-            shown(renewed.as_secs_f64()),
-            String::new(),
-        ),
+        ("restart to voting without lag, s".into(), shown(restart.as_secs_f64()), String::new()),
+        ("the same with an empty disk, s".into(), shown(renewed.as_secs_f64()), String::new()),
         ("writes with an unknown end".into(), unknown.to_string(), String::new()),
     ];
     for (what, measured, bound) in rows {

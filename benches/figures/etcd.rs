@@ -62,10 +62,7 @@ impl Etcd {
         let start = |node: usize| {
             let flags = [
                 ("name", format!("n{node}")),
-                (
-                    "data-dir",
-                    directory.path().join(node.to_string()).display().to_string(),
-                ),
+                ("data-dir", directory.path().join(node.to_string()).display().to_string()),
                 ("log-level", "error".to_owned()),
                 ("listen-client-urls", url(clients[node])),
                 ("advertise-client-urls", url(clients[node])),
@@ -87,10 +84,7 @@ impl Etcd {
         };
         for _ in 0..START_TRIES {
             std::thread::sleep(Duration::from_millis(100));
-            if etcd
-                .client(Role::Leader)
-                .is_some_and(|mut leader| leader.put(b"ready", b"").is_some())
-            {
+            if etcd.client(Role::Leader).is_some_and(|mut leader| leader.put(b"ready", b"").is_some()) {
                 return etcd;
             }
         }
@@ -149,13 +143,7 @@ impl Client {
         let mut window = vec![0, 4]; // SETTINGS_INITIAL_WINDOW_SIZE
         window.extend_from_slice(&WINDOW.to_be_bytes());
         frame(SETTINGS, 0, 0, &window, &mut hello);
-        frame(
-            WINDOW_UPDATE,
-            0,
-            0,
-            &(WINDOW - WINDOW_DEFAULT).to_be_bytes(),
-            &mut hello,
-        );
+        frame(WINDOW_UPDATE, 0, 0, &(WINDOW - WINDOW_DEFAULT).to_be_bytes(), &mut hello);
         stream.write_all(&hello).ok()?;
         Some(Client {
             stream,

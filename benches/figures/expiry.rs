@@ -50,15 +50,10 @@ pub(crate) fn run(args: &Args) {
     let ballots = |subject: &Subject| of_all(subject, "ballot");
     let (before, turns_before) = (ballots(&subject), long_turns(&subject));
     let begun = now();
-    let (reads, took) = read_until(&mut subject, |subject| {
-        of_all(subject, "keys").iter().all(|keys| *keys == 0)
-    });
+    let (reads, took) = read_until(&mut subject, |subject| of_all(subject, "keys").iter().all(|keys| *keys == 0));
     let is_same_leader = ballots(&subject) == before;
     let took = took.saturating_sub(Duration::from_secs(2)).as_secs_f64();
-    assert!(
-        begun.elapsed() > Duration::from_secs(1),
-        "the keys were gone before they were due"
-    );
+    assert!(begun.elapsed() > Duration::from_secs(1), "the keys were gone before they were due");
     println!("{}", head(&["node", "reads", "longest read, ms", "p99.9, ms"]));
     for (node, latencies) in &reads {
         let cells = [latencies.max(), latencies.at(0.999)].map(|us| shown(us / 1e3));
@@ -66,16 +61,9 @@ pub(crate) fn run(args: &Args) {
         println!("{}", row(counts.into_iter().chain(cells)));
     }
     let long_turns = long_turns(&subject) - turns_before;
-    println!(
-        "\n{} keys were gone {} s after the first was due",
-        args.keys,
-        shown(took)
-    );
+    println!("\n{} keys were gone {} s after the first was due", args.keys, shown(took));
     let met = |is_met: bool| if is_met { "yes" } else { "no" };
-    println!(
-        "{long_turns} turns took more than {TURN_MAX} s; target met: {}",
-        met(long_turns == 0)
-    );
+    println!("{long_turns} turns took more than {TURN_MAX} s; target met: {}", met(long_turns == 0));
     println!("no election; target met: {}", met(is_same_leader));
     args.json.write(&json!({
         "seconds": took,
@@ -93,10 +81,7 @@ fn fill(subject: &Subject, args: &Args, due_ms: u64) {
             value: vec![b'v'; args.value_bytes].into(),
             ttl: Ttl::At(due_ms + number % 1_000),
         };
-        let txn = Txn {
-            then: (first..args.keys.min(first + KEYS_OF_TXN)).map(put).collect(),
-            ..Txn::default()
-        };
+        let txn = Txn { then: (first..args.keys.min(first + KEYS_OF_TXN)).map(put).collect(), ..Txn::default() };
         let op = RequestOp::Write(Op::Txn(Box::new(txn)));
         client.call(op).expect("the cluster takes the keys");
     }
@@ -119,9 +104,7 @@ fn read_until(subject: &mut Subject, is_done: impl Fn(&Subject) -> bool) -> (Vec
         }
         let took = begun.elapsed();
         is_over.store(true, Ordering::Relaxed);
-        let joined = readers
-            .into_iter()
-            .map(|(node, reader)| (node, reader.join().expect("the node answers")));
+        let joined = readers.into_iter().map(|(node, reader)| (node, reader.join().expect("the node answers")));
         (joined.collect(), took)
     })
 }
@@ -132,10 +115,7 @@ fn read(address: &str, is_over: &AtomicBool) -> Latencies {
     let mut latencies = Latencies::new();
     let mut due = now();
     while !is_over.load(Ordering::Relaxed) {
-        let op = RequestOp::GetStale {
-            key: "absent".into(),
-            at_least: Slot::ZERO,
-        };
+        let op = RequestOp::GetStale { key: "absent".into(), at_least: Slot::ZERO };
         client.call(op).expect("the node answers");
         latencies.add(due.elapsed());
         due = (due + READ_EVERY).max(now());
@@ -150,11 +130,7 @@ fn long_turns(subject: &Subject) -> u64 {
         let (_, page) = support::http_get(subject.cluster.debug_address(id), "/metrics", "localhost");
         let sample = |name: &str| -> u64 {
             let value = page.lines().find_map(|line| line.strip_prefix(name));
-            value
-                .expect("the node measures its turns")
-                .trim()
-                .parse()
-                .expect("a number")
+            value.expect("the node measures its turns").trim().parse().expect("a number")
         };
         let up_to = sample(&format!("synod_turn_duration_seconds_bucket{{le=\"{TURN_MAX}\"}}"));
         sample("synod_turn_duration_seconds_count") - up_to
@@ -165,12 +141,7 @@ fn long_turns(subject: &Subject) -> u64 {
 /// A number in the status of each node.
 fn of_all(subject: &Subject, name: &str) -> Vec<Value> {
     let status = |id| subject.cluster.status(id).expect("the node answers");
-    subject
-        .cluster
-        .ids()
-        .into_iter()
-        .map(|id| status(id)[name].clone())
-        .collect()
+    subject.cluster.ids().into_iter().map(|id| status(id)[name].clone()).collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the keys expire at a time of the real clock")]

@@ -67,12 +67,7 @@ pub(crate) struct Writes {
 }
 
 /// The load during failures.
-pub(crate) const WRITES: Writes = Writes {
-    clients: CLIENTS,
-    keys: KEYS,
-    value_bytes: VALUE_BYTES,
-    is_in_order: false,
-};
+pub(crate) const WRITES: Writes = Writes { clients: CLIENTS, keys: KEYS, value_bytes: VALUE_BYTES, is_in_order: false };
 
 /// An acknowledged write.
 #[derive(Clone, Copy)]
@@ -102,13 +97,7 @@ impl Load {
         let failed = Arc::<AtomicU64>::default();
         let count = Arc::clone(&failed);
         let thread = thread::spawn(move || put(&endpoints, security, writes, (&sender, &count), &is_over));
-        Load {
-            done,
-            results: Vec::new(),
-            failed,
-            stop,
-            thread: Some(thread),
-        }
+        Load { done, results: Vec::new(), failed, stop, thread: Some(thread) }
     }
 
     pub(crate) fn receive(&mut self) {
@@ -135,11 +124,7 @@ impl Load {
     /// The longest time within the window without an acknowledged write, in milliseconds.
     pub(crate) fn silence(&mut self, from: Instant, to: Instant) -> f64 {
         self.receive();
-        let ends = self
-            .results
-            .iter()
-            .map(|done| done.ended)
-            .filter(|ended| *ended >= from && *ended < to);
+        let ends = self.results.iter().map(|done| done.ended).filter(|ended| *ended >= from && *ended < to);
         let moments: Vec<Instant> = std::iter::once(from).chain(ends).chain([to]).collect();
         let gaps = moments.windows(2).map(|pair| millis(pair[1] - pair[0]));
         gaps.fold(0.0, f64::max)
@@ -194,10 +179,8 @@ fn put(
         let until = pool.now() + Duration::from_millis(50);
         pool.turn(Some(until), &mut completions).expect("the poll works");
         for completion in completions.drain(..) {
-            let done = Done {
-                begun: begun[completion.client],
-                ended: origin + Duration::from_nanos(completion.ended.0),
-            };
+            let done =
+                Done { begun: begun[completion.client], ended: origin + Duration::from_nanos(completion.ended.0) };
             failed.fetch_add(completion.end.failure().is_some().into(), Ordering::Relaxed);
             match completion.end {
                 // The receiver may be gone already; then the load ends soon.
@@ -208,8 +191,7 @@ fn put(
             idle.push(completion.client);
         }
     }
-    pool.close(Duration::from_secs(1), &mut completions)
-        .expect("the poll works");
+    pool.close(Duration::from_secs(1), &mut completions).expect("the poll works");
     unknown
 }
 
@@ -270,10 +252,7 @@ impl LoadedCluster {
             if let Some(first) = self.load.first_begun_after(gone) {
                 break first;
             }
-            assert!(
-                gone.elapsed() < OUTAGE_MAX,
-                "no write was acknowledged after the leader's death"
-            );
+            assert!(gone.elapsed() < OUTAGE_MAX, "no write was acknowledged after the leader's death");
         };
         self.listen(WINDOW.saturating_sub(gone.elapsed()));
         results.outages.push(millis(first.ended - killed));
@@ -372,10 +351,7 @@ pub(crate) fn outages(count: usize, flags: &[String]) -> Spread {
 
 /// The same with this `synodd`.
 pub(crate) fn outages_of(synodd: &Path, count: usize, flags: &[String]) -> Spread {
-    many(synodd, count, flags, LoadedCluster::kill_leader)
-        .outages
-        .into_iter()
-        .collect()
+    many(synodd, count, flags, LoadedCluster::kill_leader).outages.into_iter().collect()
 }
 
 pub(crate) const COLUMNS: [&str; 6] = ["what, ms", "times", "p50", "p90", "p99", "most"];
@@ -401,11 +377,7 @@ pub(crate) fn run(args: &Args) {
         "\nwrites with an unknown end: {} (killed), {} (clean end), {} (follower)",
         killed.unknown, handed.unknown, follower.unknown
     );
-    let events = [
-        ("leader_killed", &killed),
-        ("hand_over", &handed),
-        ("follower", &follower),
-    ];
+    let events = [("leader_killed", &killed), ("hand_over", &handed), ("follower", &follower)];
     let json = events.map(|(name, results)| (name.to_owned(), results.json()));
     args.json.write(&Value::Object(json.into_iter().collect()));
 }
@@ -426,10 +398,7 @@ impl FailureResults {
 pub(crate) fn print(name: &str, numbers: &[f64]) {
     let spread: Spread = numbers.iter().copied().collect();
     let quantiles = [0.5, 0.9, 0.99, 1.0].map(|quantile| shown(spread.at(quantile)));
-    println!(
-        "{}",
-        row([name.to_owned(), spread.len().to_string()].into_iter().chain(quantiles))
-    );
+    println!("{}", row([name.to_owned(), spread.len().to_string()].into_iter().chain(quantiles)));
 }
 
 fn first(pairs: &[(f64, f64)]) -> Vec<f64> {

@@ -94,10 +94,7 @@ impl Spread {
     /// A quantile (0 to 1). NaN if there is no measurement.
     pub(crate) fn at(&self, quantile: f64) -> f64 {
         let last = self.0.len().saturating_sub(1) as f64;
-        self.0
-            .get((last * quantile).round() as usize)
-            .copied()
-            .unwrap_or(f64::NAN)
+        self.0.get((last * quantile).round() as usize).copied().unwrap_or(f64::NAN)
     }
 
     pub(crate) fn median(&self) -> f64 {
@@ -143,12 +140,7 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The name in parentheses may contain blanks, so fields are counted after it.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
-    let ticks = |place: usize| {
-        fields
-            .get(place)
-            .and_then(|field| field.parse::<f64>().ok())
-            .unwrap_or(0.0)
-    };
+    let ticks = |place: usize| fields.get(place).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
     (ticks(11) + ticks(12)) / TICKS_PER_SECOND
 }
 

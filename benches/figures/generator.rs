@@ -70,10 +70,7 @@ pub(crate) fn measure(groups: &mut [Group], warmup: Duration, span: Duration) ->
             // Independent clients do not start in step.
             std::thread::sleep(Duration::from_millis(1));
         }
-        for took in threads
-            .into_iter()
-            .flat_map(|thread| thread.join().expect("every operation succeeds"))
-        {
+        for took in threads.into_iter().flat_map(|thread| thread.join().expect("every operation succeeds")) {
             latencies.add(took);
             busy += took;
         }
@@ -125,10 +122,7 @@ impl SynodClients {
             }
             pool.add(ClientMachine::new(endpoints.to_vec(), options));
         }
-        SynodClients {
-            pool,
-            completions: Vec::new(),
-        }
+        SynodClients { pool, completions: Vec::new() }
     }
 
     /// As [`Clients::wait`], but returns at once.
@@ -195,11 +189,7 @@ impl<C: Connection> Connections<C> {
             let registered = poll.registry().register(socket, Token(client), Interest::READABLE);
             registered.expect("the socket is open");
         }
-        Connections {
-            poll,
-            events: Events::with_capacity(count),
-            connections,
-        }
+        Connections { poll, events: Events::with_capacity(count), connections }
     }
 }
 

@@ -49,12 +49,7 @@ pub(crate) fn run(args: &Args) {
     let mut subject = Subject::start(3, &flags);
     let leader = subject.cluster.wait_for_leader();
     let address = subject.cluster.address(leader).to_string();
-    let large = Load {
-        preset: "put",
-        clients: 8,
-        pipeline: 8,
-        value_bytes: 1 << 20,
-    };
+    let large = Load { preset: "put", clients: 8, pipeline: 8, value_bytes: 1 << 20 };
     let spans = |secs| Spans { secs, warmup: 0.5 };
     subject.measure(large, spans(2.0)); // writes the large values that clients request below
     let idle: Vec<RawClient> = (0..connections).map(|_| RawClient::connect(&address)).collect();
@@ -74,10 +69,7 @@ pub(crate) fn run(args: &Args) {
     for id in subject.cluster.ids() {
         let peak = subject.cluster.pid(id).and_then(peak_mib).expect("the node runs");
         let within = if peak <= allowed { "yes" } else { "no" };
-        println!(
-            "{}",
-            row([id.to_string(), peak.to_string(), allowed.to_string(), within.into()])
-        );
+        println!("{}", row([id.to_string(), peak.to_string(), allowed.to_string(), within.into()]));
     }
 }
 
@@ -106,9 +98,7 @@ fn send(address: &str, bytes: &[u8]) -> TcpStream {
     let client = RawClient::connect(address);
     let mut stream = client.into_stream();
     let timeout = Duration::from_millis(200);
-    stream
-        .set_write_timeout(Some(timeout))
-        .expect("a socket takes its options");
+    stream.set_write_timeout(Some(timeout)).expect("a socket takes its options");
     // The node stops reading at its bound, which is what this benchmark tests.
     let _ = stream.write_all(bytes);
     stream
@@ -128,29 +118,18 @@ fn incomplete_put() -> Vec<u8> {
 
 fn get_requests(count: u64) -> Vec<u8> {
     let key = Bytes::from(format!("{:016}", 1));
-    (1..=count)
-        .flat_map(|id| request(id, RequestOp::Get { key: key.clone() }))
-        .collect()
+    (1..=count).flat_map(|id| request(id, RequestOp::Get { key: key.clone() })).collect()
 }
 
 fn request(id: u64, op: RequestOp) -> Vec<u8> {
-    let request = Request {
-        deadline_ms: 0,
-        session: SessionRef::default(),
-        number: 1,
-        low: 1,
-        op,
-    };
+    let request = Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op };
     frame::encode_to_bytes(&Frame::Request(request), id).to_vec()
 }
 
 /// Raises this process's limit of open files. Returns the possible number of connections, at most `wanted`.
 fn raise_own_limit(wanted: usize) -> usize {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     if setrlimit(Resource::Nofile, raised).is_err() {
         eprintln!("the limit of open files could not be raised");
     }

@@ -97,10 +97,8 @@ pub(crate) fn run(args: &Args) {
     let mut subject = Subject::start(3, &flags);
     let leader = subject.cluster.wait_for_leader();
     let etcd = Etcd::start(&args.etcd, Delays::default());
-    let stores: [(SocketAddr, RequestOf); 2] = [
-        (etcd.leader_address(), etcd_request),
-        (subject.cluster.api_address(leader), synod_request),
-    ];
+    let stores: [(SocketAddr, RequestOf); 2] =
+        [(etcd.leader_address(), etcd_request), (subject.cluster.api_address(leader), synod_request)];
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let mut measure = |store: usize, load: &str, secs: u64| {
         let ((address, request_of), script) = (stores[store], directory.path().join("load.lua"));
@@ -132,25 +130,17 @@ fn print(args: &Args, runs: &[[Vec<Run>; 2]]) {
     println!("{}", head(&columns));
     let (mut verdicts, mut rows) = (Vec::new(), Vec::<Value>::new());
     for (load, both @ [etcd, synod]) in LOADS.iter().zip(runs) {
-        let ratios: Spread = synod
-            .iter()
-            .zip(etcd)
-            .map(|(a, b)| a.per_second / b.per_second)
-            .collect();
+        let ratios: Spread = synod.iter().zip(etcd).map(|(a, b)| a.per_second / b.per_second).collect();
         let spreads = |figure: fn(&Run) -> f64| both.each_ref().map(|runs| runs.iter().map(figure).collect::<Spread>());
         let ([etcd, synod], [etcd_p99, synod_p99]) = (spreads(|run| run.per_second), spreads(|run| run.p99_ms));
         let cells = [&etcd, &synod, &ratios, &etcd_p99, &synod_p99].map(Spread::cell);
         println!("{}", row([load.to_string()].into_iter().chain(cells)));
         let met = if ratios.median() >= TARGET { "yes" } else { "no" };
-        verdicts.push(format!(
-            "{load}: {}; target {TARGET} met: {met}",
-            shown(ratios.median())
-        ));
+        verdicts.push(format!("{load}: {}; target {TARGET} met: {met}", shown(ratios.median())));
         rows.push(json!({ "load": load, "etcd": etcd.json(), "synod": synod.json(), "ratio": ratios.json() }));
     }
     println!("\n{}", verdicts.join("\n"));
-    args.json
-        .write(&json!({ "clients": args.clients, "value_bytes": args.value_bytes, "loads": rows }));
+    args.json.write(&json!({ "clients": args.clients, "value_bytes": args.value_bytes, "loads": rows }));
 }
 
 impl Args {
@@ -171,11 +161,7 @@ impl Args {
         let output = output.unwrap_or_else(|error| panic!("{}: {error}", self.wrk.display()));
         let text = String::from_utf8_lossy(&output.stdout);
         let report: Value = serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
-        assert!(
-            report["failed"] == 0,
-            "wrk: {text}{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        assert!(report["failed"] == 0, "wrk: {text}{}", String::from_utf8_lossy(&output.stderr));
         let number = |name: &str| report[name].as_f64().expect("the script prints it");
         Run {
             requests: number("requests"),

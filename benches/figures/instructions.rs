@@ -26,12 +26,7 @@ pub(crate) struct Args {
     #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
     tools: Vec<Tool>,
     /// Directory for the leader's and a follower's profile of each load, for `callgrind_annotate`
-    #[arg(
-        long,
-        env = "PROFILES",
-        default_value = "target/figures/profiles",
-        value_name = "DIR"
-    )]
+    #[arg(long, env = "PROFILES", default_value = "target/figures/profiles", value_name = "DIR")]
     profiles: PathBuf,
     #[command(flatten)]
     flags: NodeFlags,
@@ -83,11 +78,7 @@ impl Counter {
         }
         let directory = self.directory.path().display().to_string();
         let words: Vec<String> = words.split(' ').map(|word| word.replace("DIR", &directory)).collect();
-        Wrapper::new(
-            &words.iter().map(String::as_str).collect::<Vec<_>>(),
-            &FAST_DISK,
-            synodd,
-        )
+        Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), &FAST_DISK, synodd)
     }
 
     /// What the tool has written about a process since the last call, by file.
@@ -97,9 +88,7 @@ impl Counter {
             ["profile", process, _] => process == pid.to_string(),
             _ => false,
         };
-        let files = fs::read_dir(self.directory.path())
-            .expect("the directory exists")
-            .flatten();
+        let files = fs::read_dir(self.directory.path()).expect("the directory exists").flatten();
         let read = |file: fs::DirEntry| {
             let mut text = fs::read_to_string(file.path()).expect("the tool writes text");
             let before = self.read_bytes.insert(file.path(), text.len());
@@ -194,19 +183,10 @@ pub(crate) fn run(args: &Args) {
     let builds: Vec<_> = [("this", args.programs.synodd())].into_iter().chain(older).collect();
     let mut rows = Vec::new();
     for tool in &args.tools {
-        let counts: Vec<_> = (builds.iter())
-            .map(|(build, synodd)| count(args, *tool, build, synodd))
-            .collect();
+        let counts: Vec<_> = (builds.iter()).map(|(build, synodd)| count(args, *tool, build, synodd)).collect();
         let is_strace = *tool == Tool::Strace;
         let what = if is_strace { "system calls" } else { "instructions" };
-        let mut names = vec![
-            what,
-            "build",
-            "leader",
-            "two followers",
-            "all",
-            "share of the last build",
-        ];
+        let mut names = vec![what, "build", "leader", "two followers", "all", "share of the last build"];
         names.extend(is_strace.then_some("the leader's; the followers'"));
         println!("\n{}", head(&names));
         for (index, (load, ..)) in LOADS.iter().enumerate() {

@@ -103,13 +103,7 @@ fn report(args: &Args, renewals: &Renewals, missing: u64, until_gone: Duration) 
     let [p50_ms, p99_ms, max_ms] = [latencies.at(0.5), latencies.at(0.99), latencies.max()].map(|us| us / 1e3);
     let names = "leases|leader kills|lost|keep-alives|unanswered|p50, ms|p99, ms|longest, ms";
     println!("{}", head(&names.split('|').collect::<Vec<_>>()));
-    let counts = [
-        args.load.leases.into(),
-        args.kills as u64,
-        lost,
-        latencies.count(),
-        renewals.failed,
-    ];
+    let counts = [args.load.leases.into(), args.kills as u64, lost, latencies.count(), renewals.failed];
     let counts = counts.map(|count| count.to_string()).into_iter();
     println!("{}", row(counts.chain([p50_ms, p99_ms, max_ms].map(shown))));
     println!(
@@ -144,11 +138,7 @@ fn keys(client: &mut Client) -> u64 {
 fn grant(client: &mut Client, load: Load) {
     let with_key = |lease: u32| {
         let lease = name(lease.into());
-        let put = Action::PutWithLease {
-            key: lease.clone(),
-            value: "10.0.0.7:8080".into(),
-            lease: lease.clone(),
-        };
+        let put = Action::PutWithLease { key: lease.clone(), value: "10.0.0.7:8080".into(), lease: lease.clone() };
         let ttl_ms = load.ttl.as_millis() as u64;
         [Action::Grant { lease, ttl_ms }, put]
     };
@@ -184,11 +174,7 @@ fn renew(load: Load, endpoints: &[String], security: Security, is_over: &AtomicB
     let (begun, leases) = (pool.now(), u64::from(load.leases));
     // Keep-alives are numbered from 0, and go round the leases.
     let due = |number: u64| begun + load.every.mul_f64(number as f64 / leases as f64);
-    let mut renewals = Renewals {
-        latencies: Latencies::new(),
-        failed: 0,
-        lost: BTreeSet::new(),
-    };
+    let mut renewals = Renewals { latencies: Latencies::new(), failed: 0, lost: BTreeSet::new() };
     let (mut next, mut completions) = (0, Vec::new());
     while !is_over.load(Ordering::Relaxed) {
         let at = pool.now();
@@ -201,11 +187,7 @@ fn renew(load: Load, endpoints: &[String], security: Security, is_over: &AtomicB
         }
         pool.turn(Some(due(next)), &mut completions).expect("the poll works");
         for completion in completions.drain(..) {
-            let End::Done(Served::Done(Done {
-                answer: Answer::Txn(answer),
-                ..
-            })) = completion.end
-            else {
+            let End::Done(Served::Done(Done { answer: Answer::Txn(answer), .. })) = completion.end else {
                 renewals.failed += 1;
                 continue;
             };
@@ -216,7 +198,6 @@ fn renew(load: Load, endpoints: &[String], security: Security, is_over: &AtomicB
             }
         }
     }
-    pool.close(Duration::from_secs(1), &mut completions)
-        .expect("the poll works");
+    pool.close(Duration::from_secs(1), &mut completions).expect("the poll works");
     renewals
 }

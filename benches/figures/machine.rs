@@ -11,11 +11,7 @@ use std::time::{Duration, SystemTime};
 const LOOK: Duration = Duration::from_millis(700);
 
 /// One client without concurrency.
-const ALONE: Shape = Shape {
-    clients: 1,
-    pipeline: 1,
-    value_bytes: 256,
-};
+const ALONE: Shape = Shape { clients: 1, pipeline: 1, value_bytes: 256 };
 
 /// Basic measurements of this machine, with their date.
 #[derive(Clone, Debug)]
@@ -104,26 +100,11 @@ pub(crate) fn ideal_ops_per_s(references: &mut References) -> f64 {
 pub(crate) fn limits(spans: Spans) {
     let mut references = References::new();
     println!("{}\n", Machine::inspect(&mut references).line());
-    println!(
-        "{}",
-        head(&[
-            "limit",
-            "ops/s",
-            "p50 us",
-            "p99 us",
-            "max us",
-            "servers CPU s/M",
-            "client CPU s/M"
-        ])
-    );
+    println!("{}", head(&["limit", "ops/s", "p50 us", "p99 us", "max us", "servers CPU s/M", "client CPU s/M"]));
     print("fdatasync 4 KiB, preallocated", &references.measure_sync(spans.span()));
     for kind in [Kind::Echo, Kind::Memory, Kind::Durable] {
         for (clients, pipeline) in [(1, 1), (16, 1), (64, 1), (256, 1), (16, 16)] {
-            let shape = Shape {
-                clients,
-                pipeline,
-                value_bytes: 256,
-            };
+            let shape = Shape { clients, pipeline, value_bytes: 256 };
             let figure = references.measure(kind, shape, spans.span());
             print(&format!("{}, {clients} x {pipeline}", kind.name()), &figure);
         }
@@ -131,13 +112,7 @@ pub(crate) fn limits(spans: Spans) {
 }
 
 fn print(name: &str, figure: &Figure) {
-    let numbers = [
-        figure.ops_per_s,
-        figure.p50_us,
-        figure.p99_us,
-        figure.max_us,
-        figure.servers_cpu,
-        figure.client_cpu,
-    ];
+    let numbers =
+        [figure.ops_per_s, figure.p50_us, figure.p99_us, figure.max_us, figure.servers_cpu, figure.client_cpu];
     println!("{}", row(std::iter::once(name.to_owned()).chain(numbers.map(shown))));
 }

@@ -124,11 +124,7 @@ enum Command {
     Limits(subject::Spans),
     /// A process of the references
     #[command(hide = true)]
-    Serve {
-        role: String,
-        log: Option<String>,
-        followers: Vec<u16>,
-    },
+    Serve { role: String, log: Option<String>, followers: Vec<u16> },
 }
 
 fn main() {

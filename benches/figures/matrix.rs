@@ -84,11 +84,7 @@ pub(crate) fn run(args: &Args) {
         let mut subject = Subject::start(args.nodes, &flags);
         for pipeline in &args.pipelines {
             for clients in &args.clients {
-                let shape = Shape {
-                    clients: *clients,
-                    pipeline: *pipeline,
-                    value_bytes: *value_bytes,
-                };
+                let shape = Shape { clients: *clients, pipeline: *pipeline, value_bytes: *value_bytes };
                 let mut measure = || ReferenceFigures::measure(&mut references, shape, args.spans.span());
                 let mut before = measure();
                 for preset in &mixes {
@@ -106,19 +102,12 @@ pub(crate) fn run(args: &Args) {
 /// The preset with this name.
 pub(crate) fn named(name: &str) -> &'static str {
     let names = PRESETS.map(|preset| preset.name).join(" ");
-    Preset::named(name)
-        .unwrap_or_else(|| panic!("no preset is called {name}; there are: {names}"))
-        .name
+    Preset::named(name).unwrap_or_else(|| panic!("no preset is called {name}; there are: {names}")).name
 }
 
 /// The load of a preset with this shape.
 pub(crate) fn load(preset: &'static str, shape: Shape) -> Load {
-    Load {
-        preset,
-        clients: shape.clients,
-        pipeline: shape.pipeline,
-        value_bytes: shape.value_bytes,
-    }
+    Load { preset, clients: shape.clients, pipeline: shape.pipeline, value_bytes: shape.value_bytes }
 }
 
 fn print(preset: &str, shape: Shape, figure: &Figure, beside: [&ReferenceFigures; 2]) -> Value {
@@ -129,11 +118,7 @@ fn print(preset: &str, shape: Shape, figure: &Figure, beside: [&ReferenceFigures
         [Some(before), Some(behind)] => share(f64::midpoint(before, behind)),
         _ => f64::NAN,
     };
-    let Shape {
-        clients,
-        pipeline,
-        value_bytes,
-    } = shape;
+    let Shape { clients, pipeline, value_bytes } = shape;
     let numbers = [
         figure.ops_per_s,
         figure.p50_us,
@@ -145,12 +130,7 @@ fn print(preset: &str, shape: Shape, figure: &Figure, beside: [&ReferenceFigures
         of_bare,
         of_ideal,
     ];
-    let names = [
-        preset.to_owned(),
-        clients.to_string(),
-        pipeline.to_string(),
-        value_bytes.to_string(),
-    ];
+    let names = [preset.to_owned(), clients.to_string(), pipeline.to_string(), value_bytes.to_string()];
     println!("{}", row(names.into_iter().chain(numbers.map(shown))));
     json!({
         "mix": preset,

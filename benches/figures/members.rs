@@ -42,47 +42,30 @@ const KINDS: [Kind; 4] = [
     ("no change", |_| MembersOp::List),
     ("leader transfer", |view| MembersOp::Leader(follower(view))),
     ("a follower is replaced", |view| swap(view, follower(view))),
-    ("the leader is replaced", |view| {
-        swap(view, view.leader.expect("it has answered"))
-    }),
+    ("the leader is replaced", |view| swap(view, view.leader.expect("it has answered"))),
 ];
 
 fn follower(view: &MembersView) -> NodeId {
     let is_follower = |member: &&MemberView| member.role == MemberRole::Voter && Some(member.node) != view.leader;
-    view.members
-        .iter()
-        .find(is_follower)
-        .expect("there are three voters")
-        .node
+    view.members.iter().find(is_follower).expect("there are three voters").node
 }
 
 /// Exchanges the roles of `voter` and the read replica.
 fn swap(view: &MembersView, voter: NodeId) -> MembersOp {
-    let changed = view
-        .members
-        .iter()
-        .filter(|member| member.node == voter || member.role == MemberRole::Learner);
+    let changed = view.members.iter().filter(|member| member.node == voter || member.role == MemberRole::Learner);
     let add = changed.map(|member| NewMember {
         node: member.node,
         address: member.address.clone(),
-        role: if member.node == voter {
-            MemberRole::Learner
-        } else {
-            MemberRole::Voter
-        },
+        role: if member.node == voter { MemberRole::Learner } else { MemberRole::Voter },
     });
-    MembersOp::Change {
-        add: add.collect(),
-        remove: Vec::new(),
-    }
+    MembersOp::Change { add: add.collect(), remove: Vec::new() }
 }
 
 /// Makes one change, and reads the nodes' logs meanwhile.
 fn change(cluster: &mut TestCluster, client: &mut Client, op: impl Fn(&MembersView) -> MembersOp) {
     let seen = client.members().expect("the cluster serves");
-    let changed = client.change_members(&seen, op(&seen), Some(CHANGE_MAX), |_, _| {
-        cluster.rest(Duration::from_millis(1))
-    });
+    let changed =
+        client.change_members(&seen, op(&seen), Some(CHANGE_MAX), |_, _| cluster.rest(Duration::from_millis(1)));
     changed.expect("the change is possible");
     cluster.rest(WINDOW);
 }
@@ -94,23 +77,13 @@ fn start(flags: &[String]) -> (TestCluster, Client) {
     cluster.set_listed(vec![1, 2, 3, 4]);
     cluster.start_node(4).expect("the node can be started");
     let (options, security) = (Options::random(), cluster.security());
-    let (options, security) = (
-        options.expect("randomness"),
-        security.expect("the certificates are there"),
-    );
+    let (options, security) = (options.expect("randomness"), security.expect("the certificates are there"));
     let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
     let is_current = |view: MembersView| view.members.iter().all(|member| member.problem.is_empty());
     let has_settled = cluster.wait_until(CHANGE_MAX, |_| client.members().is_ok_and(is_current));
     assert!(has_settled, "the founders are not current");
-    let replica = NewMember {
-        node: NodeId(4),
-        address: cluster.address(4).to_string(),
-        role: MemberRole::Learner,
-    };
-    change(&mut cluster, &mut client, |_| MembersOp::Change {
-        add: vec![replica.clone()],
-        remove: Vec::new(),
-    });
+    let replica = NewMember { node: NodeId(4), address: cluster.address(4).to_string(), role: MemberRole::Learner };
+    change(&mut cluster, &mut client, |_| MembersOp::Change { add: vec![replica.clone()], remove: Vec::new() });
     (cluster, client)
 }
 
@@ -142,11 +115,7 @@ fn measure((name, op): Kind, args: &Args) -> (String, Value) {
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
-    println!(
-        "{} putting clients, three voters and a read replica\n\n{}",
-        WRITES.clients,
-        head(&COLUMNS)
-    );
+    println!("{} putting clients, three voters and a read replica\n\n{}", WRITES.clients, head(&COLUMNS));
     let results = KINDS.map(|kind| measure(kind, args));
     args.json.write(&Value::Object(results.into_iter().collect()));
 }

@@ -34,22 +34,9 @@ pub(crate) fn run(args: &Args) {
             "bytes of a time to live (at most 48)"
         ])
     );
-    for Growth {
-        node,
-        before,
-        behind,
-        ratio,
-        ttl_bytes,
-    } in growth
-    {
+    for Growth { node, before, behind, ratio, ttl_bytes } in growth {
         let mib = |bytes: u64| shown(bytes as f64 / f64::from(1 << 20));
-        let cells = [
-            node.to_string(),
-            mib(before),
-            mib(behind),
-            shown(ratio),
-            shown(ttl_bytes),
-        ];
+        let cells = [node.to_string(), mib(before), mib(behind), shown(ratio), shown(ttl_bytes)];
         println!("{}", row(cells));
     }
 }
@@ -100,11 +87,7 @@ fn fill_with(subject: &mut Subject, keys: u64, value_bytes: u64, prefix: &str, f
     let script = "param keys 1\nparam bytes 1\nparam each 1\nkeys k in-order $keys prefix PREFIX\nvalues v unique $bytes\n\
                   clients 16 c pipeline 32\n  repeat $each\n    put $k $v FLAGS\n  end\nend\n";
     let each = keys.div_ceil(16 * 32);
-    let parameters = [
-        ("keys", keys.to_string()),
-        ("bytes", value_bytes.to_string()),
-        ("each", each.to_string()),
-    ];
+    let parameters = [("keys", keys.to_string()), ("bytes", value_bytes.to_string()), ("each", each.to_string())];
     subject.run(&script.replace("PREFIX", prefix).replace("FLAGS", flags), &parameters);
 }
 

@@ -44,12 +44,7 @@ pub(crate) struct Conn {
 impl Conn {
     pub(crate) fn new(socket: TcpStream) -> Conn {
         socket.set_nodelay(true).expect("a socket takes its options");
-        Conn {
-            socket,
-            input: Vec::new(),
-            from: 0,
-            out: Vec::new(),
-        }
+        Conn { socket, input: Vec::new(), from: 0, out: Vec::new() }
     }
 
     /// Reads the available input. Returns false if the other side has closed.
@@ -79,11 +74,7 @@ impl Conn {
         }
         let length = BigEndian::read_u32(have) as usize;
         let body = have.get(HEAD_BYTES..HEAD_BYTES + length)?;
-        assert_eq!(
-            crc32fast::hash(body),
-            BigEndian::read_u32(&have[4..]),
-            "a damaged frame"
-        );
+        assert_eq!(crc32fast::hash(body), BigEndian::read_u32(&have[4..]), "a damaged frame");
         let body = self.from + HEAD_BYTES..self.from + HEAD_BYTES + length;
         self.from = body.end;
         Some(body)
@@ -117,9 +108,7 @@ impl Load {
             socket.set_nonblocking(true).expect("a socket takes its options");
             let mut conn = Conn::new(TcpStream::from_std(socket));
             let registry = poll.registry();
-            registry
-                .register(&mut conn.socket, Token(number), BOTH)
-                .expect("a poll takes sockets");
+            registry.register(&mut conn.socket, Token(number), BOTH).expect("a poll takes sockets");
             (0..depth).for_each(|_| frame(&mut conn.out, &body));
             conns.push((conn, VecDeque::from(vec![now(); depth])));
         }

@@ -48,13 +48,7 @@ impl Build {
         for node in nodes.cluster.ids() {
             nodes.fault(node, &format!("slow-sync {slow_sync}"));
         }
-        Build {
-            name,
-            synod: programs.join("synod"),
-            nodes,
-            times: Vec::new(),
-            entries: Vec::new(),
-        }
+        Build { name, synod: programs.join("synod"), nodes, times: Vec::new(), entries: Vec::new() }
     }
 
     /// Runs one process after the other.
@@ -62,13 +56,7 @@ impl Build {
         let before = self.slot();
         for number in 0..puts {
             let mut put = Command::new(&self.synod);
-            put.args([
-                "--endpoints",
-                &self.nodes.cluster.endpoints(),
-                "put",
-                "k",
-                &number.to_string(),
-            ]);
+            put.args(["--endpoints", &self.nodes.cluster.endpoints(), "put", "k", &number.to_string()]);
             let begun = now();
             let status = put.stdout(Stdio::null()).status().expect("the build has a synod");
             self.times.push(begun.elapsed().as_secs_f64() * 1e3);
@@ -76,19 +64,12 @@ impl Build {
         }
         self.entries.push((self.slot() - before) / puts as f64);
         // A node blocks if nobody reads its log.
-        self.nodes
-            .cluster
-            .pump(Duration::ZERO, |_, _| {})
-            .expect("log lines can be read");
+        self.nodes.cluster.pump(Duration::ZERO, |_, _| {}).expect("log lines can be read");
     }
 
     /// The last slot that the leader has applied.
     fn slot(&self) -> f64 {
-        let status = self
-            .nodes
-            .cluster
-            .leader()
-            .and_then(|leader| self.nodes.cluster.status(leader));
+        let status = self.nodes.cluster.leader().and_then(|leader| self.nodes.cluster.status(leader));
         let applied = status.and_then(|status| status["applied"].as_f64());
         applied.unwrap_or_else(|| panic!("{}: the leader does not answer", self.name))
     }
@@ -96,13 +77,7 @@ impl Build {
     fn print(&self) -> Value {
         let times: Spread = self.times.iter().copied().collect();
         let entries: Spread = self.entries.iter().copied().collect();
-        let cells = [
-            times.median(),
-            times.at(0.1),
-            times.at(0.9),
-            times.at(0.99),
-            entries.median(),
-        ];
+        let cells = [times.median(), times.at(0.1), times.at(0.9), times.at(0.99), entries.median()];
         println!("{}", row([self.name.to_owned()].into_iter().chain(cells.map(shown))));
         json!({ "build": self.name, "ms": times.json(), "entries": entries.json() })
     }
@@ -110,9 +85,7 @@ impl Build {
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
-    let own = Path::new(env!("CARGO_BIN_EXE_synod"))
-        .parent()
-        .expect("a program has a directory");
+    let own = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a program has a directory");
     let mut builds = [("this build", own), ("older build", args.release.as_path())]
         .map(|(name, programs)| Build::start(name, programs, &args.slow_sync));
     for build in &mut builds {
@@ -128,15 +101,9 @@ pub(crate) fn run(args: &Args) {
         head(&["build", "ms, median", "p10", "p90", "p99", "log entries for a put"])
     );
     let rows: Vec<Value> = builds.iter().map(Build::print).collect();
-    let [this, older] = builds
-        .each_ref()
-        .map(|build| build.times.iter().copied().collect::<Spread>().median());
+    let [this, older] = builds.each_ref().map(|build| build.times.iter().copied().collect::<Spread>().median());
     let (share, is_met) = (this / older, this / older <= SHARE_MAX);
     let met = if is_met { "yes" } else { "no" };
-    println!(
-        "\nthis build takes {} of the older one's time; wanted: <= {SHARE_MAX}; met: {met}",
-        shown(share)
-    );
-    args.json
-        .write(&json!({ "builds": rows, "share": share, "met": is_met }));
+    println!("\nthis build takes {} of the older one's time; wanted: <= {SHARE_MAX}; met: {met}", shown(share));
+    args.json.write(&json!({ "builds": rows, "share": share, "met": is_met }));
 }

@@ -65,10 +65,7 @@ pub(crate) fn run(args: &Args) {
     let rate = (best * args.times) as u64;
     let (lines, json) = overload(&mut subject, rate, best, args);
     let behind = read_state(&mut subject);
-    println!(
-        "{}\nnodes on core {NODES_CORE}, the generator on core {OWN_CORE}\n",
-        machine.line()
-    );
+    println!("{}\nnodes on core {NODES_CORE}, the generator on core {OWN_CORE}\n", machine.line());
     println!("{}", head(&["what", "figure"]));
     let mib = |bytes: u64| shown(bytes as f64 / f64::from(1 << 20));
     let states = [
@@ -99,10 +96,7 @@ fn pin(subject: &Subject) {
         sched_setaffinity(pid, &cores).expect("two cores are there");
     };
     for node in subject.cluster.ids() {
-        let pid = subject
-            .cluster
-            .pid(node)
-            .and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        let pid = subject.cluster.pid(node).and_then(|pid| Pid::from_raw(pid.cast_signed()));
         on(Some(pid.expect("the node runs")), NODES_CORE);
     }
     on(None, OWN_CORE);
@@ -111,11 +105,7 @@ fn pin(subject: &Subject) {
 /// The highest throughput of the closed loads, in puts per second.
 pub(crate) fn best(subject: &mut Subject, spans: Spans) -> f64 {
     let mut rate = |(clients, pipeline): (usize, usize)| {
-        let shape = Shape {
-            clients,
-            pipeline,
-            value_bytes: VALUE_BYTES,
-        };
+        let shape = Shape { clients, pipeline, value_bytes: VALUE_BYTES };
         subject.measure(matrix::load("put", shape), spans).ops_per_s
     };
     CLOSED.into_iter().map(&mut rate).fold(0.0, f64::max)
@@ -145,33 +135,18 @@ fn overload(subject: &mut Subject, rate: u64, best: f64, args: &Args) -> (Vec<(&
     let offered = all.ops() as f64 / elapsed.as_secs_f64();
     let lines = vec![
         ("best, puts/s", shown(best)),
-        (
-            "connections, each with so many in flight at most",
-            format!("{connections} x {pipeline}"),
-        ),
+        ("connections, each with so many in flight at most", format!("{connections} x {pipeline}")),
         ("deadline of each, ms", args.deadline_ms.to_string()),
         ("asked for, puts/s", shown(offered)),
         ("done, puts/s", shown(done)),
         ("of the best", shown(done / best)),
-        (
-            "certainly not done, puts/s",
-            shown(all.not_done as f64 / elapsed.as_secs_f64()),
-        ),
+        ("certainly not done, puts/s", shown(all.not_done as f64 / elapsed.as_secs_f64())),
         ("unknown, puts/s", shown(all.unknown as f64 / elapsed.as_secs_f64())),
-        (
-            "most frequent cause",
-            report.summary.main_cause().map_or("-", |cause| cause.name()).to_owned(),
-        ),
-        (
-            "p50 of what was done, from the intended start, ms",
-            shown(all.quantile_us(0.5) / 1e3),
-        ),
+        ("most frequent cause", report.summary.main_cause().map_or("-", |cause| cause.name()).to_owned()),
+        ("p50 of what was done, from the intended start, ms", shown(all.quantile_us(0.5) / 1e3)),
         ("p99", shown(all.quantile_us(0.99) / 1e3)),
         ("most", shown(all.max_us() / 1e3)),
-        (
-            "p99 of how late operations began, ms",
-            shown(report.summary.late_us(0.99) / 1e3),
-        ),
+        ("p99 of how late operations began, ms", shown(report.summary.late_us(0.99) / 1e3)),
         ("the generator's share of its core", shown(generator)),
     ];
     let json = json!({

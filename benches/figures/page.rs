@@ -42,12 +42,7 @@ pub(crate) fn run(args: &Args) {
     let mut subject = Subject::start(3, &args.flags.list());
     let leader = subject.cluster.wait_for_leader();
     let debug = subject.cluster.debug_address(leader % 3 + 1);
-    let load = Load {
-        preset: "put",
-        clients: 64,
-        pipeline: 1,
-        value_bytes: 256,
-    };
+    let load = Load { preset: "put", clients: 64, pipeline: 1, value_bytes: 256 };
     let (mut alone, mut read, mut times, mut bytes) = (Vec::new(), Vec::new(), Latencies::new(), 0);
     for _ in 0..args.pairs {
         alone.push(subject.measure(load, args.spans).ops_per_s);
@@ -64,15 +59,9 @@ pub(crate) fn run(args: &Args) {
     let share = alone.iter().zip(&read).map(|(alone, read)| read / alone);
     let share = share.collect::<Spread>();
     let [alone, read] = [alone, read].map(|rates| rates.into_iter().collect::<Spread>());
-    println!(
-        "{}",
-        head(&["puts/s, 64 clients", "alone", "with the page open", "share"])
-    );
+    println!("{}", head(&["puts/s, 64 clients", "alone", "with the page open", "share"]));
     let cells = [alone.cell(), read.cell(), share.cell()];
-    println!(
-        "{}\n",
-        row([format!("{} events", args.events)].into_iter().chain(cells))
-    );
+    println!("{}\n", row([format!("{} events", args.events)].into_iter().chain(cells)));
     println!(
         "a trace takes {} ms (median), {} ms at most, and has up to {bytes} bytes",
         shown(times.at(0.5) / 1e3),

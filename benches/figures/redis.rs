@@ -18,12 +18,7 @@ pub(crate) struct Args {
     #[arg(long, env = "REDIS_SERVER", default_value = "redis-server", value_name = "PROGRAM")]
     redis_server: String,
     /// The load generator
-    #[arg(
-        long,
-        env = "REDIS_BENCHMARK",
-        default_value = "redis-benchmark",
-        value_name = "PROGRAM"
-    )]
+    #[arg(long, env = "REDIS_BENCHMARK", default_value = "redis-benchmark", value_name = "PROGRAM")]
     redis_benchmark: String,
     /// Connections
     #[arg(long, env = "CLIENTS", default_value_t = 50)]
@@ -63,20 +58,12 @@ pub(crate) fn start(args: &Args) -> Servers {
     let leader = subject.cluster.wait_for_leader();
     let redis = RedisServer::start(args.redis_server.as_ref(), Duration::ZERO);
     let synod = subject.cluster.nodes.redis_address(leader);
-    Servers {
-        subject,
-        redis,
-        leader: synod,
-    }
+    Servers { subject, redis, leader: synod }
 }
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
-    let Servers {
-        mut subject,
-        redis,
-        leader: synod,
-    } = start(args);
+    let Servers { mut subject, redis, leader: synod } = start(args);
     let rate = |address, (name, pipeline, _): (&str, usize, f64)| args.measure(address, name, pipeline, &["-t", name]);
     let mut figures = LOADS.map(|_| (Vec::new(), Vec::new()));
     for round in 0..args.pairs {
@@ -100,10 +87,7 @@ pub(crate) fn run(args: &Args) {
 
 fn print(args: &Args, figures: &[(Vec<f64>, Vec<f64>)]) {
     let title = format!("commands/s, {} clients, {} bytes", args.clients, args.value_bytes);
-    println!(
-        "{}",
-        head(&[&title, "redis-server", "synod, 3 nodes", "synod / redis-server"])
-    );
+    println!("{}", head(&[&title, "redis-server", "synod, 3 nodes", "synod / redis-server"]));
     let (mut verdicts, mut rows) = (Vec::new(), Vec::<Value>::new());
     for ((name, pipeline, least), (redis, synod)) in LOADS.iter().zip(figures) {
         let ratios: Spread = synod.iter().zip(redis).map(|(synod, redis)| synod / redis).collect();
@@ -115,8 +99,7 @@ fn print(args: &Args, figures: &[(Vec<f64>, Vec<f64>)]) {
         rows.push(json!({ "load": name, "redis": redis.json(), "synod": synod.json(), "ratio": ratios.json() }));
     }
     println!("\n{}", verdicts.join("\n"));
-    args.json
-        .write(&json!({ "clients": args.clients, "value_bytes": args.value_bytes, "loads": rows }));
+    args.json.write(&json!({ "clients": args.clients, "value_bytes": args.value_bytes, "loads": rows }));
 }
 
 impl Args {
@@ -142,10 +125,7 @@ impl Args {
         let line = text.lines().find(|line| line.starts_with(&format!("\"{name}")));
         let rate = line.and_then(|line| line.split("\",\"").nth(1)?.parse().ok());
         rate.unwrap_or_else(|| {
-            panic!(
-                "{program} has no figure for {name}: {text}{}",
-                String::from_utf8_lossy(&output.stderr)
-            )
+            panic!("{program} has no figure for {name}: {text}{}", String::from_utf8_lossy(&output.stderr))
         })
     }
 }

@@ -33,12 +33,7 @@ impl RedisServer {
             .stdout(Stdio::null())
             .spawn()
             .expect("the script runs");
-        let redis = RedisServer {
-            process,
-            address,
-            _wrapper: wrapper,
-            _directory: directory,
-        };
+        let redis = RedisServer { process, address, _wrapper: wrapper, _directory: directory };
         for _ in 0..START_TRIES {
             if TcpStream::connect(address).is_ok() {
                 return redis;
@@ -52,10 +47,7 @@ impl RedisServer {
         let stream = TcpStream::connect(self.address).expect("the server listens");
         stream.set_nodelay(true).expect("the socket is open");
         stream.set_read_timeout(Some(TIMEOUT)).expect("the socket is open");
-        Client {
-            stream,
-            reply: Vec::new(),
-        }
+        Client { stream, reply: Vec::new() }
     }
 }
 

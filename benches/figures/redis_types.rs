@@ -18,12 +18,7 @@ use std::time::Duration;
 #[group(id = "types")]
 pub(crate) struct Args {
     /// Which of `commands`, `hot-key`, `bullmq`, `memory` and `stalls` to measure
-    #[arg(
-        long,
-        env = "TABLES",
-        default_value = "commands hot-key bullmq memory stalls",
-        value_delimiter = ' '
-    )]
+    #[arg(long, env = "TABLES", default_value = "commands hot-key bullmq memory stalls", value_delimiter = ' ')]
     tables: Vec<String>,
     /// Elements of a collection whose memory is measured. The one for stalls has ten times as many
     #[arg(long, env = "ELEMENTS", default_value_t = 1_000_000)]
@@ -92,11 +87,7 @@ fn pair(servers: &mut Servers, round: usize, mut rate: impl FnMut(SocketAddr) ->
 
 fn spreads(pairs: &[[f64; 2]]) -> [Spread; 3] {
     let column = |figure: fn(&[f64; 2]) -> f64| pairs.iter().map(figure).collect();
-    [
-        column(|pair| pair[0]),
-        column(|pair| pair[1]),
-        column(|pair| pair[1] / pair[0]),
-    ]
+    [column(|pair| pair[0]), column(|pair| pair[1]), column(|pair| pair[1] / pair[0])]
 }
 
 fn commands(args: &redis::Args) -> Value {
@@ -104,42 +95,17 @@ fn commands(args: &redis::Args) -> Value {
     let mut figures = COMMANDS.map(|_| Vec::new());
     for round in 0..args.pairs {
         for ((words, _), pairs) in COMMANDS.iter().zip(&mut figures) {
-            let words: Vec<&str> = words
-                .iter()
-                .map(|word| if *word == "VALUE" { &value[..] } else { word })
-                .collect();
-            pairs.push(pair(&mut servers, round, |address| {
-                args.measure(address, words[0], 1, &words)
-            }));
+            let words: Vec<&str> = words.iter().map(|word| if *word == "VALUE" { &value[..] } else { word }).collect();
+            pairs.push(pair(&mut servers, round, |address| args.measure(address, words[0], 1, &words)));
         }
     }
     let title = format!("commands/s, {} clients, {} bytes", args.clients, args.value_bytes);
-    println!(
-        "{}",
-        head(&[
-            &title,
-            "redis-server",
-            "synod, 3 nodes",
-            "share",
-            "share / SET's share",
-            "target"
-        ])
-    );
+    println!("{}", head(&[&title, "redis-server", "synod, 3 nodes", "share", "share / SET's share", "target"]));
     let rows = COMMANDS.iter().zip(&figures).map(|((words, target), pairs)| {
         let [redis, synod, share] = spreads(pairs);
         let relative = share.median() / spreads(&figures[0])[2].median();
         let met = verdict(relative >= *target, *target);
-        println!(
-            "{}",
-            row([
-                words[0].into(),
-                redis.cell(),
-                synod.cell(),
-                share.cell(),
-                shown(relative),
-                met
-            ])
-        );
+        println!("{}", row([words[0].into(), redis.cell(), synod.cell(), share.cell(), shown(relative), met]));
         json!({ "load": words[0], "redis": redis.json(), "synod": synod.json(), "relative": relative })
     });
     rows.collect()
@@ -152,26 +118,19 @@ fn closed_loop(args: &redis::Args, address: SocketAddr, request: &str, lines: us
     let started = now();
     for (index, (socket, _)) in clients.iter_mut().enumerate() {
         let source = &mut mio::unix::SourceFd(&std::os::fd::AsRawFd::as_raw_fd(socket));
-        poll.registry()
-            .register(source, Token(index), Interest::READABLE)
-            .expect("the socket is open");
+        poll.registry().register(source, Token(index), Interest::READABLE).expect("the socket is open");
         socket.set_nonblocking(true).expect("the socket is open");
         socket.write_all(request.as_bytes()).expect("the server reads");
     }
     let (mut done, mut buffer) = (0, [0; 4096]);
     while done < args.requests {
-        poll.poll(&mut events, Some(Duration::from_secs(10)))
-            .expect("the poll works");
+        poll.poll(&mut events, Some(Duration::from_secs(10))).expect("the poll works");
         assert!(!events.is_empty(), "the server does not answer");
         for event in &events {
             let (socket, received) = &mut clients[event.token().0];
             let Ok(count) = socket.read(&mut buffer) else { continue };
             let reply = &buffer[..count];
-            assert!(
-                count > 0 && !reply.contains(&b'-'),
-                "a request failed: {}",
-                reply.escape_ascii()
-            );
+            assert!(count > 0 && !reply.contains(&b'-'), "a request failed: {}", reply.escape_ascii());
             *received += reply.iter().filter(|byte| **byte == b'\n').count();
             if *received == lines {
                 (done, *received) = (done + 1, 0);
@@ -191,27 +150,9 @@ fn hot_key(args: &redis::Args) -> Value {
             .map(|(request, lines)| closed_loop(args, servers.leader, request, lines))
     };
     let [incr, transactions, ratio] = spreads(&(0..args.pairs).map(measure).collect::<Vec<_>>());
-    println!(
-        "{}",
-        head(&[
-            "one key, per second",
-            "INCR",
-            "MULTI, INCR, EXPIRE NX, EXEC",
-            "ratio",
-            "target"
-        ])
-    );
+    println!("{}", head(&["one key, per second", "INCR", "MULTI, INCR, EXPIRE NX, EXEC", "ratio", "target"]));
     let met = verdict(ratio.median() >= 0.5, 0.5);
-    println!(
-        "{}",
-        row([
-            "synod, 3 nodes".into(),
-            incr.cell(),
-            transactions.cell(),
-            ratio.cell(),
-            met
-        ])
-    );
+    println!("{}", row(["synod, 3 nodes".into(), incr.cell(), transactions.cell(), ratio.cell(), met]));
     json!({ "incr": incr.json(), "transaction": transactions.json(), "ratio": ratio.json() })
 }
 
@@ -219,58 +160,35 @@ fn bullmq(args: &Args) -> Value {
     let mut servers = redis::start(&args.redis);
     let rate = |address: SocketAddr| {
         let mut node = Command::new(std::env::var_os("NODE").unwrap_or_else(|| "node".into()));
-        node.arg(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/clients/apps/bullmq_load.mjs"
-        ));
-        node.args([&args.jobs.to_string(), "0"])
-            .env("NODES", format!("{address},{address}"));
+        node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps/bullmq_load.mjs"));
+        node.args([&args.jobs.to_string(), "0"]).env("NODES", format!("{address},{address}"));
         let output = node.stderr(Stdio::inherit()).output().expect("Node.js runs");
         let text = String::from_utf8_lossy(&output.stdout);
-        text.split_whitespace()
-            .last()
-            .and_then(|rate| rate.parse().ok())
-            .expect("BullMQ reports a rate")
+        text.split_whitespace().last().and_then(|rate| rate.parse().ok()).expect("BullMQ reports a rate")
     };
-    let pairs: Vec<_> = (0..args.redis.pairs)
-        .map(|round| pair(&mut servers, round, rate))
-        .collect();
+    let pairs: Vec<_> = (0..args.redis.pairs).map(|round| pair(&mut servers, round, rate)).collect();
     let [redis, synod, share] = spreads(&pairs);
-    println!(
-        "{}",
-        head(&["jobs/s", "redis-server", "synod, 3 nodes", "share", "target"])
-    );
+    println!("{}", head(&["jobs/s", "redis-server", "synod, 3 nodes", "share", "target"]));
     let met = verdict(share.median() >= 0.5, 0.5);
-    println!(
-        "{}",
-        row(["BullMQ".into(), redis.cell(), synod.cell(), share.cell(), met])
-    );
+    println!("{}", row(["BullMQ".into(), redis.cell(), synod.cell(), share.cell(), met]));
     json!({ "redis": redis.json(), "synod": synod.json(), "ratio": share.json() })
 }
 
 fn connect(address: SocketAddr) -> TcpStream {
     let socket = TcpStream::connect(address).expect("the server listens");
     socket.set_nodelay(true).expect("the socket is open");
-    socket
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .expect("the socket is open");
+    socket.set_read_timeout(Some(Duration::from_secs(60))).expect("the socket is open");
     socket
 }
 
 /// Sends commands, one on each line, and returns their replies.
 fn ask(socket: &TcpStream, commands: &str) -> String {
-    (&*socket)
-        .write_all(format!("{commands}\nECHO end\n").as_bytes())
-        .expect("the server reads");
+    (&*socket).write_all(format!("{commands}\nECHO end\n").as_bytes()).expect("the server reads");
     let (mut reader, mut replies) = (BufReader::new(socket), String::new());
     while !replies.ends_with("$3\r\nend\r\n") {
         let start = replies.len();
         assert!(reader.read_line(&mut replies).expect("the server answers") > 0);
-        assert!(
-            !replies[start..].starts_with('-'),
-            "a command failed: {}",
-            &replies[start..]
-        );
+        assert!(!replies[start..].starts_with('-'), "a command failed: {}", &replies[start..]);
     }
     replies
 }
@@ -280,16 +198,12 @@ fn fill(address: SocketAddr, (_, command, pattern): (&str, &str, &str), key: &st
     let (socket, per_command) = (connect(address), if command == "XADD" { 1 } else { 100 });
     let element = |number: usize| {
         let mixed = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        pattern
-            .replace("NUMBER", &number.to_string())
-            .replace("ELEMENT", &format!("{mixed:0bytes$x}"))
+        pattern.replace("NUMBER", &number.to_string()).replace("ELEMENT", &format!("{mixed:0bytes$x}"))
     };
     for start in (0..count).step_by(2000) {
         let elements: Vec<String> = (start..count.min(start + 2000)).map(element).collect();
-        let commands: Vec<String> = elements
-            .chunks(per_command)
-            .map(|some| format!("{command} {key} {}", some.join(" ")))
-            .collect();
+        let commands: Vec<String> =
+            elements.chunks(per_command).map(|some| format!("{command} {key} {}", some.join(" "))).collect();
         ask(&socket, &commands.join("\n"));
     }
 }
@@ -297,31 +211,21 @@ fn fill(address: SocketAddr, (_, command, pattern): (&str, &str, &str), key: &st
 /// The growth for a second collection. The first one fills the buffers and caches, whose size is fixed.
 fn memory(args: &Args) -> Value {
     let title = format!("resident bytes of an element of 100 bytes, {} elements", args.elements);
-    println!(
-        "{}",
-        head(&[&title, "redis-server", "synod, largest node", "ratio", "target"])
-    );
+    println!("{}", head(&[&title, "redis-server", "synod, largest node", "ratio", "target"]));
     let rows = TYPES.into_iter().map(|kind| {
         let mut servers = redis::start(&args.redis);
         let [before, after] = ["a", "b"].map(|key| {
             for address in [servers.redis.address, servers.leader] {
                 fill(address, kind, key, args.elements, 100);
             }
-            let nodes = resident(&mut servers.subject, 3)
-                .into_iter()
-                .map(|(_, bytes)| bytes as f64);
+            let nodes = resident(&mut servers.subject, 3).into_iter().map(|(_, bytes)| bytes as f64);
             let info = ask(&connect(servers.redis.address), "INFO memory");
-            let redis = info
-                .lines()
-                .find_map(|line| line.strip_prefix("used_memory_rss:")?.parse::<f64>().ok());
+            let redis = info.lines().find_map(|line| line.strip_prefix("used_memory_rss:")?.parse::<f64>().ok());
             [redis.expect("Redis reports its memory"), nodes.fold(0.0, f64::max)]
         });
         let [redis, synod] = [0, 1].map(|index| (after[index] - before[index]) / args.elements as f64);
         let met = verdict(synod <= 2.0 * redis, 2.0);
-        println!(
-            "{}",
-            row([kind.0.into(), shown(redis), shown(synod), shown(synod / redis), met])
-        );
+        println!("{}", row([kind.0.into(), shown(redis), shown(synod), shown(synod / redis), met]));
         json!({ "type": kind.0, "redis": redis, "synod": synod })
     });
     rows.collect()
@@ -381,20 +285,8 @@ fn stalls(args: &Args) -> Value {
         // Long enough for an idle node to free it all.
         cluster.rest(Duration::from_micros(3 * members as u64));
     });
-    println!(
-        "{}",
-        head(&[
-            &format!("sorted set of {members} members"),
-            "longest PING, ms",
-            "target"
-        ])
-    );
-    let phases = [
-        ("idle", idle),
-        ("single-element commands", single),
-        ("snapshot", snapshot),
-        ("DEL", deletion),
-    ];
+    println!("{}", head(&[&format!("sorted set of {members} members"), "longest PING, ms", "target"]));
+    let phases = [("idle", idle), ("single-element commands", single), ("snapshot", snapshot), ("DEL", deletion)];
     let rows = phases.into_iter().map(|(name, ms)| {
         println!("{}", row([name.into(), shown(ms), verdict(ms <= 20.0, 20.0)]));
         json!({ "phase": name, "longest_ms": ms })

@@ -60,12 +60,7 @@ impl Process {
     fn start(words: &[&str]) -> Process {
         let own = std::env::current_exe().expect("this program has a path");
         let mut command = Command::new(own);
-        let mut child = command
-            .arg("serve")
-            .args(words)
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("it runs");
+        let mut child = command.arg("serve").args(words).stdout(Stdio::piped()).spawn().expect("it runs");
         let mut line = String::new();
         let out = child.stdout.take().expect("it is piped");
         BufReader::new(out).read_line(&mut line).expect("it says its port");
@@ -97,23 +92,16 @@ pub(crate) struct References {
 
 impl References {
     pub(crate) fn new() -> References {
-        References {
-            directory: tempfile::tempdir().expect("the system has room for a directory"),
-            running: Vec::new(),
-        }
+        References { directory: tempfile::tempdir().expect("the system has room for a directory"), running: Vec::new() }
     }
 
     /// Measures a reference. The echo server always gets small frames, whatever the value size.
     pub(crate) fn measure(&mut self, kind: Kind, shape: Shape, span: Duration) -> Figure {
         let directory = self.directory.path().to_path_buf();
-        let place = self
-            .running
-            .iter()
-            .position(|running| running.kind == kind)
-            .unwrap_or_else(|| {
-                self.running.push(Running::start(kind, &directory));
-                self.running.len() - 1
-            });
+        let place = self.running.iter().position(|running| running.kind == kind).unwrap_or_else(|| {
+            self.running.push(Running::start(kind, &directory));
+            self.running.len() - 1
+        });
         let processes = &self.running[place].processes;
         let bytes = match kind {
             Kind::Echo => ECHO_BYTES,

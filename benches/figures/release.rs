@@ -31,10 +31,7 @@ const SHARE_MIN: f64 = 0.95;
 pub(crate) fn run(args: &Args) {
     let older = args.release.join("synodd");
     let mut builds = [Path::new(support::SYNODD), &older].map(|synodd| Subject::start_build(synodd, 3, &[]));
-    println!(
-        "{}",
-        head(&["what", "this build, /s", "older build, /s", "share", "wanted", "met"])
-    );
+    println!("{}", head(&["what", "this build, /s", "older build, /s", "share", "wanted", "met"]));
     let rows = targets::rates().map(|(name, preset, shape)| {
         let load = matrix::load(preset, shape);
         let mut rates = [Vec::new(), Vec::new()];

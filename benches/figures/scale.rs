@@ -20,12 +20,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     spans: Spans,
     /// The tables to measure
-    #[arg(
-        long,
-        env = "TABLES",
-        default_value = "keys connections nodes sizes",
-        value_delimiter = ' '
-    )]
+    #[arg(long, env = "TABLES", default_value = "keys connections nodes sizes", value_delimiter = ' ')]
     tables: Vec<String>,
     /// Numbers of keys in the table `keys`, ascending; ten million take some minutes and 10 GiB
     #[arg(long, env = "KEYS", default_value = "10000 100000 1000000", value_delimiter = ' ')]
@@ -34,12 +29,7 @@ pub(crate) struct Args {
     #[arg(long, env = "SIZE", default_value_t = 64)]
     value_bytes: u64,
     /// Numbers of connections in the table `connections`
-    #[arg(
-        long,
-        env = "CONNECTIONS",
-        default_value = "1 16 64 256 1000 5000",
-        value_delimiter = ' '
-    )]
+    #[arg(long, env = "CONNECTIONS", default_value = "1 16 64 256 1000 5000", value_delimiter = ' ')]
     connections: Vec<usize>,
     /// Numbers of nodes in the table `nodes`
     #[arg(long, env = "NODES", default_value = "1 3 5 7", value_delimiter = ' ')]
@@ -57,11 +47,7 @@ pub(crate) struct Args {
 }
 
 /// The default load.
-const SHAPE: Shape = Shape {
-    clients: 64,
-    pipeline: 1,
-    value_bytes: 256,
-};
+const SHAPE: Shape = Shape { clients: 64, pipeline: 1, value_bytes: 256 };
 const PRESETS: [&str; 2] = ["put", "get"];
 /// Prefix of all keys in the table `keys`.
 const PREFIX: &str = "k";
@@ -87,12 +73,7 @@ pub(crate) fn run(args: &Args) {
         let (x, more, points): (_, &[&str], _) = match table.as_str() {
             "keys" => (
                 "keys",
-                &[
-                    "MiB of keys and values",
-                    "a node's memory, MiB",
-                    "of the bytes",
-                    "its start, s",
-                ],
+                &["MiB of keys and values", "a node's memory, MiB", "of the bytes", "its start, s"],
                 by_keys(args, &flags),
             ),
             "connections" => ("connections", &[], by_connections(args, &flags)),
@@ -152,9 +133,7 @@ fn restart(subject: &mut Subject) -> f64 {
     subject.cluster.start_node(follower).expect("the node can be started");
     let is_back = subject.cluster.wait_until(RETURN_MAX, |nodes| {
         let applied = |node| nodes.status(node).and_then(|status| status["applied"].as_u64());
-        applied(leader)
-            .zip(applied(follower))
-            .is_some_and(|(there, here)| here >= there)
+        applied(leader).zip(applied(follower)).is_some_and(|(there, here)| here >= there)
     });
     assert!(is_back, "node {follower} does not come back");
     started.elapsed().as_secs_f64()
@@ -162,17 +141,8 @@ fn restart(subject: &mut Subject) -> f64 {
 
 fn by_connections(args: &Args, flags: &[String]) -> Vec<Point> {
     let mut subject = Subject::start(3, flags);
-    let point = |clients: &usize| {
-        measure(
-            &mut subject,
-            Shape {
-                clients: *clients,
-                ..SHAPE
-            },
-            *clients as f64,
-            args.spans,
-        )
-    };
+    let point =
+        |clients: &usize| measure(&mut subject, Shape { clients: *clients, ..SHAPE }, *clients as f64, args.spans);
     args.connections.iter().map(point).collect()
 }
 
@@ -191,34 +161,18 @@ fn by_nodes(args: &Args, flags: &[String]) -> Vec<Point> {
 /// Each size needs a new cluster, because the previous one may have gigabytes of data.
 fn by_sizes(args: &Args, flags: &[String]) -> Vec<Point> {
     let point = |bytes: &usize| {
-        let shape = Shape {
-            value_bytes: *bytes,
-            ..SHAPE
-        };
+        let shape = Shape { value_bytes: *bytes, ..SHAPE };
         measure(&mut Subject::start(3, flags), shape, *bytes as f64, args.spans)
     };
     args.sizes.iter().map(point).collect()
 }
 
 fn measure(subject: &mut Subject, shape: Shape, at: f64, spans: Spans) -> Point {
-    Point {
-        at,
-        figures: PRESETS.map(|preset| subject.measure(matrix::load(preset, shape), spans)),
-        more: Vec::new(),
-    }
+    Point { at, figures: PRESETS.map(|preset| subject.measure(matrix::load(preset, shape), spans)), more: Vec::new() }
 }
 
 fn print(x: &str, more: &[&str], points: &[Point]) {
-    let columns = [
-        "put/s",
-        "p50 us",
-        "p99 us",
-        "nodes CPU s/M",
-        "get/s",
-        "p50 us",
-        "p99 us",
-        "nodes CPU s/M",
-    ];
+    let columns = ["put/s", "p50 us", "p99 us", "nodes CPU s/M", "get/s", "p50 us", "p99 us", "nodes CPU s/M"];
     let names: Vec<&str> = [x].into_iter().chain(columns).chain(more.iter().copied()).collect();
     println!("\n{}", head(&names));
     for point in points {
@@ -248,11 +202,7 @@ fn draw(x: &'static str, points: &[Point], machine: &Machine) -> Chart {
         subtitle: machine.line(),
         x,
         y: "operations a second",
-        lines: PRESETS
-            .into_iter()
-            .enumerate()
-            .map(|(place, preset)| line((place, preset)))
-            .collect(),
+        lines: PRESETS.into_iter().enumerate().map(|(place, preset)| line((place, preset))).collect(),
     }
 }
 

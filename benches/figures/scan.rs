@@ -131,11 +131,7 @@ pub(crate) fn run(args: &Args) {
     println!("{}", head(&columns));
     let synod = of_synod(args);
     let mut rows = vec![synod.print("synod")];
-    let mut verdicts = vec![(
-        "p99 of puts, times",
-        synod.p99_times(),
-        synod.p99_times() <= P99_TIMES_MAX,
-    )];
+    let mut verdicts = vec![("p99 of puts, times", synod.p99_times(), synod.p99_times() <= P99_TIMES_MAX)];
     if let Some(program) = &args.etcd {
         let etcd = of_etcd(program, args);
         rows.push(etcd.print("etcd"));
@@ -144,11 +140,7 @@ pub(crate) fn run(args: &Args) {
     }
     println!();
     for (what, times, is_met) in verdicts {
-        println!(
-            "{what}: {}; target met: {}",
-            shown(times),
-            if is_met { "yes" } else { "no" }
-        );
+        println!("{what}: {}; target met: {}", shown(times), if is_met { "yes" } else { "no" });
     }
     args.json.write(&json!({ "machine": machine.json(), "stores": rows }));
 }
@@ -157,11 +149,7 @@ fn of_synod(args: &Args) -> Figures {
     let mut subject = Subject::start(3, &args.flags.list());
     memory::fill(&mut subject, args.keys, args.value_bytes as u64, PREFIX);
     let best = overload::best(&mut subject, args.spans);
-    let mut figures = Figures {
-        best,
-        rate: best * args.share,
-        ..Figures::default()
-    };
+    let mut figures = Figures { best, rate: best * args.share, ..Figures::default() };
     for _ in 0..args.pairs {
         figures.p99_alone_ms.push(write(&mut subject, figures.rate, args));
         let mut client = support::client(&subject.cluster.addresses(), TIMEOUT);
@@ -182,17 +170,9 @@ fn write(subject: &mut Subject, rate: f64, args: &Args) -> f64 {
         ("rate", (rate as u64).max(1).to_string()),
         ("bytes", args.value_bytes.to_string()),
         ("warmup", format!("{}ms", (args.spans.warmup * 1e3) as u64)),
-        (
-            "duration",
-            format!("{}ms", ((args.spans.warmup + args.spans.secs) * 1e3) as u64),
-        ),
+        ("duration", format!("{}ms", ((args.spans.warmup + args.spans.secs) * 1e3) as u64)),
     ];
-    subject
-        .report(script, &parameters, None)
-        .summary
-        .all()
-        .quantile_us(0.99)
-        / 1e3
+    subject.report(script, &parameters, None).summary.all().quantile_us(0.99) / 1e3
 }
 
 /// A page from `start`: its number of keys, and where the next one begins.
@@ -206,11 +186,7 @@ fn page_of_synod(client: &mut Client, start: &[u8], limit: u32) -> Read {
         ..Range::default()
     });
     let served = client.call(RequestOp::Query(query)).expect("the cluster answers");
-    let Served::Done(Done {
-        answer: Answer::Page(page),
-        ..
-    }) = served
-    else {
+    let Served::Done(Done { answer: Answer::Page(page), .. }) = served else {
         panic!("no page: {served:?}");
     };
     let is_full = page.count == u64::from(limit);
@@ -262,19 +238,13 @@ fn of_etcd(program: &str, args: &Args) -> Figures {
     });
     let mut writers: Vec<etcd::Client> = clients().collect();
     let (best, _) = write_to_etcd(&mut writers, &value, None, args.spans.span());
-    let mut figures = Figures {
-        best,
-        rate: best * args.share,
-        ..Figures::default()
-    };
+    let mut figures = Figures { best, rate: best * args.share, ..Figures::default() };
     let rate = Some(figures.rate);
     for _ in 0..args.pairs {
         let (_, alone) = write_to_etcd(&mut writers, &value, rate, args.spans.span());
         let mut client = etcd.client(Role::Leader).expect("etcd has a leader");
         let read = |start: &[u8]| {
-            let page = client
-                .range(start, END.as_bytes(), args.page.into())
-                .expect("etcd answers");
+            let page = client.range(start, END.as_bytes(), args.page.into()).expect("etcd answers");
             (page.keys, page.has_more.then(|| after(&page.last)))
         };
         let write = || write_to_etcd(&mut writers, &value, rate, args.spans.span());
@@ -305,9 +275,7 @@ fn write_to_etcd(clients: &mut [etcd::Client], value: &[u8], rate: Option<f64>, 
                         break;
                     }
                     let key = (u64::from(turn) * 7_919 + number as u64 * 104_729) % WRITTEN_KEYS;
-                    client
-                        .put(format!("{key:016}").as_bytes(), value)
-                        .expect("etcd takes it");
+                    client.put(format!("{key:016}").as_bytes(), value).expect("etcd takes it");
                     took.push(begun.elapsed().saturating_sub(intended));
                 }
                 took
@@ -319,8 +287,5 @@ fn write_to_etcd(clients: &mut [etcd::Client], value: &[u8], rate: Option<f64>, 
     });
     let mut latencies = Latencies::new();
     took.iter().for_each(|took| latencies.add(*took));
-    (
-        took.len() as f64 / begun.elapsed().as_secs_f64(),
-        latencies.at(0.99) / 1e3,
-    )
+    (took.len() as f64 / begun.elapsed().as_secs_f64(), latencies.at(0.99) / 1e3)
 }

@@ -23,12 +23,7 @@ const NUMBER_BYTES: usize = 8;
 /// Creates a file of zeros that is written and synced, so that later writes change no metadata.
 pub(crate) fn preallocated(path: &Path) -> File {
     let mut options = OpenOptions::new();
-    let file = options
-        .create(true)
-        .write(true)
-        .truncate(true)
-        .open(path)
-        .expect("a file");
+    let file = options.create(true).write(true).truncate(true).open(path).expect("a file");
     let zeros = vec![0; 1 << 20];
     for at in (0..LOG_BYTES).step_by(zeros.len()) {
         file.write_all_at(&zeros, at).expect("the disk has room");
@@ -74,9 +69,7 @@ impl Server {
         let poll = Poll::new().expect("a poll");
         let mut listener = TcpListener::bind(([127, 0, 0, 1], 0).into()).expect("a port is free");
         let registry = poll.registry();
-        registry
-            .register(&mut listener, ACCEPT, Interest::READABLE)
-            .expect("a poll takes sockets");
+        registry.register(&mut listener, ACCEPT, Interest::READABLE).expect("a poll takes sockets");
         println!("{}", listener.local_addr().expect("it is bound").port());
         let conns = Vec::new();
         Server { poll, listener, conns }
@@ -85,10 +78,7 @@ impl Server {
     fn add(&mut self, socket: TcpStream) {
         let mut conn = Conn::new(socket);
         let token = Token(self.conns.len());
-        self.poll
-            .registry()
-            .register(&mut conn.socket, token, BOTH)
-            .expect("a poll takes sockets");
+        self.poll.registry().register(&mut conn.socket, token, BOTH).expect("a poll takes sockets");
         self.conns.push(Some(conn));
     }
 
@@ -160,10 +150,7 @@ pub(crate) fn leader(log: &str, followers: &[u16]) {
     for port in followers {
         server.add(TcpStream::connect(([127, 0, 0, 1], *port).into()).expect("the follower listens"));
     }
-    let mut leader = Leader {
-        followers: followers.len(),
-        ..Leader::default()
-    };
+    let mut leader = Leader { followers: followers.len(), ..Leader::default() };
     server.run(move |conns, ready| {
         let batch = leader.gather(conns, ready);
         if batch.len() > NUMBER_BYTES {

@@ -169,10 +169,8 @@ impl Subject {
     /// # Panics
     /// As [`Subject::measure`].
     pub(crate) fn report(&mut self, text: &str, parameters: &[(&str, String)], deadline: Option<Duration>) -> Report {
-        let parameters: BTreeMap<String, String> = parameters
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .collect();
+        let parameters: BTreeMap<String, String> =
+            parameters.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let program = script::parse(text.as_bytes(), &parameters).unwrap_or_else(|error| panic!("{error} in\n{text}"));
         let mut options = Options::random().expect("the system gives random numbers");
         options.timeout = deadline.unwrap_or(options.timeout);

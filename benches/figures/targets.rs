@@ -55,11 +55,7 @@ struct Target {
 
 impl Target {
     fn shape(&self) -> Shape {
-        Shape {
-            clients: self.clients,
-            pipeline: self.pipeline,
-            value_bytes: 256,
-        }
+        Shape { clients: self.clients, pipeline: self.pipeline, value_bytes: 256 }
     }
 }
 
@@ -70,36 +66,17 @@ const fn target(
     kind: Kind,
     ratio: Ratio,
 ) -> Target {
-    Target {
-        name,
-        preset,
-        clients,
-        pipeline,
-        kind,
-        ratio,
-    }
+    Target { name, preset, clients, pipeline, kind, ratio }
 }
 
 const TARGETS: [Target; 7] = [
     target("put, 64 clients", "put", (64, 1), Kind::Durable, Ratio::Rate(0.75)),
     target("put, 1 client", "put", (1, 1), Kind::Durable, Ratio::Rate(0.75)),
     target("put, 256 clients", "put", (256, 1), Kind::Durable, Ratio::Rate(1.0)),
-    target(
-        "put, 16 clients x 16 in flight",
-        "put",
-        (16, 16),
-        Kind::Durable,
-        Ratio::Rate(0.5),
-    ),
+    target("put, 16 clients x 16 in flight", "put", (16, 16), Kind::Durable, Ratio::Rate(0.5)),
     target("get, 64 clients", "get", (64, 1), Kind::Echo, Ratio::Rate(0.6)),
     target("get, 1 client", "get", (1, 1), Kind::Memory, Ratio::Rate(0.75)),
-    target(
-        "nodes' CPU for a put, 64 clients",
-        "put",
-        (64, 1),
-        Kind::Durable,
-        Ratio::Cpu(2.0),
-    ),
+    target("nodes' CPU for a put, 64 clients", "put", (64, 1), Kind::Durable, Ratio::Cpu(2.0)),
 ];
 
 /// A put as a transaction with one action, beside the plain put. There is no target: the row shows the difference.
@@ -109,13 +86,7 @@ const AS_TXN_SCRIPT: &str = "param clients 1\nparam duration 1s\nparam warmup 1s
                              put $k $v\n    end\n  end\nend\n";
 
 /// The same with leases.
-const LEASED: Target = target(
-    "get with --read-lease, 64 clients",
-    "get",
-    (64, 1),
-    Kind::Echo,
-    Ratio::Rate(0.85),
-);
+const LEASED: Target = target("get with --read-lease, 64 clients", "get", (64, 1), Kind::Echo, Ratio::Rate(0.85));
 const LEASE_FLAG: &str = "--read-lease";
 const LEASE: &str = "500ms";
 
@@ -126,15 +97,7 @@ const KILL_P50_MS: f64 = 100.0;
 /// The same for all measurements.
 const KILL_MAX_MS: f64 = 400.0;
 
-const COLUMNS: [&str; 7] = [
-    "what",
-    "figure",
-    "reference",
-    "of",
-    "ratio: median (least-most)",
-    "wanted",
-    "met",
-];
+const COLUMNS: [&str; 7] = ["what", "figure", "reference", "of", "ratio: median (least-most)", "wanted", "met"];
 
 impl Ratio {
     fn number(self, figure: &Figure) -> f64 {
@@ -171,13 +134,7 @@ pub(crate) fn run(args: &Args) {
     let is_wanted = |name: &str| args.only.iter().any(|part| name.contains(part.as_str()));
     let mut references = References::new();
     let machine = Machine::inspect(&mut references);
-    println!(
-        "{}; {} pairs of {} s\n\n{}",
-        machine.line(),
-        args.pairs,
-        args.spans.secs,
-        head(&COLUMNS)
-    );
+    println!("{}; {} pairs of {} s\n\n{}", machine.line(), args.pairs, args.spans.secs, head(&COLUMNS));
     let mut rows = Vec::new();
     let mut subject = Subject::start(3, &flags);
     for target in TARGETS.iter().filter(|target| is_wanted(target.name)) {
@@ -252,11 +209,7 @@ fn as_txn(subject: &mut Subject, args: &Args) -> Value {
         ("warmup", format!("{}ms", (warmup * 1e3) as u64)),
         ("duration", format!("{}ms", ((warmup + secs) * 1e3) as u64)),
     ];
-    let shape = Shape {
-        clients: 64,
-        pipeline: 1,
-        value_bytes: 256,
-    };
+    let shape = Shape { clients: 64, pipeline: 1, value_bytes: 256 };
     let plain = |subject: &mut Subject| subject.measure(matrix::load("put", shape), args.spans).ops_per_s;
     let mut before = plain(subject);
     let (mut figures, mut means, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
@@ -270,15 +223,7 @@ fn as_txn(subject: &mut Subject, args: &Args) -> Value {
         before = behind;
     }
     let [figures, means, ratios] = [figures, means, ratios].map(|all| all.into_iter().collect::<Spread>());
-    let cells = [
-        AS_TXN,
-        &figures.cell(),
-        &means.cell(),
-        "plain put",
-        &ratios.cell(),
-        "-",
-        "-",
-    ];
+    let cells = [AS_TXN, &figures.cell(), &means.cell(), "plain put", &ratios.cell(), "-", "-"];
     println!("{}", row(cells));
     json!({ "target": AS_TXN, "figures": figures.json(), "references": means.json(), "ratios": ratios.json() })
 }
@@ -287,15 +232,7 @@ fn peer_p99(p99: &Spread, peer: f64) -> Value {
     let ratio = p99.median() / peer;
     let is_met = ratio <= PEER_P99_SHARE;
     let wanted = format!("<= {PEER_P99_SHARE}");
-    print(
-        "p99 of put, 64 clients, us",
-        &p99.cell(),
-        &shown(peer),
-        "a peer",
-        &shown(ratio),
-        &wanted,
-        is_met,
-    );
+    print("p99 of put, 64 clients, us", &p99.cell(), &shown(peer), "a peer", &shown(ratio), &wanted, is_met);
     json!({ "target": "p99 of put, 64 clients", "p99_us": p99.json(), "peer_p99_us": peer, "ratio": ratio, "met": is_met })
 }
 
@@ -310,24 +247,11 @@ fn kills(count: usize, flags: &[String]) -> Value {
 }
 
 fn print(name: &str, figure: &str, reference: &str, of: &str, ratio: &str, wanted: &str, is_met: bool) {
-    println!(
-        "{}",
-        row([
-            name,
-            figure,
-            reference,
-            of,
-            ratio,
-            wanted,
-            if is_met { "yes" } else { "no" }
-        ])
-    );
+    println!("{}", row([name, figure, reference, of, ratio, wanted, if is_met { "yes" } else { "no" }]));
 }
 
 /// Whether `synodd` of this build has a flag.
 fn has_flag(flag: &str) -> bool {
-    let help = std::process::Command::new(env!("CARGO_BIN_EXE_synodd"))
-        .arg("--help")
-        .output();
+    let help = std::process::Command::new(env!("CARGO_BIN_EXE_synodd")).arg("--help").output();
     String::from_utf8_lossy(&help.expect("synodd runs").stdout).contains(flag)
 }

@@ -57,12 +57,7 @@ pub(crate) fn run(args: &Args) {
     let (mut puts, mut gets, mut connects) = (Pairs::default(), Pairs::default(), Pairs::default());
     for round in 0..args.pairs {
         for (preset, pairs) in [("put", &mut puts), ("get", &mut gets)] {
-            let load = Load {
-                preset,
-                clients: args.clients,
-                pipeline: 1,
-                value_bytes: VALUE_BYTES,
-            };
+            let load = Load { preset, clients: args.clients, pipeline: 1, value_bytes: VALUE_BYTES };
             pairs.measure(&mut both, round, |subject| subject.measure(load, args.spans).ops_per_s);
         }
         connects.measure(&mut both, round, |subject| connect(&subject.cluster, args.connections));
@@ -140,10 +135,6 @@ fn connect(cluster: &TestCluster, clients: usize) -> f64 {
     }
     let took = begun.elapsed();
     let refused = completions.iter().find(|done| !matches!(done.end, End::Done(_)));
-    assert!(
-        refused.is_none(),
-        "{}",
-        refused.map_or(String::new(), |done| done.end.to_string())
-    );
+    assert!(refused.is_none(), "{}", refused.map_or(String::new(), |done| done.end.to_string()));
     took.as_secs_f64() * 1e3
 }

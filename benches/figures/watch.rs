@@ -55,28 +55,12 @@ pub(crate) fn run(args: &Args) {
     let ratios = alone.iter().zip(&watched).map(|(alone, watched)| watched / alone);
     let share = ratios.collect::<Spread>();
     let [alone, watched] = [alone, watched].map(|rates| rates.into_iter().collect::<Spread>());
-    println!(
-        "{}",
-        head(&["puts/s, 64 clients", "alone", "beside quiet watches", "share"])
-    );
-    println!(
-        "{}\n",
-        row([
-            format!("{} watches", args.watches),
-            alone.cell(),
-            watched.cell(),
-            share.cell()
-        ])
-    );
+    println!("{}", head(&["puts/s, 64 clients", "alone", "beside quiet watches", "share"]));
+    println!("{}\n", row([format!("{} watches", args.watches), alone.cell(), watched.cell(), share.cell()]));
     let delays = delays(&mut subject, args);
     println!("{}", head(&["delay of a change, ms", "median", "p99", "most"]));
     let cells = [delays.at(0.5), delays.at(0.99), delays.max()].map(|us| shown(us / 1e3));
-    println!(
-        "{}\n",
-        row([format!("{} watches of one prefix", args.watchers)]
-            .into_iter()
-            .chain(cells))
-    );
+    println!("{}\n", row([format!("{} watches of one prefix", args.watchers)].into_iter().chain(cells)));
     let verdicts = [
         ("share of the puts", share.median(), share.median() >= SHARE_MIN),
         ("most delay, ms", delays.max() / 1e3, delays.max() / 1e3 <= DELAY_MAX_MS),
@@ -95,12 +79,7 @@ pub(crate) fn run(args: &Args) {
 
 /// Puts per second without and with quiet watches, by turns.
 fn puts(subject: &mut Subject, args: &Args) -> (Vec<f64>, Vec<f64>) {
-    let load = Load {
-        preset: "put",
-        clients: 64,
-        pipeline: 1,
-        value_bytes: 256,
-    };
+    let load = Load { preset: "put", clients: 64, pipeline: 1, value_bytes: 256 };
     let (mut alone, mut watched) = (Vec::new(), Vec::new());
     for _ in 0..args.pairs {
         alone.push(subject.measure(load, args.spans).ops_per_s);
@@ -135,9 +114,7 @@ fn delays(subject: &mut Subject, args: &Args) -> Latencies {
             let due = first + CHANGE_EVERY * number as u32;
             std::thread::sleep(due.saturating_duration_since(now()));
             begun.lock().expect("no thread has failed").push(now());
-            client
-                .put(format!("{PREFIX}{number}"), "changed")
-                .expect("the cluster takes it");
+            client.put(format!("{PREFIX}{number}"), "changed").expect("the cluster takes it");
         }
         let last = now();
         while seen.load(Ordering::Relaxed) < wanted {

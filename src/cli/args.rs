@@ -21,24 +21,14 @@ const LITERAL: &str = "--literal";
 
 /// The commands as `--help` groups them.
 fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
-    let (admin, data): (Vec<_>, Vec<_>) = Verb::all()
-        .map(Verb::name)
-        .partition(|name| *name == Verb::FinishUpgrade.name());
+    let (admin, data): (Vec<_>, Vec<_>) =
+        Verb::all().map(Verb::name).partition(|name| *name == Verb::FinishUpgrade.name());
     let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
     [
         ("Data", [data, names("lock export import")].concat()),
-        (
-            "Diagnostics",
-            names("status ready top trace explain doctor verify debug bundle"),
-        ),
-        (
-            "Administration",
-            [names("init members backup restore salvage inspect certs user"), admin].concat(),
-        ),
-        (
-            "Testing and learning",
-            names("cluster run bench check sim lesson playground"),
-        ),
+        ("Diagnostics", names("status ready top trace explain doctor verify debug bundle")),
+        ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
+        ("Testing and learning", names("cluster run bench check sim lesson playground")),
         ("Shell integration", names("shell completions man")),
     ]
 }
@@ -280,10 +270,7 @@ fn explain(mut error: clap::Error, words: &[OsString]) -> clap::Error {
         if !before.any(|word| !word.as_bytes().starts_with(b"-")) {
             return error;
         }
-        let asked = rest
-            .iter()
-            .find(is_help)
-            .map_or("-h".into(), |word| word.to_string_lossy());
+        let asked = rest.iter().find(is_help).map_or("-h".into(), |word| word.to_string_lossy());
         let message = format!(
             "{asked} asks for help, so nothing was done; use `synod {verb} {LITERAL} …` to pass it as data, or `synod {verb} -h` for help"
         );
@@ -309,13 +296,8 @@ fn variable(flag: &str, words: &[OsString], is_set: &dyn Fn(&str) -> bool) -> Op
 pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     let Command::Data(command) = &cli.command else {
         let own = words.iter().take_while(|word| *word != "--");
-        let own: Vec<&str> = own
-            .filter_map(|word| word.to_str())
-            .flat_map(|word| word.split('='))
-            .collect();
-        let times = own
-            .windows(2)
-            .filter(|pair| ["--ttl", "--wait", "--keep"].contains(&pair[0]));
+        let own: Vec<&str> = own.filter_map(|word| word.to_str()).flat_map(|word| word.split('=')).collect();
+        let times = own.windows(2).filter(|pair| ["--ttl", "--wait", "--keep"].contains(&pair[0]));
         return times.filter_map(|pair| months_warning(pair[1])).collect();
     };
     if cli.global.literal || words.iter().any(|word| word == "--") {
@@ -327,9 +309,7 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
         let word = OsStr::from_bytes(word?);
         let flag = nearest_flag(command.verb().name(), word)?;
         let word = word.to_string_lossy();
-        Some(format!(
-            "{word} is taken as the {place}; did you mean {flag}? ({LITERAL} silences this)"
-        ))
+        Some(format!("{word} is taken as the {place}; did you mean {flag}? ({LITERAL} silences this)"))
     };
     places.into_iter().filter_map(hint).collect()
 }
@@ -386,18 +366,7 @@ mod tests {
 
     #[test]
     fn literal_takes_any_key_and_value_and_still_accepts_flags() {
-        for value in [
-            "-",
-            "@x",
-            "-h",
-            "--help",
-            "--prev",
-            "--literal",
-            "--raw",
-            "--timeout=1s",
-            "--",
-            "-5",
-        ] {
+        for value in ["-", "@x", "-h", "--help", "--prev", "--literal", "--raw", "--timeout=1s", "--", "-5"] {
             for line in [
                 format!("synod put --literal k {value}"),
                 format!("synod --endpoints a:1 put --prev --literal k {value}"),
@@ -529,10 +498,7 @@ mod tests {
             let cli = Cli::try_parse_from(line.split(' ')).expect(line);
             assert_eq!(cli.global.timeout, Duration::from_secs(2), "{line}");
             assert_eq!(cli.global.output, Output::Json, "{line}");
-            assert!(matches!(
-                cli.command,
-                Command::Data(DataCommand::Cas { version: Some(_), .. })
-            ));
+            assert!(matches!(cli.command, Command::Data(DataCommand::Cas { version: Some(_), .. })));
         }
     }
 

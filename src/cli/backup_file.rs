@@ -80,9 +80,7 @@ pub(super) fn target(file: &Path, force: bool, command: &str) -> Result<Target, 
     let name = file.display();
     if file == Path::new(STDOUT) {
         return match io::stdout().is_terminal() {
-            true => Err(FileError::Taken(
-                "a backup is binary: redirect the output to a file or a pipe".into(),
-            )),
+            true => Err(FileError::Taken("a backup is binary: redirect the output to a file or a pipe".into())),
             false => Ok(Target::Stdout),
         };
     }
@@ -137,9 +135,7 @@ impl BackupFile {
             Target::Stdout => {
                 let mut options = OpenOptions::new();
                 options.read(true).write(true).create_new(true).mode(0o600);
-                options
-                    .open(&path)
-                    .and_then(|file| fs::remove_file(&path).map(|()| file))
+                options.open(&path).and_then(|file| fs::remove_file(&path).map(|()| file))
             }
         };
         Ok(BackupFile {
@@ -254,10 +250,7 @@ mod tests {
         let place = tempfile::tempdir().expect("a temporary directory can be created");
         let path = |name: &str| place.path().join(name);
         let file = path("file").canonicalize().unwrap_or_else(|_| path("file"));
-        assert!(
-            matches!(target(&file, false, "backup"), Ok(Target::File(found)) if found == file),
-            "a new one"
-        );
+        assert!(matches!(target(&file, false, "backup"), Ok(Target::File(found)) if found == file), "a new one");
         fs::write(&file, "").expect("written");
         assert!(matches!(target(&file, false, "backup"), Err(FileError::Taken(_))));
         std::os::unix::fs::symlink(&file, path("link")).expect("a link");
@@ -266,10 +259,7 @@ mod tests {
         assert!(matches!(target(&path("link"), true, "backup"), Ok(Target::File(found)) if found == real));
         let _socket = std::os::unix::net::UnixListener::bind(path("socket")).expect("a socket");
         for other in [path("lost"), path("socket"), place.path().to_owned()] {
-            assert!(
-                matches!(target(&other, true, "backup"), Err(FileError::Taken(_))),
-                "{other:?}"
-            );
+            assert!(matches!(target(&other, true, "backup"), Err(FileError::Taken(_))), "{other:?}");
         }
     }
 }

@@ -87,8 +87,7 @@ fn parse_name(name: &str) -> Result<String, &'static str> {
 /// clients compare that URI byte by byte, so it cannot be spelled differently.
 fn is_like_host_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
-    name.split('.')
-        .all(|label| !label.is_empty() && label.bytes().all(is_plain))
+    name.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
 }
 
 /// Runs the command and returns the exit code.
@@ -113,12 +112,7 @@ pub fn run(args: &CertsArgs) -> io::Result<u8> {
 /// Returns what to do next.
 fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
     match action {
-        Action::Init {
-            folder: path,
-            nodes,
-            cluster_name,
-            hosts,
-        } => {
+        Action::Init { folder: path, nodes, cluster_name, hosts } => {
             let folder = Folder::create_with_hosts(path, cluster_name, nodes.clone(), hosts, now)?;
             if !is_like_host_name(cluster_name) {
                 print_note(format_args!(
@@ -134,18 +128,9 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             let folder = Folder::open(path)?;
             let user = folder.add_user(name, now)?;
             let until = date(folder.expires(&user)?);
-            Ok(format!(
-                "user {name} has a certificate until {until}:\n{}",
-                folder.exports(&user)
-            ))
+            Ok(format!("user {name} has a certificate until {until}:\n{}", folder.exports(&user)))
         }
-        Action::Renew {
-            folder: path,
-            new_ca,
-            drop_old_ca,
-            hosts,
-            dropped_hosts,
-        } => {
+        Action::Renew { folder: path, new_ca, drop_old_ca, hosts, dropped_hosts } => {
             let mut folder = Folder::open(path)?;
             let dir = path.to_string_lossy();
             let dir = shlex::try_quote(&dir).unwrap_or_default();
@@ -204,11 +189,7 @@ fn shared_hosts(folder: &Folder) -> String {
 fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
     let admin = Holder::User("admin".into());
     let until = date(folder.expires(&admin)?);
-    let mut text = format!(
-        "{} has the certificates of cluster {}, until {until}:\n",
-        path.display(),
-        folder.cluster()
-    );
+    let mut text = format!("{} has the certificates of cluster {}, until {until}:\n", path.display(), folder.cluster());
     let mut line = |name: &str, what: &str| _ = writeln!(text, "  {name:<12} {what}");
     line("ca", "signs all others: keep it here, and not on a node");
     for member in folder.list().members() {

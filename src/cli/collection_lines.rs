@@ -35,12 +35,7 @@ impl Lines {
         put_bytes(&mut head, "key", key);
         head.insert("type".into(), kind.name().into());
         head.extend(ttl_ms.map(|ttl_ms| ("ttl_ms".into(), ttl_ms.max(1).into())));
-        Ok(Lines {
-            kind,
-            head,
-            elements: Vec::new(),
-            bytes: 0,
-        })
+        Ok(Lines { kind, head, elements: Vec::new(), bytes: 0 })
     }
 
     /// Adds an element, and appends a line to `out` if one is full.
@@ -74,13 +69,7 @@ impl Lines {
 /// Base64 is also used for control characters, whose escapes could make a line too long for `import`.
 fn text(bytes: &[u8]) -> Value {
     match str::from_utf8(bytes) {
-        Ok(text)
-            if bytes
-                .iter()
-                .all(|byte| !byte.is_ascii_control() || b"\t\n\r".contains(byte)) =>
-        {
-            text.into()
-        }
+        Ok(text) if bytes.iter().all(|byte| !byte.is_ascii_control() || b"\t\n\r".contains(byte)) => text.into(),
         _ => json!({ "base64": STANDARD.encode(bytes) }),
     }
 }
@@ -127,13 +116,8 @@ fn add(builder: &mut Builder, element: &Value) -> Result<(), String> {
         (Kind::Hash, Some([field, value])) => builder.add(&Element::Field(&bytes(field)?, &bytes(value)?)),
         (Kind::Hash, _) => Err(r#"not a pair such as ["field","value"]"#.into()),
         (Kind::SortedSet, Some([member, score])) => {
-            let parsed = score
-                .as_f64()
-                .or_else(|| number::double(score.as_str()?.as_bytes()).ok());
-            builder.add(&Element::Scored(
-                &bytes(member)?,
-                parsed.ok_or("the score is not a number")?,
-            ))
+            let parsed = score.as_f64().or_else(|| number::double(score.as_str()?.as_bytes()).ok());
+            builder.add(&Element::Scored(&bytes(member)?, parsed.ok_or("the score is not a number")?))
         }
         (Kind::SortedSet, _) => Err(r#"not a pair such as ["member","1.5"]"#.into()),
         (Kind::Stream, _) => add_to_stream(builder, element),
@@ -143,11 +127,7 @@ fn add(builder: &mut Builder, element: &Value) -> Result<(), String> {
 fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
     let has = |name: &str| !element[name].is_null();
     let name = |name: &str| bytes(&element[name]).map_err(|why| format!("`{name}`: {why}"));
-    let count = |name: &str| {
-        element[name]
-            .as_u64()
-            .ok_or_else(|| format!("`{name}` is not a whole number"))
-    };
+    let count = |name: &str| element[name].as_u64().ok_or_else(|| format!("`{name}` is not a whole number"));
     let id = |name: &str| {
         let parts = element[name].as_str().and_then(|text| text.split_once('-'));
         let id = parts.and_then(|(ms, sequence)| Some(Id::new(ms.parse().ok()?, sequence.parse().ok()?)));
@@ -161,31 +141,15 @@ fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
         };
         builder.add(&Element::Pending(&name("group")?, id("pending")?, pending))
     } else if has("consumer") {
-        builder.add(&Element::Consumer(
-            &name("group")?,
-            &name("consumer")?,
-            count("seen_ms")?,
-        ))
+        builder.add(&Element::Consumer(&name("group")?, &name("consumer")?, count("seen_ms")?))
     } else if has("group") {
         let entries_read = has("entries_read").then(|| count("entries_read")).transpose()?;
-        builder.add(&Element::Group(
-            &name("group")?,
-            Group {
-                last_id: id("last_id")?,
-                entries_read,
-            },
-        ))
+        builder.add(&Element::Group(&name("group")?, Group { last_id: id("last_id")?, entries_read }))
     } else if has("last_id") {
         let (last_id, max_deleted_id) = (id("last_id")?, id("max_deleted_id")?);
-        builder.add(&Element::Counters(Counters {
-            last_id,
-            max_deleted_id,
-            entries_added: count("entries_added")?,
-        }))
+        builder.add(&Element::Counters(Counters { last_id, max_deleted_id, entries_added: count("entries_added")? }))
     } else {
-        let fields = element["fields"]
-            .as_array()
-            .ok_or(r#"not an entry such as {"id":"1-0","fields":["a","b"]}"#)?;
+        let fields = element["fields"].as_array().ok_or(r#"not an entry such as {"id":"1-0","fields":["a","b"]}"#)?;
         let fields = fields.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
         builder.add(&Element::Entry(id("id")?, fields.iter().map(|word| &**word).collect()))
     }
@@ -195,10 +159,7 @@ fn bytes(value: &Value) -> Result<Cow<'_, [u8]>, String> {
     match (value, value["base64"].as_str()) {
         (Value::String(text), _) => Ok(text.as_bytes().into()),
         (Value::Number(number), _) => Err(format!("a number, not a string; write \"{number}\"")),
-        (_, Some(encoded)) => STANDARD
-            .decode(encoded)
-            .map(Cow::from)
-            .map_err(|error| format!("not base64: {error}")),
+        (_, Some(encoded)) => STANDARD.decode(encoded).map(Cow::from).map_err(|error| format!("not base64: {error}")),
         _ => Err(r#"neither a string nor {"base64":"…"}"#.into()),
     }
 }

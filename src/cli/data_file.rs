@@ -45,11 +45,7 @@ const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
     (0, b"\xfe\xff\0S\0Y\0N\0O\0D", REENCODED),
     (0, b"\xef\xbb\xbfSYNOD", REENCODED),
     (0, b"Salted__", "encrypted with `openssl enc`; decrypt it first"),
-    (
-        0,
-        b"REDIS0",
-        "a Redis dump (RDB), not a Synod backup; `synod import` reads it",
-    ),
+    (0, b"REDIS0", "a Redis dump (RDB), not a Synod backup; `synod import` reads it"),
     (
         ETCD_MAGIC.0,
         ETCD_MAGIC.1,
@@ -95,12 +91,7 @@ impl DataFile {
             source.metadata().map_err(failed)?.is_file() && source.stream_position().map_err(failed)? == 0;
         let mut head = Vec::new();
         (&source).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
-        Ok(DataFile {
-            name,
-            head,
-            source,
-            is_seekable,
-        })
+        Ok(DataFile { name, head, source, is_seekable })
     }
 
     /// It can be read in place.
@@ -134,18 +125,12 @@ impl DataFile {
         if let Some((what, unpack)) = container(head) {
             return Some(format!("{name} is {what}; use `{unpack} | {command}`"));
         }
-        if let Some((.., what)) = OTHER_FORMATS
-            .iter()
-            .find(|(at, signature, _)| has(head, *at, signature))
-        {
+        if let Some((.., what)) = OTHER_FORMATS.iter().find(|(at, signature, _)| has(head, *at, signature)) {
             return Some(format!("{name} is {what}"));
         }
         // JSON in any encoding: skip a byte order mark, white space, and the zero bytes of UTF-16.
         let mut text = head.iter().filter(|byte| byte.is_ascii_graphic());
-        let is_json = matches!(
-            (text.next(), text.next()),
-            (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{'))
-        );
+        let is_json = matches!((text.next(), text.next()), (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{')));
         is_json.then(|| {
             format!("{name} is JSON, not a backup; `synod import` loads the output of `synod export` into a cluster")
         })

@@ -114,9 +114,7 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
 /// The words of a command, without a leading `json`.
 fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     let words = line.split(u8::is_ascii_whitespace);
-    words
-        .filter(|word| !word.is_empty())
-        .skip_while(|word| *word == b"json")
+    words.filter(|word| !word.is_empty()).skip_while(|word| *word == b"json")
 }
 
 /// Whether a command ends the node, which then sends no reply.
@@ -244,10 +242,7 @@ fn poll_events(mut port: DebugPort, is_json: bool) -> Result<(ReplyEnd, io::Resu
         // The last line is `next N`, or an object with that field.
         let next = lines.pop().unwrap_or_default();
         let next = String::from_utf8_lossy(&next);
-        seen = next
-            .trim_matches(|char: char| !char.is_ascii_digit())
-            .parse()
-            .unwrap_or(seen);
+        seen = next.trim_matches(|char: char| !char.is_ascii_digit()).parse().unwrap_or(seen);
         match print_all(&lines.concat()) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
             Err(error) => return Ok((ReplyEnd::Ok, Err(error))),

@@ -39,10 +39,7 @@ pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
     };
     note_missing(&trace);
     let key = args.key.as_ref().map(|key| key.as_bytes());
-    let is_known = trace
-        .requests
-        .iter()
-        .any(|request| key.is_none() || request.key.as_deref() == key);
+    let is_known = trace.requests.iter().any(|request| key.is_none() || request.key.as_deref() == key);
     let lines = explain(&trace, key);
     let text = match global.output {
         Output::Json => escape::json(json!({ "known": is_known, "sentences": lines })),

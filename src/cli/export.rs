@@ -58,10 +58,7 @@ pub struct ExportArgs {
 pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
     let prefix = args.prefix.clone().unwrap_or_default().into_vec();
     if prefix.len() > KEY_BYTES_MAX {
-        print_error(&format!(
-            "the prefix has {} bytes, no key has more than {KEY_BYTES_MAX}",
-            prefix.len()
-        ));
+        print_error(&format!("the prefix has {} bytes, no key has more than {KEY_BYTES_MAX}", prefix.len()));
         return Ok(exit::USAGE);
     }
     if let Some(file) = &args.backup {
@@ -92,25 +89,16 @@ fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<R
     let mut client = global.client()?;
     let mut list = |content, render: fn(&Entry) -> Vec<u8>| {
         let (mut spool, mut keys) = (Spool::new(false), 0_u64);
-        let range = Range {
-            content,
-            ..Range::of_prefix(prefix.to_vec())
-        };
+        let range = Range { content, ..Range::of_prefix(prefix.to_vec()) };
         let read = spool.read(&mut client, range, |entry| {
             keys += 1;
             progress.show(|| format!("read {}", counted(keys, "key")));
             render(entry)
         })?;
-        io::Result::Ok(read.map(|revision| Export {
-            spool,
-            revision,
-            changed: 0,
-        }))
+        io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0 }))
     };
     // Without collections, no second pass over the lines is needed.
-    match list(RangeContent::Values, |entry| {
-        line(&entry.key, &entry.value.value, entry.ttl_ms)
-    })? {
+    match list(RangeContent::Values, |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
         Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
         result => return Ok(result),
     }
@@ -132,10 +120,7 @@ fn line_or_placeholder(entry: &Entry) -> Vec<u8> {
 
 fn placeholder(text: &[u8]) -> Option<Listed> {
     let (version, key) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
-    Some(Listed {
-        key: Bytes::copy_from_slice(key),
-        version: u64::from_le_bytes(*version),
-    })
+    Some(Listed { key: Bytes::copy_from_slice(key), version: u64::from_le_bytes(*version) })
 }
 
 /// Replaces each placeholder by the lines of its collection.
@@ -157,36 +142,17 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
         };
         count += listed.len() as u64;
         progress.show(|| format!("read {}", counted(count, "collection")));
-        let texts = texts.into_iter().filter_map(|text| {
-            if text[0] == PLACEHOLDER {
-                read.next()
-            } else {
-                Some(text)
-            }
-        });
-        texts
-            .filter(|text| !text.is_empty())
-            .try_for_each(|text| spool.push(b"", &text))
+        let texts = texts.into_iter().filter_map(|text| if text[0] == PLACEHOLDER { read.next() } else { Some(text) });
+        texts.filter(|text| !text.is_empty()).try_for_each(|text| spool.push(b"", &text))
     };
     listing.spool.each(&mut |text| {
         window.push(text.to_vec());
-        if window.len() < collections::WINDOW {
-            Ok(())
-        } else {
-            flush(&mut window)
-        }
+        if window.len() < collections::WINDOW { Ok(()) } else { flush(&mut window) }
     })?;
     flush(&mut window)?;
     let (revision, changed) = (listing.revision, reader.changed);
     reader.close();
-    Ok(failure.map_or(
-        Ok(Export {
-            spool,
-            revision,
-            changed,
-        }),
-        Err,
-    ))
+    Ok(failure.map_or(Ok(Export { spool, revision, changed }), Err))
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
@@ -218,11 +184,7 @@ fn summarize(keys: u64, prefix: &[u8], revision: &str) {
         // The prefix may be meant as the name of a file.
         0 if !prefix.is_empty() => {
             let is_file = Path::new(OsStr::from_bytes(prefix)).is_file();
-            let hint = if is_file {
-                "; to read a backup, use --backup FILE"
-            } else {
-                ""
-            };
+            let hint = if is_file { "; to read a backup, use --backup FILE" } else { "" };
             print_error(&format!("no key begins with {}{hint}", quote(prefix)));
         }
         keys => print_note(format_args!("{} as of revision {revision}", counted(keys, "key"))),
@@ -244,10 +206,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
         let mut collection = None::<Lines>;
         let mut leases = BTreeMap::<_, LogTime>::new();
-        while let Some(block) = reader
-            .next_block()
-            .map_err(|error| changed(error.finding().to_string()))?
-        {
+        while let Some(block) = reader.next_block().map_err(|error| changed(error.finding().to_string()))? {
             let mut lines = Vec::new();
             let read = block.for_each(|item| {
                 let mut select = |key: &[u8], expiry: Option<Expiry>| {
@@ -268,9 +227,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
                     (Item::Lease { head, .. }, _) => drop(leases.insert(head.number, head.deadline)),
                     (Item::Key { key, value, expiry }, _) => {
                         lines.extend(
-                            select(&key, expiry)
-                                .into_iter()
-                                .flat_map(|ttl_ms| line(&key, &value.value, ttl_ms)),
+                            select(&key, expiry).into_iter().flat_map(|ttl_ms| line(&key, &value.value, ttl_ms)),
                         );
                     }
                     (Item::Collection { key, head }, _) => {
@@ -294,11 +251,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
     if !is_complete {
         return Ok(exit::DONE);
     }
-    summarize(
-        keys,
-        prefix,
-        &format!("{}{}", header.summary.revision, restore::taken_words(&header)),
-    );
+    summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {
         print_error(&format!("the backup has no key {}", quote(key)));
     }
@@ -307,13 +260,9 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
 
 fn open_verified(path: &Path) -> Result<SnapshotReader<File>, restore::Refusal> {
     let (file, name) = restore::open(path, "synod export --backup -")?;
-    let again = file
-        .try_clone()
-        .map_err(|source| Failure::new("read", name.clone(), source).into());
+    let again = file.try_clone().map_err(|source| Failure::new("read", name.clone(), source).into());
     let proven = again.and_then(|file| backup::prove(file, &name));
-    proven
-        .and_then(|_| SnapshotReader::over(file, &name))
-        .map_err(restore::refusal)
+    proven.and_then(|_| SnapshotReader::over(file, &name)).map_err(restore::refusal)
 }
 
 /// The line of a string.

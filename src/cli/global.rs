@@ -112,9 +112,7 @@ fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) ->
     let files = global.tls.files();
     let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
     let pin = global.tls.cluster_id.map(|id| OsString::from(id.to_string()));
-    let pin = pin
-        .iter()
-        .map(|id| ("--cluster-id", &**id, variable("SYNOD_CLUSTER_ID")));
+    let pin = pin.iter().map(|id| ("--cluster-id", &**id, variable("SYNOD_CLUSTER_ID")));
     let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter();
     let flags = flags.chain(pin).chain(files);
     let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
@@ -139,11 +137,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
         return wrong("several endpoints are separated by commas, without spaces in them");
     }
     let Some((host, port)) = text.rsplit_once(':') else {
-        return wrong(if text.is_empty() {
-            "it is empty"
-        } else {
-            "the port is missing"
-        });
+        return wrong(if text.is_empty() { "it is empty" } else { "the port is missing" });
     };
     if host.is_empty() {
         return wrong("the host is missing");

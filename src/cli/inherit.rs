@@ -49,9 +49,7 @@ pub(super) fn report(global: &Global) {
     if let Some(found) = global.tls.found_cluster()
         && let Ok(pipe) = env::var(PIPE)
         && let Some(descriptor) = pipe.strip_prefix(&format!("{}:", parent_id()))
-        && let Ok(mut pipe) = fs::OpenOptions::new()
-            .append(true)
-            .open(format!("/dev/fd/{descriptor}"))
+        && let Ok(mut pipe) = fs::OpenOptions::new().append(true).open(format!("/dev/fd/{descriptor}"))
     {
         let _ = pipe.write_all(&found.get().to_le_bytes()); // the command itself has succeeded
     }
@@ -69,10 +67,7 @@ impl Report {
         fcntl_setfl(&reader, OFlags::NONBLOCK)?;
         fcntl_setfd(&writer, FdFlags::empty())?;
         child.env(PIPE, format!("{}:{}", process::id(), writer.as_raw_fd()));
-        Ok(Report {
-            reader,
-            _writer: writer,
-        })
+        Ok(Report { reader, _writer: writer })
     }
 
     /// The cluster of the child, after its end.

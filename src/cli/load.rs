@@ -146,9 +146,7 @@ pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
         Ok(program) => {
             // The keys of a recorded run begin with a new name.
             if args.flags.history.is_none() && !args.flags.check {
-                print_note(format_args!(
-                    "reads and writes only keys that begin with \"{KEY_PREFIX}\""
-                ));
+                print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
             }
             run_program(global, program, &args.flags, None)
         }
@@ -172,10 +170,7 @@ impl BenchArgs {
         if let Some(bytes) = self.value_size {
             parameters.insert("value_size", bytes.to_string());
         }
-        parameters
-            .into_iter()
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect()
+        parameters.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// The script, with the flags as defaults of its parameters.
@@ -219,9 +214,7 @@ pub(super) fn run_program(
     let mut options = global.options()?;
     options.reads_from = flags.reads_from;
     let seed = flags.seed.unwrap_or(options.seed % (SEED_MAX + 1));
-    print_note(format_args!(
-        "seed {seed} (--seed {seed} repeats the script of operations)"
-    ));
+    print_note(format_args!("seed {seed} (--seed {seed} repeats the script of operations)"));
     raise_descriptors(program.clients() as u64 * CLIENT_DESCRIPTORS + OTHER_DESCRIPTORS);
     let expectations = program.expectations.clone();
     let expects_results = program.expects_results();
@@ -243,10 +236,7 @@ pub(super) fn run_program(
             return Ok(code_of_run_error(&error));
         }
     };
-    let verdict = report
-        .history
-        .as_ref()
-        .map(|history| check::check(history, flags.check_time));
+    let verdict = report.history.as_ref().map(|history| check::check(history, flags.check_time));
     // Expectations are not checked for a run that ended early.
     let unmet = match report.stop.is_some() || report.is_interrupted {
         true => Vec::new(),
@@ -261,9 +251,7 @@ pub(super) fn run_program(
         print_error(&format!("the results of the run cannot be written: {error}"));
     }
     if let Some(error) = &report.history_file_error {
-        print_error(&format!(
-            "the history is incomplete, its file cannot be written: {error}"
-        ));
+        print_error(&format!("the history is incomplete, its file cannot be written: {error}"));
     }
     if let Some(stop) = &report.stop {
         print_error(&stop.to_string());
@@ -368,10 +356,8 @@ fn code_of_cause(cause: Option<Cause>, is_maybe_done: bool) -> u8 {
 fn raise_descriptors(wanted: u64) {
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_some_and(|soft| soft < wanted) {
-        let raised = Rlimit {
-            current: Some(limit.maximum.map_or(wanted, |hard| hard.min(wanted))),
-            maximum: limit.maximum,
-        };
+        let raised =
+            Rlimit { current: Some(limit.maximum.map_or(wanted, |hard| hard.min(wanted))), maximum: limit.maximum };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
             print_error(&format!("the open file limit could not be raised: {error}"));
         }

@@ -43,9 +43,7 @@ impl NodeControl for Processes {
         if self.cluster.is_running(id) {
             return Err(format!("node {id} runs"));
         }
-        self.cluster
-            .start_node(id)
-            .map_err(|error| format!("node {id} cannot be started: {error}"))
+        self.cluster.start_node(id).map_err(|error| format!("node {id} cannot be started: {error}"))
     }
 
     fn poll(&mut self) -> Result<(), String> {

@@ -86,9 +86,7 @@ pub fn main() -> ExitCode {
         return ExitCode::from(code);
     }
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
-    args::mistyped_flags(&cli, &words)
-        .iter()
-        .for_each(|hint| print_error(hint));
+    args::mistyped_flags(&cli, &words).iter().for_each(|hint| print_error(hint));
     let code = run(&cli).unwrap_or_else(|error| {
         print_error(&error.to_string());
         exit::of_error(&error)

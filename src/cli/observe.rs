@@ -78,16 +78,11 @@ impl Observation {
 pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation> {
     let mut survey = global.survey(PROBE_TIMEOUT)?;
     match collect(global, &mut survey, events) {
-        Ok(reports) => Ok(Observation {
-            nodes: reports.list.iter().map(node_of).collect(),
-            reports: Some(reports),
-            problem: None,
-        }),
+        Ok(reports) => {
+            Ok(Observation { nodes: reports.list.iter().map(node_of).collect(), reports: Some(reports), problem: None })
+        }
         Err((problem, _)) => {
-            let facts = |status| Facts {
-                status,
-                ..Facts::default()
-            };
+            let facts = |status| Facts { status, ..Facts::default() };
             let nodes = survey.statuses()?.into_iter().map(|node| Node {
                 name: match node.id {
                     Some(id) if node.stray.is_none() => format!("node {}", id.0),
@@ -98,11 +93,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
                     None => node.answer.map(facts).map_err(|why| why.to_string()),
                 },
             });
-            Ok(Observation {
-                nodes: nodes.collect(),
-                reports: None,
-                problem: Some(problem),
-            })
+            Ok(Observation { nodes: nodes.collect(), reports: None, problem: Some(problem) })
         }
     }
 }

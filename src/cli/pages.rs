@@ -63,10 +63,7 @@ pub fn man(args: &ManArgs) -> io::Result<u8> {
     match pages.into_iter().find(|page| names.contains(&name(page))) {
         Some(page) => print(&render(page)?).map(|()| exit::DONE),
         None => {
-            print_error(&format!(
-                "there is no manual page {:?}; `synod --help` lists the commands",
-                args.page
-            ));
+            print_error(&format!("there is no manual page {:?}; `synod --help` lists the commands", args.page));
             Ok(exit::USAGE)
         }
     }
@@ -89,10 +86,7 @@ fn descendants(parent: &Command) -> Vec<Command> {
 
 /// The name of the page: `synod-put`.
 fn name(definition: &Command) -> String {
-    definition
-        .get_display_name()
-        .unwrap_or(definition.get_name())
-        .to_owned()
+    definition.get_display_name().unwrap_or(definition.get_name()).to_owned()
 }
 
 fn write_all(pages: Vec<Command>, directory: &Path) -> io::Result<()> {

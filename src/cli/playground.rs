@@ -30,25 +30,15 @@ pub fn run(args: &PlaygroundArgs) -> io::Result<u8> {
     let server = match Server::bind(args.port) {
         Ok(server) => server,
         Err(error) => {
-            print_error(&format!(
-                "cannot listen on 127.0.0.1:{}: {error}; choose another port with --port",
-                args.port
-            ));
+            print_error(&format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port));
             return Ok(exit::USAGE);
         }
     };
     // With a rule switched off, a node may fail an assertion. The page reports it.
     panic::set_hook(Box::new(|_| {}));
-    let place = args
-        .lesson
-        .as_ref()
-        .map_or(String::new(), |name| format!("#lesson/{name}"));
+    let place = args.lesson.as_ref().map_or(String::new(), |name| format!("#lesson/{name}"));
     print(
-        format!(
-            "Open http://{}/{place} in a browser. Ctrl-C stops the playground.\n",
-            server.address()?
-        )
-        .as_bytes(),
+        format!("Open http://{}/{place} in a browser. Ctrl-C stops the playground.\n", server.address()?).as_bytes(),
     )?;
     server.serve()
 }

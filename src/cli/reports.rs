@@ -130,10 +130,7 @@ fn read(file: &Path) -> Result<Reports, String> {
     let text = text::read(file, FILE_BYTES_MAX).map_err(|error| error.cause.to_string())?;
     let line = text.strip_suffix("OK\n").unwrap_or(&text);
     let mut bundle: Value = serde_json::from_str(line).map_err(|error| format!("it is not a bundle: {error}"))?;
-    if bundle["synod_bundle"]
-        .as_u64()
-        .is_some_and(|version| version > BUNDLE_VERSION)
-    {
+    if bundle["synod_bundle"].as_u64().is_some_and(|version| version > BUNDLE_VERSION) {
         return Err("a newer version of synod wrote it".into());
     }
     match bundle["reports"].take() {

@@ -224,17 +224,8 @@ pub(super) fn taken_words(header: &Header) -> String {
 
 /// A summary of the backup as text.
 pub(super) fn as_words(summary: &Summary) -> String {
-    let Summary {
-        slot,
-        revision,
-        keys,
-        bytes,
-        ..
-    } = summary;
-    format!(
-        "slot {slot}, revision {revision}, {}, {bytes} bytes",
-        counted(*keys, "key")
-    )
+    let Summary { slot, revision, keys, bytes, .. } = summary;
+    format!("slot {slot}, revision {revision}, {}, {bytes} bytes", counted(*keys, "key"))
 }
 
 fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
@@ -263,11 +254,7 @@ mod tests {
     #[test]
     fn only_a_restore_that_can_repeat_revisions_warns() {
         let warns = |version, min_revision| {
-            let backup = Summary {
-                version,
-                revision: 7,
-                ..Summary::default()
-            };
+            let backup = Summary { version, revision: 7, ..Summary::default() };
             revision_warning(&backup, min_revision).is_some_and(|warning| warning.contains("--min-revision N"))
         };
         assert!(warns(1, None) && warns(2, None) && warns(2, Some(1000)));

@@ -31,12 +31,7 @@ impl Owner {
             return None;
         }
         let existing = fs::metadata(directory.ancestors().nth(created.len())?).ok()?;
-        (existing.uid() != 0).then_some(Owner {
-            user: existing.uid(),
-            group: existing.gid(),
-            directory,
-            created,
-        })
+        (existing.uid() != 0).then_some(Owner { user: existing.uid(), group: existing.gid(), directory, created })
     }
 
     /// Gives the new directories, and the files with these names, to the owner. No link is followed.

@@ -61,11 +61,7 @@ Keep the old nodes off. See docs/operations.md, \"A lost majority\".";
 /// # Errors
 /// The operating system failed this process, or the backup cannot be written to standard output.
 pub fn run(global: &Global, args: &SalvageArgs) -> io::Result<u8> {
-    if let Some(why) = args
-        .data_dirs
-        .iter()
-        .find_map(|directory| check_directory(directory).err())
-    {
+    if let Some(why) = args.data_dirs.iter().find_map(|directory| check_directory(directory).err()) {
         print_error(&why);
         return Ok(exit::USAGE);
     }
@@ -107,31 +103,21 @@ fn check_directory(path: &Path) -> Result<(), String> {
     inside.sort();
     let hint = match inside.iter().find(|path| path.join(IDENTITY_NAME).exists()) {
         Some(found) => format!("; did you mean {}?", found.display()),
-        None if inside
-            .iter()
-            .any(|path| path.extension().is_some_and(|end| end == "snap")) =>
-        {
+        None if inside.iter().any(|path| path.extension().is_some_and(|end| end == "snap")) => {
             "; `synod restore` accepts a snapshot in it as a backup".into()
         }
         None => String::new(),
     };
-    Err(format!(
-        "{name} is not a data directory: it has no file {IDENTITY_NAME}{hint}"
-    ))
+    Err(format!("{name} is not a data directory: it has no file {IDENTITY_NAME}{hint}"))
 }
 
 fn create_output(args: &SalvageArgs) -> Result<BackupFile, FileError> {
     let target = backup_file::target(&args.file, args.force, "salvage")?;
     if let Target::File(path) = &target {
-        let parent = std::path::absolute(path)
-            .ok()
-            .and_then(|path| path.parent()?.canonicalize().ok());
+        let parent = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
         let is_parent = |directory: &&PathBuf| parent.is_some() && directory.canonicalize().ok() == parent;
         if let Some(directory) = args.data_dirs.iter().find(is_parent) {
-            let why = format!(
-                "{} must not change: write the backup to another directory",
-                directory.display()
-            );
+            let why = format!("{} must not change: write the backup to another directory", directory.display());
             return Err(FileError::Taken(why));
         }
     }
@@ -157,10 +143,7 @@ fn read(global: &Global, args: &SalvageArgs) -> Result<Salvaged, SalvageError> {
 
 fn write(salvaged: &mut Salvaged, output: &mut BackupFile) -> io::Result<Result<Written, FileError>> {
     let path = output.path();
-    let file = output
-        .file
-        .try_clone()
-        .map_err(|source| Failure::new("write to", path.clone(), source));
+    let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
     match file.and_then(|file| salvaged.write(file, &path)) {
         Ok(()) => output.finish(salvaged.state.applied(), salvaged.state.content()),
         Err(failure) => Ok(Err(failure.into())),
@@ -194,10 +177,7 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
     let mut text: String = salvaged.sources.iter().map(line).collect();
     text += &written.as_line(&args.file);
     if is_complete(args, salvaged) {
-        text += &format!(
-            "{}: no acknowledged write is missing\n",
-            voters_read(&salvaged.coverage)
-        );
+        text += &format!("{}: no acknowledged write is missing\n", voters_read(&salvaged.coverage));
     }
     text
 }
@@ -219,11 +199,7 @@ fn as_json(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> Value 
     object["configuration"] = salvaged.coverage.config.into();
     object["voters"] = ids(&salvaged.coverage.voters);
     object["missing_voters"] = ids(&salvaged.coverage.missing);
-    object["gaps"] = salvaged
-        .gaps
-        .iter()
-        .map(|gap| json!([gap.start().0, gap.end().0]))
-        .collect();
+    object["gaps"] = salvaged.gaps.iter().map(|gap| json!([gap.start().0, gap.end().0])).collect();
     object["skipped"] = json!(args.skip);
     object["complete"] = is_complete(args, salvaged).into();
     object
@@ -240,11 +216,7 @@ fn voters_read(coverage: &Coverage) -> String {
         ..=1 => String::new(),
         config => format!(" of configuration {config}"),
     };
-    format!(
-        "read {} of {}{of_config}",
-        voters - coverage.missing.len(),
-        counted(voters as u64, "voter")
-    )
+    format!("read {} of {}{of_config}", voters - coverage.missing.len(), counted(voters as u64, "voter"))
 }
 
 fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
@@ -269,23 +241,16 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
             Some(GapAction::Drop) | None => "dropped",
         };
         let (gaps, entries) = (describe_gaps(&salvaged.gaps), salvaged.entries_after_gap);
-        warnings.push(format!(
-            "no directory has {gaps}; the later entries ({entries}) were {action}"
-        ));
+        warnings.push(format!("no directory has {gaps}; the later entries ({entries}) were {action}"));
     }
     for slot in &args.skip {
-        warnings.push(format!(
-            "slot {slot} was skipped: its writes are missing, and later ones may have other results"
-        ));
+        warnings
+            .push(format!("slot {slot} was skipped: its writes are missing, and later ones may have other results"));
     }
     if !salvaged.coverage.is_complete() {
         let mut missing: Vec<String> = salvaged.coverage.missing.iter().map(NodeId::to_string).collect();
         let last = missing.pop().unwrap_or_default();
-        let missing = if missing.is_empty() {
-            last
-        } else {
-            format!("{} and {last}", missing.join(", "))
-        };
+        let missing = if missing.is_empty() { last } else { format!("{} and {last}", missing.join(", ")) };
         let read = voters_read(&salvaged.coverage);
         warnings.push(format!("{read}. Writes that only {missing} stored are missing"));
     }

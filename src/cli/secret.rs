@@ -33,9 +33,9 @@ fn secret(text: Option<OsString>, file: Option<OsString>) -> io::Result<Option<S
         (None, None) => Ok(None),
         (Some(text), None) => parse(text.as_bytes(), VARIABLE).map(Some),
         (None, Some(file)) => read(&file).map(Some),
-        (Some(_), Some(_)) => Err(io::Error::other(format!(
-            "{VARIABLE} and {FILE_VARIABLE} are both set: unset one of them"
-        ))),
+        (Some(_), Some(_)) => {
+            Err(io::Error::other(format!("{VARIABLE} and {FILE_VARIABLE} are both set: unset one of them")))
+        }
     }
 }
 
@@ -62,8 +62,7 @@ fn read(file: &OsStr) -> io::Result<Secret> {
 
 fn parse(text: &[u8], name: &str) -> io::Result<Secret> {
     let text = String::from_utf8_lossy(text.trim_ascii());
-    text.parse()
-        .map_err(|error| io::Error::other(format!("{name} has no secret: {error}")))
+    text.parse().map_err(|error| io::Error::other(format!("{name} has no secret: {error}")))
 }
 
 #[cfg(test)]
@@ -96,10 +95,7 @@ mod tests {
             assert!(error(None, Some(&file)).contains("chmod 600"));
         }
         let wrong = error(Some(&"hunter2".into()), None);
-        assert!(
-            wrong.contains("SYNOD_SECRET has no secret") && !wrong.contains("hunter2"),
-            "{wrong}"
-        );
+        assert!(wrong.contains("SYNOD_SECRET has no secret") && !wrong.contains("hunter2"), "{wrong}");
         assert!(error(None, Some(&"/nowhere/secret".into())).contains("/nowhere/secret"));
     }
 }

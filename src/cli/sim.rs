@@ -147,10 +147,7 @@ struct Sum {
 ///
 /// # Errors
 /// The system provides no randomness to choose seeds.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "measures the speed of the simulator; no run depends on it"
-)]
+#[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
 pub fn run(args: &SimArgs) -> io::Result<u8> {
     let begun = Instant::now();
     let first = match args.seed.or(args.from) {
@@ -160,11 +157,7 @@ pub fn run(args: &SimArgs) -> io::Result<u8> {
     let has_many_seeds = args.seed.is_none();
     let runs = SeedRuns {
         next: AtomicU64::new(first),
-        left: AtomicU64::new(if has_many_seeds {
-            args.seeds.unwrap_or(u64::MAX)
-        } else {
-            1
-        }),
+        left: AtomicU64::new(if has_many_seeds { args.seeds.unwrap_or(u64::MAX) } else { 1 }),
         has_failed: AtomicBool::new(false),
         is_stdout_closed: AtomicBool::new(false),
         sum: Mutex::default(),
@@ -181,18 +174,12 @@ pub fn run(args: &SimArgs) -> io::Result<u8> {
         let sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
         runs.print_line(format_args!("{}", sum.words(begun.elapsed(), jobs.max(1))));
     }
-    Ok(if runs.has_failed.load(Ordering::Relaxed) {
-        exit::NO
-    } else {
-        exit::DONE
-    })
+    Ok(if runs.has_failed.load(Ordering::Relaxed) { exit::NO } else { exit::DONE })
 }
 
 fn work(args: &SimArgs, runs: &SeedRuns, is_late: impl Fn() -> bool) {
     while !runs.is_over() && !is_late() {
-        let took = runs
-            .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let took = runs.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if took.is_err() {
             return;
         }
@@ -240,10 +227,7 @@ impl SeedRuns {
     }
 
     fn print_transcript(&self, transcript: &Transcript) {
-        transcript
-            .lines()
-            .iter()
-            .for_each(|line| self.print_line(format_args!("{line}")));
+        transcript.lines().iter().for_each(|line| self.print_line(format_args!("{line}")));
     }
 
     fn report_failure(&self, args: &SimArgs, options: &Options, violation: &Violation, replay: &str) {
@@ -272,10 +256,7 @@ impl SeedRuns {
 
     /// Prints the smallest run that fails the same check.
     fn shrink_failure(&self, args: &SimArgs, options: &Options) {
-        let budget = Budget {
-            runs: args.shrink_runs,
-            ..Budget::default()
-        };
+        let budget = Budget { runs: args.shrink_runs, ..Budget::default() };
         let mut progress = |line: &str| self.print_line(format_args!("shrinking: {line}"));
         let Some(smallest) = shrink(options, budget, &mut progress) else {
             return report_nondeterminism(options.seed);
@@ -297,18 +278,11 @@ impl SeedRuns {
 }
 
 fn report_nondeterminism(seed: u64) {
-    print_error(&format!(
-        "seed {seed} failed, and does not fail when it is repeated: the simulator has a defect"
-    ));
+    print_error(&format!("seed {seed} failed, and does not fail when it is repeated: the simulator has a defect"));
 }
 
 fn one_line(report: &Report) -> String {
-    let Report {
-        nodes,
-        simulated,
-        counts,
-        ..
-    } = report;
+    let Report { nodes, simulated, counts, .. } = report;
     format!(
         "{}, {:.1} s simulated, {} events, {} slots, operations: {} done, {} not done, {} unknown",
         counted(*nodes as u64, "node"),
@@ -323,11 +297,7 @@ fn one_line(report: &Report) -> String {
 
 impl SimArgs {
     fn options(&self, seed: u64) -> Options {
-        let all = if self.only.is_empty() {
-            FaultSet::ALL
-        } else {
-            FaultSet::NONE
-        };
+        let all = if self.only.is_empty() { FaultSet::ALL } else { FaultSet::NONE };
         let faults = self.only.iter().fold(all, |set, fault| set.with(*fault));
         let faults = self.without.iter().fold(faults, |set, fault| set.without(*fault));
         Options {
@@ -358,9 +328,7 @@ impl SimArgs {
 
     fn rules(&self) -> Rules {
         let broken = self.broken.iter().map(String::as_str);
-        broken
-            .into_iter()
-            .fold(Rules::KEPT, |rules, name| rules.without(name).unwrap_or(rules)) // all names were checked
+        broken.into_iter().fold(Rules::KEPT, |rules, name| rules.without(name).unwrap_or(rules)) // all names were checked
     }
 }
 
@@ -369,14 +337,7 @@ const CHECK_GROUPS: [(&str, &[&str]); 21] = [
     ("alarm", &["no-false-alarm"]),
     ("ballots", &["use-ballots-once"]),
     ("bounds", &["queues-are-bounded", "directory-is-bounded"]),
-    (
-        "chosen",
-        &[
-            "chosen-needs-quorum",
-            "never-propose-over-chosen",
-            "entry-body-never-changes",
-        ],
-    ),
+    ("chosen", &["chosen-needs-quorum", "never-propose-over-chosen", "entry-body-never-changes"]),
     ("claims", &["sync-before-promise"]),
     ("deposed", &["pre-vote"]),
     ("digest", &["same-log-same-state"]),
@@ -400,10 +361,7 @@ const CHECK_GROUPS: [(&str, &[&str]); 21] = [
     ("phase-1", &["highest-ballot-wins"]),
     ("promise", &["never-accept-below-promise", "promise-lists-votes"]),
     ("quorum", &["leader-needs-quorum"]),
-    (
-        "reads",
-        &["reads-see-done-writes", "stale-reads-state-their-age", "confirm-reads"],
-    ),
+    ("reads", &["reads-see-done-writes", "stale-reads-state-their-age", "confirm-reads"]),
     ("replies", &["run-writes-once", "done-after-apply"]),
     ("scrub", &["scrub-finds-damage"]),
     ("start", &["sound-disk-starts"]),
@@ -422,10 +380,7 @@ fn parse_check(name: &str) -> Result<String, String> {
 /// The checks of a group, or the one check of this name.
 fn checks_named(name: &str) -> Vec<String> {
     let group = CHECK_GROUPS.iter().find(|(group, _)| *group == name);
-    group.map_or_else(
-        || vec![name.into()],
-        |(_, checks)| checks.iter().map(ToString::to_string).collect(),
-    )
+    group.map_or_else(|| vec![name.into()], |(_, checks)| checks.iter().map(ToString::to_string).collect())
 }
 
 fn parse_rule(name: &str) -> Result<String, UnknownRule> {
@@ -447,10 +402,7 @@ impl Sum {
         self.counts += &report.counts;
         self.simulated += report.simulated;
         let operations = report.counts.operations();
-        self.shortest = Some(
-            self.shortest
-                .map_or(report.simulated, |least| least.min(report.simulated)),
-        );
+        self.shortest = Some(self.shortest.map_or(report.simulated, |least| least.min(report.simulated)));
         self.fewest = Some(self.fewest.map_or(operations, |least| least.min(operations)));
     }
 

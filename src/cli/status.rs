@@ -10,9 +10,7 @@ use std::io;
 use std::time::Duration;
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.
-const COLUMNS: [&str; 9] = [
-    "id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note",
-];
+const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note"];
 
 /// The reply of one node.
 pub(super) type Answer = Result<Value, NoStatus>;
@@ -29,13 +27,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let text = match global.output {
         Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
         Output::Text => {
-            let lines = [
-                cluster_id(&answers),
-                no_quorum(&answers),
-                upgrade(&answers),
-                tls(&answers),
-                users(&answers),
-            ];
+            let lines = [cluster_id(&answers), no_quorum(&answers), upgrade(&answers), tls(&answers), users(&answers)];
             table(&rows(&nodes))
                 + &lines.into_iter().flatten().collect::<String>()
                 + &diagnosis::text(diagnosis.as_ref())
@@ -157,9 +149,7 @@ pub(super) fn notes(status: &Value) -> Vec<String> {
 /// A line about the newest version of the protocol, if a node knows it and none uses it yet.
 pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
     let nodes = || answers.iter().flatten().filter(|status| status["founded"] != false);
-    let newest = nodes()
-        .filter_map(|status| status["protocol_version_max"].as_u64())
-        .max()?;
+    let newest = nodes().filter_map(|status| status["protocol_version_max"].as_u64()).max()?;
     if nodes().any(|status| status["protocol_version"] == newest) {
         return None;
     }
@@ -168,10 +158,9 @@ pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
     // The leader decides.
     let node = nodes().filter(knows).max_by_key(|status| status["role"] == "leader")?;
     let words = match (proposed, &node["upgrade_obstacle"]) {
-        (Some(status), _) => format!(
-            "is proposed at n{}: run `synod finish-upgrade` until it is done",
-            cell(&status["id"])
-        ),
+        (Some(status), _) => {
+            format!("is proposed at n{}: run `synod finish-upgrade` until it is done", cell(&status["id"]))
+        }
         (None, Value::Null) => "is available: see `synod finish-upgrade --help`".into(),
         (None, obstacle) => format!("is not in use yet: {}", cell(obstacle)),
     };
@@ -209,9 +198,8 @@ pub(super) fn users(answers: &[Answer]) -> Option<String> {
     if files().all(|status| status["users"] == *first) {
         return None;
     }
-    let files: Vec<String> = files()
-        .map(|status| format!("n{} {}", cell(&status["id"]), cell(&status["users"])))
-        .collect();
+    let files: Vec<String> =
+        files().map(|status| format!("n{} {}", cell(&status["id"]), cell(&status["users"]))).collect();
     Some(format!("the nodes have different users files: {}\n", files.join(", ")))
 }
 
@@ -229,18 +217,12 @@ pub(super) fn cell(value: &Value) -> String {
 /// Columns as wide as their widest cell; the last cell of a row may be wider.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
-        let cells = rows
-            .iter()
-            .filter(|row| row.len() > column + 1)
-            .map(|row| row[column].chars().count());
+        let cells = rows.iter().filter(|row| row.len() > column + 1).map(|row| row[column].chars().count());
         cells.max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells = row
-            .iter()
-            .enumerate()
-            .map(|(column, cell)| format!("{cell:<width$}", width = widths[column]));
+        let cells = row.iter().enumerate().map(|(column, cell)| format!("{cell:<width$}", width = widths[column]));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_string() + "\n"
     };
     rows.iter().map(line).collect()
@@ -252,13 +234,7 @@ mod tests {
     use crate::paxos::NodeId;
 
     fn node(id: u16, address: &str, answer: Answer) -> NodeStatus {
-        NodeStatus {
-            id: Some(NodeId(id)),
-            address: address.into(),
-            answer,
-            via: None,
-            stray: None,
-        }
+        NodeStatus { id: Some(NodeId(id)), address: address.into(), answer, via: None, stray: None }
     }
 
     #[test]
@@ -278,14 +254,8 @@ mod tests {
             node(1, "a:1", Ok(status(1, 12))),
             node(2, "b:22", Ok(faulty)),
             node(3, "c:3", Err(refused())),
-            NodeStatus {
-                stray: Some("of another cluster".into()),
-                ..node(1, "d:1", Ok(status(1, 99)))
-            },
-            NodeStatus {
-                via: Some((NodeId(1), refused())),
-                ..node(7, "e:1", Ok(status(7, 12)))
-            },
+            NodeStatus { stray: Some("of another cluster".into()), ..node(1, "d:1", Ok(status(1, 99))) },
+            NodeStatus { via: Some((NodeId(1), refused())), ..node(7, "e:1", Ok(status(7, 12))) },
         ];
         let expected = "\
 id  address  role      leader  ballot  applied  lag  peers  note
@@ -312,36 +282,18 @@ id  address  role      leader  ballot  applied  lag  peers  note
         let at_leader = Some("not connected: n3");
         let table = [
             (vec![older(), older()], ""),
+            (vec![older(), status("follower", 1, obstacle, false)], "is not in use yet: older builds run on: n2"),
             (
-                vec![older(), status("follower", 1, obstacle, false)],
-                "is not in use yet: older builds run on: n2",
-            ),
-            (
-                vec![
-                    status("leader", 1, at_leader, false),
-                    status("follower", 1, None, false),
-                ],
+                vec![status("leader", 1, at_leader, false), status("follower", 1, None, false)],
                 "is not in use yet: not connected: n3",
             ),
-            (
-                vec![status("leader", 1, None, false)],
-                "is available: see `synod finish-upgrade --help`",
-            ),
-            (
-                vec![status("leader", 1, None, true)],
-                "is proposed at n1: run `synod finish-upgrade` until it is done",
-            ),
-            (
-                vec![status("leader", 2, None, false), status("follower", 1, None, true)],
-                "",
-            ),
+            (vec![status("leader", 1, None, false)], "is available: see `synod finish-upgrade --help`"),
+            (vec![status("leader", 1, None, true)], "is proposed at n1: run `synod finish-upgrade` until it is done"),
+            (vec![status("leader", 2, None, false), status("follower", 1, None, true)], ""),
         ];
         for (answers, expected) in table {
             let line = upgrade(&answers).unwrap_or_default();
-            assert_eq!(
-                line.trim_start_matches("version 2 of the protocol ").trim_end(),
-                expected
-            );
+            assert_eq!(line.trim_start_matches("version 2 of the protocol ").trim_end(), expected);
         }
     }
 
@@ -355,31 +307,18 @@ id  address  role      leader  ballot  applied  lag  peers  note
         for (answers, expected) in [
             (vec![status("off", 1, 2, None)], None),
             (vec![status("require", 0, 0, None)], None),
-            (
-                vec![status("allow", 0, 0, None), Err(NoStatus::NoAnswer(String::new()))],
-                Some("a node does not answer"),
-            ),
-            (
-                vec![status("allow", 0, 0, None), status("off", 0, 0, None)],
-                Some("n1 has no certificate"),
-            ),
+            (vec![status("allow", 0, 0, None), Err(NoStatus::NoAnswer(String::new()))], Some("a node does not answer")),
+            (vec![status("allow", 0, 0, None), status("off", 0, 0, None)], Some("n1 has no certificate")),
             (
                 vec![status("allow", 1, 0, Some(1)), status("allow", 2, 4, Some(1))],
                 Some("not safe yet: 3 clients and 4 links"),
             ),
-            (
-                vec![status("allow", 0, 0, Some(90_000)), status("allow", 0, 0, Some(60_500))],
-                Some("was 1m ago"),
-            ),
+            (vec![status("allow", 0, 0, Some(90_000)), status("allow", 0, 0, Some(60_500))], Some("was 1m ago")),
             (vec![status("allow", 0, 0, None)], Some("safe: no client or node")),
         ] {
             let line = tls(&answers);
             let fits = |line: &String| expected.is_some_and(|words| line.contains(words));
-            assert_eq!(
-                line.as_ref().map(fits),
-                expected.map(|_| true),
-                "{line:?}, not {expected:?}"
-            );
+            assert_eq!(line.as_ref().map(fits), expected.map(|_| true), "{line:?}, not {expected:?}");
         }
     }
 

@@ -43,15 +43,10 @@ impl TlsFlags {
         if let Some(security) = self.security.get() {
             return Ok(security);
         }
-        let security = self
-            .load()
-            .map_err(|words| io::Error::new(io::ErrorKind::InvalidInput, words))?;
+        let security = self.load().map_err(|words| io::Error::new(io::ErrorKind::InvalidInput, words))?;
         // Some commands have several clients, such as `export` and `backup`.
         let security = security.with_shared_cluster();
-        let security = self
-            .inherited
-            .into_iter()
-            .fold(security, Security::with_inherited_cluster);
+        let security = self.inherited.into_iter().fold(security, Security::with_inherited_cluster);
         let security = self.cluster_id.into_iter().fold(security, Security::with_cluster_id);
         Ok(self.security.get_or_init(|| security))
     }
@@ -71,16 +66,11 @@ impl TlsFlags {
         match &self.tls_ca {
             Some(ca) => {
                 let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
-                let is_per_node = own
-                    .as_ref()
-                    .is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
+                let is_per_node = own.as_ref().is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
                 let mut security = load(own.filter(|_| !is_per_node))?;
                 let secret = secret::from_environment().map_err(|error| error.to_string())?;
                 let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
-                if let Some(node) = node
-                    .map(|node| node.to_string())
-                    .or(is_per_node.then(|| "a node".into()))
-                {
+                if let Some(node) = node.map(|node| node.to_string()).or(is_per_node.then(|| "a node".into())) {
                     security = load(None)?;
                     if secret.is_none() {
                         self.explain(&node);
@@ -111,24 +101,19 @@ impl TlsFlags {
             ("--tls-cert", "SYNOD_TLS_CERT", &self.tls_cert),
             ("--tls-key", "SYNOD_TLS_KEY", &self.tls_key),
         ];
-        all.into_iter()
-            .filter_map(|(flag, variable, file)| Some((flag, variable, file.as_deref()?)))
+        all.into_iter().filter_map(|(flag, variable, file)| Some((flag, variable, file.as_deref()?)))
     }
 
     /// The variables that give these files to another program, whatever its directory is.
     pub(super) fn variables(&self) -> impl Iterator<Item = (&'static str, OsString)> {
-        self.files()
-            .map(|(_, variable, file)| (variable, absolute(file).unwrap_or_else(|_| file.into()).into()))
+        self.files().map(|(_, variable, file)| (variable, absolute(file).unwrap_or_else(|_| file.into()).into()))
     }
 }
 
 impl From<Security> for TlsFlags {
     /// Flags whose files were read already.
     fn from(security: Security) -> TlsFlags {
-        TlsFlags {
-            security: security.into(),
-            ..TlsFlags::default()
-        }
+        TlsFlags { security: security.into(), ..TlsFlags::default() }
     }
 }
 
@@ -140,16 +125,9 @@ mod tests {
     fn flags_that_need_each_other_are_named() {
         let flags = |ca: &str, certificate: &str, key: &str| {
             let file = |name: &str| (!name.is_empty()).then(|| PathBuf::from(name));
-            let flags = TlsFlags {
-                tls_ca: file(ca),
-                tls_cert: file(certificate),
-                tls_key: file(key),
-                ..TlsFlags::default()
-            };
-            flags
-                .security()
-                .map(Security::is_tls)
-                .map_err(|error| error.to_string())
+            let flags =
+                TlsFlags { tls_ca: file(ca), tls_cert: file(certificate), tls_key: file(key), ..TlsFlags::default() };
+            flags.security().map(Security::is_tls).map_err(|error| error.to_string())
         };
         assert_eq!(flags("", "", ""), Ok(false));
         for (given, words) in [

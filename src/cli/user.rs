@@ -82,12 +82,7 @@ SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
 /// Standard output cannot be written, or the system gives no random numbers.
 pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
     let done = match &args.command {
-        UserCommand::Add {
-            name,
-            rights,
-            no_secret,
-            file,
-        } => {
+        UserCommand::Add { name, rights, no_secret, file } => {
             let mut bits = [0; 20];
             getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
             let secret = (!no_secret).then(|| Secret::of_bits(bits));
@@ -154,25 +149,17 @@ fn add(
         Ok(_) => {
             let (text, users) = read(path)?;
             if users.iter().any(|user| user.name == name) {
-                let words = format!(
-                    "{name} is already in {}: edit that line, or remove it first",
-                    path.display()
-                );
+                let words = format!("{name} is already in {}: edit that line, or remove it first", path.display());
                 return Err(wrong(words));
             }
             text
         }
-        Err(TextError {
-            cause: TextFault::Io(error),
-            ..
-        }) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(TextError { cause: TextFault::Io(error), .. }) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(failed(error.to_string())),
     };
     let replacement = prepare(path, &edit::with_user(&text, &user))?;
     secret.map_or(Ok(()), show).map_err(|error| {
-        failed(format!(
-            "cannot write the secret to standard output: {error}; {name} was not added"
-        ))
+        failed(format!("cannot write the secret to standard output: {error}; {name} was not added"))
     })?;
     commit(path, replacement)?;
     print_note(added_note(&user));
@@ -192,9 +179,7 @@ fn remove(path: &Path, name: &str) -> Result<(), Failure> {
         return Err(wrong(words));
     }
     commit(path, prepare(path, &text)?)?;
-    print_note(format_args!(
-        "removed user {name}; each node closes the user's connections once it has this file"
-    ));
+    print_note(format_args!("removed user {name}; each node closes the user's connections once it has this file"));
     Ok(())
 }
 
@@ -211,9 +196,7 @@ fn lock(path: &Path) -> Result<File, Failure> {
             Err(TryLockError::Error(error)) => return Err(cannot_lock(error.to_string())),
         }
     }
-    Err(cannot_lock(format!(
-        "another process has held its lock for {LOCK_TIMEOUT:?}; nothing was changed"
-    )))
+    Err(cannot_lock(format!("another process has held its lock for {LOCK_TIMEOUT:?}; nothing was changed")))
 }
 
 fn prepare(path: &Path, text: &str) -> Result<Replacement, Failure> {
@@ -320,19 +303,13 @@ mod tests {
 
         fs::write(&path, "alice\n").unwrap();
         let broken = add("bob", None, &[]).unwrap_err();
-        assert!(
-            broken.0 == exit::NOT_DONE && broken.1.contains("line 1: after alice"),
-            "{broken:?}"
-        );
+        assert!(broken.0 == exit::NOT_DONE && broken.1.contains("line 1: after alice"), "{broken:?}");
     }
 
     #[test]
     fn a_prefix_that_ends_within_a_word_is_pointed_out() {
         let words = |rights: &[&str]| added_note(&User::new("bob".into(), None, grants(rights)).unwrap());
-        assert_eq!(
-            words(&["read=app/", "write"]),
-            "added user bob, with the rights: read=app/, write"
-        );
+        assert_eq!(words(&["read=app/", "write"]), "added user bob, with the rights: read=app/, write");
         assert_eq!(
             words(&["read=app"]),
             "added user bob, with the rights: read=app\nread=app also covers appx; app/ would not"

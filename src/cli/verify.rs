@@ -87,9 +87,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
             }
         }
     }
-    let found = compare(&nodes, |node, slot| {
-        digest(ports.get_mut(&node.id).expect("every node has a port"), slot)
-    });
+    let found = compare(&nodes, |node, slot| digest(ports.get_mut(&node.id).expect("every node has a port"), slot));
     let found = match found {
         Ok(found) => or_reported(found, &nodes),
         Err(error) => {
@@ -120,10 +118,9 @@ pub fn run(global: &Global) -> io::Result<u8> {
 fn query(mut port: DebugPort) -> Result<(Node, DebugPort, Value), DebugError> {
     let (digests, status) = (port.json("digests")?, port.json("status")?);
     let number = |name: &str| {
-        digests[name].as_u64().ok_or_else(|| DebugError::Refused {
-            node: port.node(),
-            reason: format!("its digests have no {name}"),
-        })
+        digests[name]
+            .as_u64()
+            .ok_or_else(|| DebugError::Refused { node: port.node(), reason: format!("its digests have no {name}") })
     };
     let node = Node {
         id: port.node().0,
@@ -156,11 +153,9 @@ fn digest(port: &mut DebugPort, slot: u64) -> Result<Option<String>, DebugError>
 /// A diverged node stops applying, so its peers soon forget the slots that it has. Its own finding then decides.
 fn or_reported(found: Finding, nodes: &[Node]) -> Finding {
     match (found, nodes.iter().filter_map(|node| node.diverged).min()) {
-        (Finding::Equal { .. } | Finding::NoCommonSlot, Some(slot)) => Finding::Differ {
-            slot,
-            since_or_before: true,
-            groups: Vec::new(),
-        },
+        (Finding::Equal { .. } | Finding::NoCommonSlot, Some(slot)) => {
+            Finding::Differ { slot, since_or_before: true, groups: Vec::new() }
+        }
         (found, _) => found,
     }
 }
@@ -187,19 +182,11 @@ fn compare<E>(nodes: &[Node], mut digest: impl FnMut(&Node, u64) -> Result<Optio
             Some(_) => low = middle + 1,
             None => {
                 // This digest was dropped in the meantime; only later ones are known.
-                return Ok(Finding::Differ {
-                    slot: high,
-                    since_or_before: true,
-                    groups: found,
-                });
+                return Ok(Finding::Differ { slot: high, since_or_before: true, groups: found });
             }
         }
     }
-    Ok(Finding::Differ {
-        slot: high,
-        since_or_before: high == first && first > 1,
-        groups: found,
-    })
+    Ok(Finding::Differ { slot: high, since_or_before: high == first && first > 1, groups: found })
 }
 
 /// Nodes grouped by their digest at a slot, the largest group first; `None` if one of them no longer has it.
@@ -224,14 +211,8 @@ fn as_json(found: &Finding, ids: &[u16]) -> Value {
     match found {
         Finding::Equal { slot } => json!({ "verdict": "equal", "nodes": ids, "slot": slot }),
         Finding::NoCommonSlot => json!({ "verdict": "apart", "nodes": ids }),
-        Finding::Differ {
-            slot,
-            since_or_before,
-            groups,
-        } => {
-            let groups = groups
-                .iter()
-                .map(|(digest, nodes)| json!({ "digest": digest, "nodes": nodes }));
+        Finding::Differ { slot, since_or_before, groups } => {
+            let groups = groups.iter().map(|(digest, nodes)| json!({ "digest": digest, "nodes": nodes }));
             json!({
                 "verdict": "differ",
                 "nodes": ids,
@@ -253,11 +234,7 @@ impl Finding {
             Finding::Equal { slot } => format!("equal: {} agree up to slot {slot}", Names(ids)),
             Finding::NoCommonSlot if ids.is_empty() => "no node can be compared".into(),
             Finding::NoCommonSlot => format!("{}: their digests have no slot in common", Names(ids)),
-            Finding::Differ {
-                slot,
-                since_or_before,
-                groups,
-            } => {
+            Finding::Differ { slot, since_or_before, groups } => {
                 let or_before = if *since_or_before { " or before" } else { "" };
                 let colon = if groups.is_empty() { "" } else { ":" };
                 let mut words = format!("DIFFERENT from slot {slot}{or_before} on{colon}");
@@ -297,12 +274,7 @@ mod tests {
     use std::convert::Infallible;
 
     fn node(id: u16, first: u64, last: u64) -> Node {
-        Node {
-            id,
-            first,
-            last,
-            diverged: None,
-        }
+        Node { id, first, last, diverged: None }
     }
 
     /// Compares nodes of which node 3 has another digest from `bad` on.
@@ -318,33 +290,15 @@ mod tests {
     fn the_first_differing_slot_is_found() {
         let nodes = [node(1, 5, 900), node(2, 1, 1000), node(3, 5, 800)];
         for bad in 6..=800 {
-            let Finding::Differ {
-                slot,
-                since_or_before,
-                groups,
-            } = compare_with_bad(&nodes, bad)
-            else {
+            let Finding::Differ { slot, since_or_before, groups } = compare_with_bad(&nodes, bad) else {
                 panic!("a difference at {bad} is not found");
             };
             assert_eq!((slot, since_or_before), (bad, false));
-            assert_eq!(
-                (groups[0].1.as_slice(), groups[1].1.as_slice()),
-                (&[1, 2][..], &[3][..])
-            );
+            assert_eq!((groups[0].1.as_slice(), groups[1].1.as_slice()), (&[1, 2][..], &[3][..]));
         }
-        assert!(matches!(
-            compare_with_bad(&nodes, 2),
-            Finding::Differ {
-                slot: 5,
-                since_or_before: true,
-                ..
-            }
-        ));
+        assert!(matches!(compare_with_bad(&nodes, 2), Finding::Differ { slot: 5, since_or_before: true, .. }));
         assert_eq!(compare_with_bad(&nodes, 801), Finding::Equal { slot: 800 });
-        assert_eq!(
-            compare_with_bad(&[node(1, 500, 900), node(2, 1, 400)], 1),
-            Finding::NoCommonSlot
-        );
+        assert_eq!(compare_with_bad(&[node(1, 500, 900), node(2, 1, 400)], 1), Finding::NoCommonSlot);
     }
 
     #[test]

@@ -64,10 +64,7 @@ mod tests {
     fn long_waits_are_the_polls_and_short_ones_the_timers() {
         let poll = mio::Poll::new().unwrap();
         let alarm = Alarm::new(poll.registry(), Token(7)).unwrap();
-        assert_eq!(
-            alarm.timeout(Duration::from_millis(100)),
-            Some(Duration::from_millis(99))
-        );
+        assert_eq!(alarm.timeout(Duration::from_millis(100)), Some(Duration::from_millis(99)));
         assert_eq!(alarm.timeout(Duration::ZERO), Some(Duration::ZERO));
         if cfg!(target_os = "linux") {
             assert_eq!(alarm.timeout(Duration::from_micros(300)), None);

@@ -28,11 +28,7 @@ impl RetryBudget {
     /// A full budget of `burst` retries, with `rate` more in each second.
     pub fn new(burst: u32, rate: u32) -> RetryBudget {
         let interval = Duration::from_secs(1) / rate.max(1);
-        RetryBudget {
-            interval,
-            burst: interval.saturating_mul(burst),
-            paid_back: Time::ZERO,
-        }
+        RetryBudget { interval, burst: interval.saturating_mul(burst), paid_back: Time::ZERO }
     }
 
     /// Spends one retry and returns the time to wait before it: zero during the burst.

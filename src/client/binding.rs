@@ -68,11 +68,9 @@ impl Binding {
     /// another while the connection is open.
     pub(super) fn check(self, found: Option<ClusterId>) -> Result<(), WrongCluster> {
         match self.expected() {
-            Some(expected) if found != Some(expected) => Err(WrongCluster {
-                found,
-                expected,
-                is_pinned: self.is_pinned(),
-            }),
+            Some(expected) if found != Some(expected) => {
+                Err(WrongCluster { found, expected, is_pinned: self.is_pinned() })
+            }
             Some(_) | None => Ok(()),
         }
     }

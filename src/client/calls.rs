@@ -30,12 +30,7 @@ fn transact<T>(txn: Txn, decode: fn(Served) -> Result<T, Error>) -> Call<T> {
 }
 
 fn put_op(key: Bytes, value: Bytes, if_absent: bool) -> Op {
-    Op::Put {
-        key,
-        value,
-        if_absent,
-        want_previous: false,
-    }
+    Op::Put { key, value, if_absent, want_previous: false }
 }
 
 pub(crate) fn put(key: Bytes, value: Bytes) -> Call<u64> {
@@ -50,10 +45,7 @@ pub(crate) fn get(key: Bytes) -> Call<Option<Versioned>> {
     Call {
         op: RequestOp::Get { key },
         decode: |served| match served {
-            Served::Done(Done {
-                answer: Answer::Found(found),
-                ..
-            }) => Ok(Some(found)),
+            Served::Done(Done { answer: Answer::Found(found), .. }) => Ok(Some(found)),
             _ => Ok(None),
         },
     }
@@ -65,12 +57,7 @@ pub(crate) fn del(key: Bytes) -> Call<bool> {
 }
 
 pub(crate) fn cas(key: Bytes, expect: Expect, value: Bytes) -> Call<Cas> {
-    let mut op = Op::Cas {
-        key,
-        expect,
-        value,
-        want_previous: false,
-    };
+    let mut op = Op::Cas { key, expect, value, want_previous: false };
     op.translate_version_zero();
     write(op, |served| {
         let done = done(served)?;
@@ -101,9 +88,7 @@ pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> 
         Expect::Value(value) => Condition::value(key.clone(), value),
         Expect::Version(version) => Condition::version(key.clone(), version),
     };
-    let txn = Txn::when([condition])
-        .then([Action::put_with_ttl(key.clone(), new, ttl)])
-        .otherwise([Action::get(key)]);
+    let txn = Txn::when([condition]).then([Action::put_with_ttl(key.clone(), new, ttl)]).otherwise([Action::get(key)]);
     transact(txn, |served| {
         let done = txn_done(served)?;
         Ok(match done.answers.into_iter().next() {
@@ -151,11 +136,7 @@ fn is_written(served: Served) -> Result<bool, Error> {
 fn txn_done(served: Served) -> Result<TxnDone, Error> {
     let done = done(served)?;
     match done.answer {
-        Answer::Txn(TxnAnswer { held, answers }) => Ok(TxnDone {
-            revision: done.revision,
-            held,
-            answers,
-        }),
+        Answer::Txn(TxnAnswer { held, answers }) => Ok(TxnDone { revision: done.revision, held, answers }),
         _ => Err(Error::Unknown(protocol_error())),
     }
 }
@@ -164,10 +145,9 @@ fn txn_done(served: Served) -> Result<TxnDone, Error> {
 pub(crate) fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> {
     let done = txn_done(served)?;
     match done.answers.into_iter().next() {
-        Some(ActionAnswer::Failed(error)) => Err(Error::NotDone(Failure {
-            tries: 1,
-            ..Failure::new(Cause::Rejected(error), "")
-        })),
+        Some(ActionAnswer::Failed(error)) => {
+            Err(Error::NotDone(Failure { tries: 1, ..Failure::new(Cause::Rejected(error), "") }))
+        }
         Some(answer) => Ok((done.revision, answer)),
         None => Err(Error::Unknown(protocol_error())),
     }
@@ -218,10 +198,7 @@ pub(crate) fn watch_failure(end: End) -> Failure {
     match end {
         End::Done(Served::Compacted { after }) => Failure {
             tries: 1,
-            ..Failure::new(
-                Cause::Compacted,
-                format!("they remember all changes after revision {after}"),
-            )
+            ..Failure::new(Cause::Compacted, format!("they remember all changes after revision {after}"))
         },
         End::Done(_) => protocol_error(),
         End::NotDone(failure) | End::Unknown(failure) => failure,

@@ -138,9 +138,11 @@ impl Census {
             None if awaited > 0 => None,
             None if clusters.is_empty() && self.unresolved > 0 => Some(Verdict::Unresolved),
             None if clusters.is_empty() => Some(Verdict::Nobody),
-            None => Some(Verdict::Split(describe_split(clusters.iter().map(|(id, nodes)| {
-                (*id, nodes.iter().map(|(_, address)| address.to_string()).collect())
-            })))),
+            None => Some(Verdict::Split(describe_split(
+                clusters
+                    .iter()
+                    .map(|(id, nodes)| (*id, nodes.iter().map(|(_, address)| address.to_string()).collect())),
+            ))),
         }
     }
 
@@ -249,10 +251,7 @@ mod tests {
         assert_eq!(census.on_resolved(Time::ZERO, 0, vec![address(0)]), [address(0)]);
         census.on_hello(Time::ZERO, address(0), ClusterId::new(0xa));
         assert_eq!(census.verdict(Time::ZERO), None, "the name may lead anywhere");
-        assert_eq!(
-            census.on_resolved(Time::ZERO, 1, vec![address(0), address(1)]),
-            [address(1)]
-        );
+        assert_eq!(census.on_resolved(Time::ZERO, 1, vec![address(0), address(1)]), [address(1)]);
         census.on_hello(Time::ZERO, address(1), ClusterId::new(0xb));
         let Some(Verdict::Split(words)) = census.verdict(Time::ZERO) else {
             panic!("one node each");

@@ -22,12 +22,7 @@ pub(super) struct ClusterClock {
 
 impl Default for ClusterClock {
     fn default() -> ClusterClock {
-        ClusterClock {
-            version: 1,
-            log_time: LogTime(0),
-            at: Time::ZERO,
-            is_doubted: true,
-        }
+        ClusterClock { version: 1, log_time: LogTime(0), at: Time::ZERO, is_doubted: true }
     }
 }
 
@@ -43,12 +38,7 @@ impl ClusterClock {
 
     /// Sets the reading of the node in this process.
     pub(super) fn set(&mut self, version: u16, log_time: LogTime, now: Time) {
-        *self = ClusterClock {
-            version,
-            log_time,
-            at: now,
-            is_doubted: false,
-        };
+        *self = ClusterClock { version, log_time, at: now, is_doubted: false };
     }
 
     /// The cluster has refused a time that follows from the reading.
@@ -99,11 +89,7 @@ mod tests {
         let mut clock = ClusterClock::default();
         let at = Time::from_millis;
         clock.learn(2, LogTime(70_000), at(9_000));
-        assert_eq!(
-            (clock.version, clock.log_time.0),
-            (2, 70_000),
-            "the first reading counts whatever it is"
-        );
+        assert_eq!((clock.version, clock.log_time.0), (2, 70_000), "the first reading counts whatever it is");
         clock.learn(1, LogTime(70_500), at(10_000));
         assert_eq!((clock.version, clock.log_time.0), (2, 71_000));
         clock.learn(2, LogTime(80_000), at(11_000));

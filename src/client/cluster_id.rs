@@ -77,10 +77,9 @@ impl fmt::Display for WrongCluster {
         let verb = if self.is_pinned { "is pinned to" } else { "uses" };
         let (expected, advice) = (self.expected, WrongCluster::advice(self.is_pinned));
         match self.found {
-            Some(found) => write!(
-                f,
-                "the node belongs to cluster {found}, but this client {verb} {expected}: {advice}"
-            ),
+            Some(found) => {
+                write!(f, "the node belongs to cluster {found}, but this client {verb} {expected}: {advice}")
+            }
             None => write!(
                 f,
                 "the node belongs to no cluster yet, but this client {verb} {expected}: `synod status` without a cluster \

@@ -46,11 +46,7 @@ impl Route {
         let mut addresses = VecDeque::from(addresses);
         let first = first % addresses.len().max(1);
         addresses.rotate_left(first);
-        Route {
-            is_one: addresses.len() == 1,
-            addresses,
-            failures: Vec::new(),
-        }
+        Route { is_one: addresses.len() == 1, addresses, failures: Vec::new() }
     }
 
     fn fail(&mut self, address: SocketAddr, error: &io::Error) {

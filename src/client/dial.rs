@@ -138,9 +138,6 @@ pub fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     })?;
     match receiver.recv_timeout(timeout) {
         Ok(addresses) => addresses.map_err(io::Error::other),
-        Err(_) => Err(io::Error::new(
-            io::ErrorKind::TimedOut,
-            "the name server did not answer in time",
-        )),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the name server did not answer in time")),
     }
 }

@@ -51,8 +51,7 @@ impl Discovery {
 
     /// Whether this endpoint was just asked. It may refuse hundreds of operations at once.
     pub(super) fn has_just_asked(&self, endpoint: usize, now: Time) -> bool {
-        self.asked
-            .is_some_and(|(asked, at)| asked == endpoint && now.since(at) < MEMBERS_PAUSE)
+        self.asked.is_some_and(|(asked, at)| asked == endpoint && now.since(at) < MEMBERS_PAUSE)
     }
 }
 

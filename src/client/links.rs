@@ -130,19 +130,11 @@ pub(super) struct Links {
 
 impl Trouble {
     pub(super) fn passing(detail: impl Into<String>) -> Trouble {
-        Trouble {
-            detail: detail.into(),
-            lasting: false,
-            is_foreign: false,
-        }
+        Trouble { detail: detail.into(), lasting: false, is_foreign: false }
     }
 
     pub(super) fn lasting(detail: impl Into<String>) -> Trouble {
-        Trouble {
-            detail: detail.into(),
-            lasting: true,
-            is_foreign: false,
-        }
+        Trouble { detail: detail.into(), lasting: true, is_foreign: false }
     }
 
     /// The meaning of an ERROR frame for a new connection.
@@ -159,10 +151,7 @@ impl Trouble {
             ErrorCode::NotAllowed if !detail.is_empty() => detail.to_owned(),
             _ => format!("the node said {code}: {detail}"),
         };
-        Trouble {
-            lasting,
-            ..Trouble::passing(detail)
-        }
+        Trouble { lasting, ..Trouble::passing(detail) }
     }
 }
 
@@ -211,10 +200,7 @@ impl Links {
         let mut rng = Rng::with_seed(seed);
         let current = rng.usize(0..addresses.len());
         Links {
-            endpoints: addresses
-                .into_iter()
-                .map(|address| Endpoint::new(address, Source::Configured))
-                .collect(),
+            endpoints: addresses.into_iter().map(|address| Endpoint::new(address, Source::Configured)).collect(),
             members: MemberList::default(),
             current,
             reader: current,
@@ -261,11 +247,7 @@ impl Links {
 
     /// The cluster of a connected endpoint; 0: not founded at the time of its HELLO, or the node of this process.
     pub(super) fn cluster_of(&self, endpoint: usize) -> u64 {
-        if self.is_within_node {
-            0
-        } else {
-            self.endpoints[endpoint].cluster_id
-        }
+        if self.is_within_node { 0 } else { self.endpoints[endpoint].cluster_id }
     }
 
     pub(super) fn binding(&self) -> Binding {
@@ -290,10 +272,7 @@ impl Links {
         if refused.iter().any(|(_, wrong)| wrong.found.is_some()) {
             self.clock.doubt(); // the reading may be that of the other cluster
         }
-        let trouble = |wrong| Trouble {
-            lasting: false,
-            ..self.refusal(wrong)
-        };
+        let trouble = |wrong| Trouble { lasting: false, ..self.refusal(wrong) };
         refused.into_iter().map(|(at, wrong)| (at, trouble(wrong))).collect()
     }
 
@@ -353,9 +332,7 @@ impl Links {
             && let Some(endpoint) = self.at_address(&other.endpoints[other.current].address)
         {
             (self.current, self.reader) = (endpoint, endpoint);
-            self.endpoints[endpoint]
-                .node
-                .clone_from(&other.endpoints[other.current].node);
+            self.endpoints[endpoint].node.clone_from(&other.endpoints[other.current].node);
         }
     }
 
@@ -480,11 +457,7 @@ impl Links {
         }
         let cluster_id = self.binding.bound().map_or(0, ClusterId::get);
         let hello = Hello::of_client(options.cluster_name.clone(), cluster_id);
-        effects.push(Effect::Send {
-            endpoint,
-            request_id: 0,
-            frame: Frame::Hello(hello),
-        });
+        effects.push(Effect::Send { endpoint, request_id: 0, frame: Frame::Hello(hello) });
     }
 
     /// Handles the HELLO of a node: the connection is open, or has a fault.
@@ -693,12 +666,7 @@ impl Links {
             self.endpoints[vacant] = new;
             return Some(vacant);
         }
-        if self
-            .all()
-            .filter(|endpoint| endpoint.source != Source::Configured)
-            .count()
-            >= LEARNED_MAX
-        {
+        if self.all().filter(|endpoint| endpoint.source != Source::Configured).count() >= LEARNED_MAX {
             return None; // the current endpoint forwards requests, so this costs only time
         }
         self.endpoints.push(new);
@@ -757,11 +725,7 @@ impl Links {
     /// client after the other, and a client that begins again waits again.
     pub(super) fn pass_over_slow(&mut self, now: Time) {
         for endpoint in 0..self.endpoints.len() {
-            if self.endpoints[endpoint]
-                .slow_at
-                .take_if(|slow_at| *slow_at <= now)
-                .is_some()
-            {
+            if self.endpoints[endpoint].slow_at.take_if(|slow_at| *slow_at <= now).is_some() {
                 self.cannot_serve(endpoint);
             }
         }
@@ -770,9 +734,7 @@ impl Links {
     /// Endpoints whose dial or handshake takes too long.
     pub(super) fn overdue(&self, now: Time) -> Vec<usize> {
         let late = |endpoint: &Endpoint| matches!(endpoint.link, Link::Dialling(until) | Link::Greeting(until) if until <= now);
-        (0..self.endpoints.len())
-            .filter(|endpoint| late(&self.endpoints[*endpoint]))
-            .collect()
+        (0..self.endpoints.len()).filter(|endpoint| late(&self.endpoints[*endpoint])).collect()
     }
 
     /// When a dial, handshake or keepalive is due or, if an operation waits for a connection, when the next dial is allowed.
@@ -826,9 +788,7 @@ impl Links {
 
     /// Since when no endpoint was reached, if every endpoint has failed.
     pub(super) fn unreachable_since(&self) -> Option<Time> {
-        let all_failed = self
-            .all()
-            .all(|endpoint| endpoint.failures > 0 && endpoint.link != Link::Up);
+        let all_failed = self.all().all(|endpoint| endpoint.failures > 0 && endpoint.link != Link::Up);
         self.unreachable_since.filter(|_| all_failed)
     }
 
@@ -853,9 +813,7 @@ impl Links {
                 None => reasons.push((detail, vec![address])),
             }
         }
-        let words = reasons
-            .iter()
-            .map(|(detail, addresses)| format!("{}: {detail}", addresses.join(", ")));
+        let words = reasons.iter().map(|(detail, addresses)| format!("{}: {detail}", addresses.join(", ")));
         let words: Vec<String> = words.collect();
         let down = self.endpoints.iter().all(|endpoint| endpoint.link == Link::Down);
         Some(Trouble {

@@ -119,9 +119,7 @@ impl Names {
 
     #[cfg(test)]
     pub(super) fn answer(&mut self, name: &str, addresses: Vec<SocketAddr>) {
-        self.sender
-            .send((name.into(), Ok(addresses)))
-            .expect("the receiver is here");
+        self.sender.send((name.into(), Ok(addresses))).expect("the receiver is here");
     }
 
     /// The next finished look-up.
@@ -168,10 +166,7 @@ mod tests {
     fn a_name_is_looked_up_once_for_all_who_wait_and_a_late_answer_is_kept() {
         let mut poll = mio::Poll::new().expect("a poll");
         let mut names = Names::new(Token(1));
-        assert!(
-            names.ask("127.0.0.1:1", (0, 0), poll.registry()).is_some(),
-            "no look-up"
-        );
+        assert!(names.ask("127.0.0.1:1", (0, 0), poll.registry()).is_some(), "no look-up");
         for dial in [(0, 0), (1, 0), (0, 0)] {
             assert!(names.ask("localhost:1", dial, poll.registry()).is_none());
         }

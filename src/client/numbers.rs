@@ -28,12 +28,7 @@ enum NumberState {
 impl Numbers {
     /// A session that was just opened.
     pub(super) fn new(session: SessionRef) -> Numbers {
-        Numbers {
-            session,
-            low: 1,
-            next: 1,
-            states: VecDeque::new(),
-        }
+        Numbers { session, low: 1, next: 1, states: VecDeque::new() }
     }
 
     /// The name of the session.
@@ -82,9 +77,7 @@ impl Numbers {
     }
 
     fn set(&mut self, number: u64, state: NumberState) {
-        let place = number
-            .checked_sub(self.low)
-            .and_then(|place| usize::try_from(place).ok());
+        let place = number.checked_sub(self.low).and_then(|place| usize::try_from(place).ok());
         if let Some(known) = place.and_then(|place| self.states.get_mut(place)) {
             *known = state;
         }

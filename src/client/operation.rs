@@ -119,10 +119,7 @@ impl Operation {
     /// Decides an earlier write whose outcome is unknown.
     pub(super) fn settle(token: u64, write: WriteId, now: Time, deadline: Time) -> Operation {
         let op = RequestOp::Write(Op::Settle);
-        Operation {
-            name: Some(write.into()),
-            ..Operation::new(Purpose::Caller(token), op, now, deadline)
-        }
+        Operation { name: Some(write.into()), ..Operation::new(Purpose::Caller(token), op, now, deadline) }
     }
 
     /// Whether it is one of the caller's.
@@ -147,10 +144,7 @@ impl Operation {
 
     /// Whether any node may serve it, with the same result everywhere.
     pub(super) fn is_for_any_node(&self) -> bool {
-        matches!(
-            self.op,
-            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Watch { .. }
-        )
+        matches!(self.op, RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Watch { .. })
     }
 
     /// A watch goes on: takes the changes that it has not reported yet. Its next attempt will begin after them.
@@ -204,11 +198,7 @@ impl Operation {
         match (&self.op, self.name.and_then(|name| name.valid_until)) {
             (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
                 valid_until,
-                op: if self.fate_open && now >= self.settle_at {
-                    Op::Settle
-                } else {
-                    op.clone()
-                },
+                op: if self.fate_open && now >= self.settle_at { Op::Settle } else { op.clone() },
             },
             (op, _) => op.clone(),
         }
@@ -285,27 +275,19 @@ impl Operation {
             // The reply of a node is the best explanation. But if an attempt is under way, the reason is the time
             // limit, and a lost connection is explained by the later failures.
             Some(failure) if !in_flight && failure.cause != Cause::ConnectionLost => failure.clone(),
-            Some(earlier) if otherwise.detail.is_empty() => Failure {
-                detail: format!("before that: {}", earlier.cause.name()),
-                ..otherwise
-            },
+            Some(earlier) if otherwise.detail.is_empty() => {
+                Failure { detail: format!("before that: {}", earlier.cause.name()), ..otherwise }
+            }
             Some(_) | None => otherwise,
         };
         failure.tries = self.tries;
-        if self.fate_open || in_flight {
-            End::Unknown(failure)
-        } else {
-            End::NotDone(failure)
-        }
+        if self.fate_open || in_flight { End::Unknown(failure) } else { End::NotDone(failure) }
     }
 
     /// The outcome of a write that has not run and never will.
     pub(super) fn never(&self) -> End {
         let failure = self.failure.clone().unwrap_or_else(Operation::out_of_time);
-        End::NotDone(Failure {
-            tries: self.tries,
-            ..failure
-        })
+        End::NotDone(Failure { tries: self.tries, ..failure })
     }
 
     /// The last failure. For an OPEN, it explains why the session is not open yet.
@@ -325,22 +307,12 @@ mod tests {
     use bytes::Bytes;
 
     fn write() -> Operation {
-        let op = Op::Del {
-            key: Bytes::from_static(b"k"),
-            want_previous: false,
-        };
-        Operation::new(
-            Purpose::Caller(1),
-            RequestOp::Write(op),
-            Time::ZERO,
-            Time::from_millis(1000),
-        )
+        let op = Op::Del { key: Bytes::from_static(b"k"), want_previous: false };
+        Operation::new(Purpose::Caller(1), RequestOp::Write(op), Time::ZERO, Time::from_millis(1000))
     }
 
     fn read() -> Operation {
-        let op = RequestOp::Get {
-            key: Bytes::from_static(b"k"),
-        };
+        let op = RequestOp::Get { key: Bytes::from_static(b"k") };
         Operation::new(Purpose::Caller(1), op, Time::ZERO, Time::from_millis(1000))
     }
 
@@ -352,28 +324,19 @@ mod tests {
     fn a_refusal_speaks_for_its_own_attempt_alone() {
         let mut refused = write();
         refused.refuse_attempt(code(Code::Busy));
-        assert_eq!(
-            refused.give_up(Operation::out_of_time()),
-            End::NotDone(code(Code::Busy))
-        );
+        assert_eq!(refused.give_up(Operation::out_of_time()), End::NotDone(code(Code::Busy)));
 
         let mut lost = write();
         lost.lose_attempt(Failure::new(Cause::ConnectionLost, ""));
         lost.refuse_attempt(code(Code::SessionExpired));
-        assert_eq!(
-            lost.give_up(Operation::out_of_time()),
-            End::Unknown(code(Code::SessionExpired))
-        );
+        assert_eq!(lost.give_up(Operation::out_of_time()), End::Unknown(code(Code::SessionExpired)));
     }
 
     #[test]
     fn a_read_leaves_nothing_open() {
         let mut lost = read();
         lost.lose_attempt(code(Code::LeaderLost));
-        assert_eq!(
-            lost.give_up(Operation::out_of_time()),
-            End::NotDone(code(Code::LeaderLost))
-        );
+        assert_eq!(lost.give_up(Operation::out_of_time()), End::NotDone(code(Code::LeaderLost)));
     }
 
     #[test]

@@ -76,10 +76,7 @@ impl Operations {
 
     /// Removes all operations.
     pub(super) fn clear(&mut self) {
-        *self = Operations {
-            serial: self.serial,
-            ..Operations::default()
-        };
+        *self = Operations { serial: self.serial, ..Operations::default() };
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -183,9 +180,7 @@ impl Operations {
 
     /// The attempts that have waited too long.
     pub(super) fn timed_out(&self, now: Time) -> Vec<(u64, Attempt)> {
-        let attempts = self
-            .iter()
-            .filter_map(|(serial, operation)| Some((serial, *operation.attempt()?)));
+        let attempts = self.iter().filter_map(|(serial, operation)| Some((serial, *operation.attempt()?)));
         attempts.filter(|(_, attempt)| attempt.until <= now).collect()
     }
 

@@ -116,11 +116,7 @@ impl End {
 
 impl Failure {
     pub(super) fn new(cause: Cause, detail: impl Into<String>) -> Failure {
-        Failure {
-            cause,
-            tries: 0,
-            detail: detail.into(),
-        }
+        Failure { cause, tries: 0, detail: detail.into() }
     }
 }
 
@@ -265,9 +261,6 @@ mod tests {
     #[test]
     fn a_refusal_shows_its_cause_alone() {
         let failure = Failure::new(Cause::Protocol, "db1:7001: clients need TLS here");
-        assert_eq!(
-            failure.to_string(),
-            "protocol: db1:7001: clients need TLS here; never sent"
-        );
+        assert_eq!(failure.to_string(), "protocol: db1:7001: clients need TLS here; never sent");
     }
 }

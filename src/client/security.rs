@@ -134,10 +134,7 @@ impl Security {
     /// A file cannot be read, or does not fit the others.
     pub fn tls(ca: impl Into<PathBuf>, own: Option<(PathBuf, PathBuf)>) -> Result<Security, LoadError> {
         let files = TlsFiles::load(Files { ca: ca.into(), own })?;
-        Ok(Security {
-            tls: Some(Arc::new(files)),
-            ..Security::default()
-        })
+        Ok(Security { tls: Some(Arc::new(files)), ..Security::default() })
     }
 
     /// Whom the own certificate names. `None`: there is none.
@@ -155,9 +152,7 @@ impl Security {
             "" => own.unwrap_or_default(),
             cluster => cluster,
         };
-        let expected = Expected::AnyNode {
-            cluster: cluster.into(),
-        };
+        let expected = Expected::AnyNode { cluster: cluster.into() };
         Some(Box::new(Session::dial(&credentials, expected)))
     }
 }

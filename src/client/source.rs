@@ -99,10 +99,7 @@ impl Source {
         if greetings.values().all(Result::is_err) {
             return best_of(greetings.into_values()).map(|_| Vec::new());
         }
-        Ok(greetings
-            .into_iter()
-            .filter_map(|(address, result)| Some((address, result.ok()?)))
-            .collect())
+        Ok(greetings.into_iter().filter_map(|(address, result)| Some((address, result.ok()?))).collect())
     }
 
     /// Takes a census, and also awaits the answers that cannot change its result.
@@ -127,9 +124,7 @@ impl Source {
             }
             greetings.insert(address, result);
         }
-        let verdict = census
-            .verdict(census.deadline())
-            .expect("a census ends at its deadline");
+        let verdict = census.verdict(census.deadline()).expect("a census ends at its deadline");
         if verdict == Verdict::OneAddress {
             greetings.insert(addresses[0], Source::greet(addresses[0], timeout, security));
         }
@@ -144,10 +139,7 @@ impl Source {
         let (node, cluster, version_max, features) = loop {
             if frame::looks_like_text(&inbox) {
                 let text = String::from_utf8_lossy(&inbox[..inbox.len().min(TEXT_BYTES_MAX)]);
-                return Err(garbled(&format!(
-                    "it said {:?}",
-                    text.lines().next().unwrap_or_default()
-                )));
+                return Err(garbled(&format!("it said {:?}", text.lines().next().unwrap_or_default())));
             }
             if let Some(frame) = next(&mut inbox, HELLO_BYTES_MAX)? {
                 match frame {
@@ -167,16 +159,7 @@ impl Source {
                 count => inbox.extend_from_slice(&scratch[..count]),
             }
         };
-        let mut source = Source {
-            stream,
-            inbox,
-            scratch,
-            node,
-            cluster,
-            version_max,
-            features,
-            wrong: None,
-        };
+        let mut source = Source { stream, inbox, scratch, node, cluster, version_max, features, wrong: None };
         source.wrong = security.binding().check(source.cluster_id()).err();
         Ok(source)
     }
@@ -214,10 +197,9 @@ impl Source {
     pub fn request(&mut self, op: RequestOp) -> io::Result<Outcome> {
         match self.call(&Frame::Request(Request::without_session(op)))? {
             Frame::Reply(reply) => Ok(reply.outcome),
-            Frame::Error {
-                code: ErrorCode::NotAllowed,
-                detail,
-            } => Err(io::Error::new(ErrorKind::PermissionDenied, detail)),
+            Frame::Error { code: ErrorCode::NotAllowed, detail } => {
+                Err(io::Error::new(ErrorKind::PermissionDenied, detail))
+            }
             frame => Err(unexpected(&frame)),
         }
     }
@@ -232,10 +214,7 @@ impl Source {
         loop {
             frame = match frame {
                 Frame::Transfer(_) => self.next_frame()?,
-                Frame::Reply(Reply {
-                    outcome: Outcome::Done(Served::Status(text)),
-                    ..
-                }) => return Ok(text),
+                Frame::Reply(Reply { outcome: Outcome::Done(Served::Status(text)), .. }) => return Ok(text),
                 frame => return Err(unexpected(&frame)),
             };
         }
@@ -313,18 +292,15 @@ fn is_timeout(error: &io::Error) -> bool {
 fn next(inbox: &mut BytesMut, limit: usize) -> io::Result<Option<Frame>> {
     match frame::next_frame(inbox, limit).map_err(|error| garbled(&error.to_string()))? {
         None => Ok(None),
-        Some((header, body)) => frame::decode(header, body)
-            .map(Some)
-            .map_err(|error| garbled(&error.to_string())),
+        Some((header, body)) => frame::decode(header, body).map(Some).map_err(|error| garbled(&error.to_string())),
     }
 }
 
 fn unexpected(frame: &Frame) -> io::Error {
     match frame {
-        Frame::Error {
-            code: ErrorCode::NotAllowed,
-            detail,
-        } => io::Error::new(ErrorKind::PermissionDenied, detail.as_str()),
+        Frame::Error { code: ErrorCode::NotAllowed, detail } => {
+            io::Error::new(ErrorKind::PermissionDenied, detail.as_str())
+        }
         Frame::Error { code, detail } => garbled(&format!("it said {code}: {detail}")),
         frame => garbled(&format!("it said {}", frame.name())),
     }

@@ -65,23 +65,11 @@ mod tests {
 
     #[test]
     fn a_token_reads_back_and_anything_else_is_refused() {
-        let id = WriteId {
-            cluster: 0xab,
-            client: 7,
-            number: 300,
-            valid_until: LogTime(1_000_000),
-        };
+        let id = WriteId { cluster: 0xab, client: 7, number: 300, valid_until: LogTime(1_000_000) };
         let text = id.to_string();
         assert_eq!(text, "00000000000000ab-00000000000000000000000000000007-12c-f4240");
         assert_eq!(format!(" {text}\n").parse(), Ok(id));
-        for wrong in [
-            "",
-            "x",
-            &text[1..],
-            &text[..text.len() - 6],
-            &text.replace("12c", "0"),
-            &format!("{text}-1"),
-        ] {
+        for wrong in ["", "x", &text[1..], &text[..text.len() - 6], &text.replace("12c", "0"), &format!("{text}-1")] {
             assert_eq!(wrong.parse::<WriteId>(), Err(NotAWriteId), "{wrong}");
         }
     }

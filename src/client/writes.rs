@@ -68,12 +68,7 @@ impl Writes {
     /// Names a write of version 2. `None`: too many are outstanding.
     pub(super) fn name(&mut self, valid_until: LogTime) -> Option<WriteName> {
         let number = self.numbers.take_number()?;
-        Some(WriteName {
-            session: self.numbers.name(),
-            number,
-            valid_until: Some(valid_until),
-            cluster: 0,
-        })
+        Some(WriteName { session: self.numbers.name(), number, valid_until: Some(valid_until), cluster: 0 })
     }
 
     /// Names a write of version 1. `None`: too many are outstanding, or no session is open.
@@ -118,12 +113,7 @@ impl Writes {
             if self.unknown.len() >= UNKNOWN_MAX {
                 self.unknown.pop_front();
             }
-            let write = WriteId {
-                cluster: name.cluster,
-                client: name.session.id,
-                number: name.number,
-                valid_until,
-            };
+            let write = WriteId { cluster: name.cluster, client: name.session.id, number: name.number, valid_until };
             self.unknown.push_back((token, write));
         }
     }
@@ -223,12 +213,7 @@ impl Writes {
 impl WriteName {
     /// The name of a write in a session of version 1; number 0: of CLOSE.
     pub(super) fn in_session(session: SessionRef, number: u64) -> WriteName {
-        WriteName {
-            session,
-            number,
-            valid_until: None,
-            cluster: 0,
-        }
+        WriteName { session, number, valid_until: None, cluster: 0 }
     }
 }
 

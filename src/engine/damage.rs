@@ -58,12 +58,7 @@ mod tests {
     use super::*;
 
     fn finding(offset: u64) -> DamageFinding {
-        DamageFinding {
-            file: "wal".into(),
-            offset,
-            kind: "checksum",
-            what: "it differs".into(),
-        }
+        DamageFinding { file: "wal".into(), offset, kind: "checksum", what: "it differs".into() }
     }
 
     #[test]

@@ -84,12 +84,7 @@ pub enum Gist {
     /// A PROMISE that reports no vote.
     NoVotes,
     /// A PROMISE that reports `count` votes. The other fields are those of the first.
-    Votes {
-        count: u32,
-        slot: Slot,
-        ballot: Ballot,
-        checksum: u32,
-    },
+    Votes { count: u32, slot: Slot, ballot: Ballot, checksum: u32 },
 }
 
 impl Gist {

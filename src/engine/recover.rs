@@ -93,9 +93,7 @@ fn recover_once<F: Files>(
     };
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
-    let mut restart = storage
-        .newest_snapshot(&machine.empty_state())
-        .map_err(RecoverError::Directory)?;
+    let mut restart = storage.newest_snapshot(&machine.empty_state()).map_err(RecoverError::Directory)?;
     let base = restart.slot();
     if let Some(state) = restart.state.take() {
         machine.restore(state);
@@ -112,10 +110,7 @@ fn recover_once<F: Files>(
         unreadable::confirm(storage.files(), damage).map_err(|failure| RecoverError::Directory(failure.into()))?;
     }
     applied.map_err(RecoverError::CannotApply)?;
-    machine
-        .identity()
-        .check_options()
-        .map_err(RecoverError::OptionsMismatch)?;
+    machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
     // Before the founding, only a restore writes a snapshot. Without it, the node would count as empty.
     let is_unfounded = machine.cluster_id() == 0 && !machine.has_lost_memory();
     if is_unfounded && let Some((_, damage)) = restart.damaged.first() {
@@ -136,12 +131,9 @@ fn findings(error: OpenError) -> Vec<DamageFinding> {
     match error {
         OpenError::Damage(damage) => vec![finding(damage)],
         OpenError::NoSnapshot { damaged, .. } => damaged.into_iter().map(finding).collect(),
-        OpenError::Missing { file, reason } => vec![DamageFinding {
-            file: format!("{file}{DAMAGED_SUFFIX}"),
-            offset: 0,
-            kind: "missing",
-            what: reason,
-        }],
+        OpenError::Missing { file, reason } => {
+            vec![DamageFinding { file: format!("{file}{DAMAGED_SUFFIX}"), offset: 0, kind: "missing", what: reason }]
+        }
         _ => Vec::new(),
     }
 }
@@ -162,22 +154,13 @@ fn note_origin<F: Files>(
     storage: &Storage<F>,
     newest: Option<&Header>,
 ) -> Result<(), RecoverError> {
-    machine
-        .identity()
-        .check_members()
-        .map_err(RecoverError::OptionsMismatch)?;
-    let Some(Header {
-        cluster_id, summary, ..
-    }) = newest
-    else {
+    machine.identity().check_members().map_err(RecoverError::OptionsMismatch)?;
+    let Some(Header { cluster_id, summary, .. }) = newest else {
         return machine.begin_from(Origin::Empty).map_err(RecoverError::OptionsMismatch);
     };
     let file = storage.files().path(&snapshot_name(summary.slot));
     let origin = match *cluster_id {
-        0 => Origin::Backup(Base {
-            slot: summary.slot,
-            digest: summary.digest,
-        }),
+        0 => Origin::Backup(Base { slot: summary.slot, digest: summary.digest }),
         id => Origin::Cluster(id),
     };
     let is_known = *cluster_id == 0 || machine.cluster_id() != 0 || machine.has_lost_memory();

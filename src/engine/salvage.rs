@@ -198,19 +198,12 @@ fn read_and_apply<Fs: Files>(
     let coverage = counted.coverage(&directories);
     let entries_after_gap = gaps.first().map_or(0, |gap| picks.range(*gap.end()..).count() as u64);
     if !gaps.is_empty() && options.after_gap.is_none() {
-        return Err(SalvageError::Gap {
-            gaps,
-            later_entries: entries_after_gap,
-            is_complete: coverage.is_complete(),
-        });
+        return Err(SalvageError::Gap { gaps, later_entries: entries_after_gap, is_complete: coverage.is_complete() });
     }
     if last == Slot::ZERO {
         return Err(SalvageError::NoData);
     }
-    let mut sources: Vec<Source> = directories
-        .iter()
-        .map(|one| one.source(counted, &directories))
-        .collect();
+    let mut sources: Vec<Source> = directories.iter().map(|one| one.source(counted, &directories)).collect();
     for source in &mut sources {
         let at_its_slot = configs.range(..=source.chosen_upto).next_back();
         source.config = source.config.max(at_its_slot.map_or(0, |(_, config)| *config));
@@ -247,20 +240,13 @@ fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
             Err(error) => return Err(error),
         }
     }
-    Ok(Base {
-        state: State::new(),
-        origin: None,
-        damaged,
-    })
+    Ok(Base { state: State::new(), origin: None, damaged })
 }
 
 /// Checks that the directories and the snapshot belong to one cluster, and returns its id.
 fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<u64, SalvageError> {
     let first = &directories[0];
-    let mixed = |other: String| SalvageError::MixedClusters {
-        first: first.name.clone(),
-        other,
-    };
+    let mixed = |other: String| SalvageError::MixedClusters { first: first.name.clone(), other };
     if let Some(other) = directories.iter().find(|other| other.cluster_id != first.cluster_id) {
         return Err(mixed(other.name.clone()));
     }
@@ -355,10 +341,7 @@ fn founders<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Voters {
     let in_snapshot = base.origin.iter().flat_map(|(_, header)| &header.members);
     let in_rosters = directories.iter().flat_map(|directory| &directory.roster);
     let named = in_rosters.map(|entry| (entry.node, Some(entry.incarnation)));
-    Voters {
-        config: 1,
-        incarnations: in_snapshot.map(|node| (*node, None)).chain(named).collect(),
-    }
+    Voters { config: 1, incarnations: in_snapshot.map(|node| (*node, None)).chain(named).collect() }
 }
 
 impl Voters {

@@ -58,10 +58,7 @@ struct Pass<Fs: Files> {
 impl<Fs: Files> Scrubber<Fs> {
     /// A scrub at this pace.
     pub(super) fn new(pace: Pace) -> Scrubber<Fs> {
-        let view = ScrubView {
-            bytes_per_second: pace.bytes_per_second,
-            ..ScrubView::default()
-        };
+        let view = ScrubView { bytes_per_second: pace.bytes_per_second, ..ScrubView::default() };
         Scrubber {
             pace,
             pass: None,
@@ -128,11 +125,7 @@ impl<Fs: Files> Scrubber<Fs> {
         if let Some(suspect) = self.suspect.take() {
             return Ok(self.probe(now, suspect, storage, snapshots));
         }
-        let pass = self.pass.get_or_insert_with(|| Pass {
-            scrub: Scrub::begin(),
-            began: now,
-            bytes: 0,
-        });
+        let pass = self.pass.get_or_insert_with(|| Pass { scrub: Scrub::begin(), began: now, bytes: 0 });
         let step = storage.scrub(&mut pass.scrub, snapshots, SLICE_BYTES);
         let step = step.map_err(Fatal::Storage)?;
         pass.bytes += step.bytes;
@@ -187,12 +180,7 @@ impl<Fs: Files> Scrubber<Fs> {
 
 impl Suspect {
     fn new(now: Time, finding: Finding, is_from_pass: bool) -> Suspect {
-        Suspect {
-            finding,
-            is_from_pass,
-            failures: 0,
-            probe_at: now + RETRY_AFTER,
-        }
+        Suspect { finding, is_from_pass, failures: 0, probe_at: now + RETRY_AFTER }
     }
 }
 
@@ -215,10 +203,7 @@ mod tests {
         storage.recover(|_| {}).unwrap();
         let record = synod_proto::wire::Record::Peer {
             node: NodeId(2),
-            incarnation: synod_paxos::Incarnation {
-                generation: 1,
-                token: 1,
-            },
+            incarnation: synod_paxos::Incarnation { generation: 1, token: 1 },
             start: synod_paxos::Start { counter: 1, token: 1 },
         };
         storage.wal_mut().append(&vec![record; 20_000]).unwrap();
@@ -240,10 +225,7 @@ mod tests {
         assert!(bytes > 1 << 19 && took >= least, "{bytes} bytes in {took:?}");
         scrubber.begin_pass(last_step);
         assert_eq!(scrubber.next_at(), Some(last_step), "a requested pass begins at once");
-        let mut off = Scrubber::<SimDisk>::new(Pace {
-            bytes_per_second: 0,
-            ..pace
-        });
+        let mut off = Scrubber::<SimDisk>::new(Pace { bytes_per_second: 0, ..pace });
         off.start(now);
         off.begin_pass(now);
         assert_eq!(off.next_at(), None);

@@ -133,19 +133,12 @@ impl<Fs: Files> Snapshots<Fs> {
         storage: &Storage<Fs>,
         newest: Option<Summary>,
     ) -> Result<Snapshots<Fs>, StorageError> {
-        let Summary {
-            slot: base, content, ..
-        } = newest.unwrap_or_default();
+        let Summary { slot: base, content, .. } = newest.unwrap_or_default();
         let mut kept = Vec::new();
         for slot in storage.snapshots()?.into_iter().filter(|slot| *slot <= base) {
             let bytes = storage.snapshot_bytes(slot)?;
             // Only the newest is ever offered, so the digests of the others do not matter.
-            kept.push(SnapshotInfo {
-                slot,
-                bytes,
-                content,
-                at: None,
-            });
+            kept.push(SnapshotInfo { slot, bytes, content, at: None });
         }
         // The others were about to be removed when the process ended, or the log does not continue from them.
         let needed = storage.wal().needs();
@@ -390,12 +383,7 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.postpone(slot, failure, context);
         }
         let bytes = write.written_bytes();
-        let info = SnapshotInfo {
-            slot,
-            bytes,
-            content: write.content(),
-            at: Some(context.now),
-        };
+        let info = SnapshotInfo { slot, bytes, content: write.content(), at: Some(context.now) };
         self.kept.insert(0, info);
         self.since = write.since();
         self.not_before = Time::ZERO;
@@ -442,11 +430,7 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.retired.step(context.storage.files()).map_err(failed);
         }
         if context.storage.wal().has_spares_to_drop() {
-            return context
-                .storage
-                .wal_mut()
-                .drop_spare(FILE_CUT_BYTES)
-                .map_err(Fatal::Storage);
+            return context.storage.wal_mut().drop_spare(FILE_CUT_BYTES).map_err(Fatal::Storage);
         }
         if context.storage.wal_mut().remove_next().map_err(Fatal::Storage)? == Some(true) {
             let segment = context.storage.wal().first_segment();

@@ -141,10 +141,7 @@ impl<F: Files> Turn<F> {
             is_short: false,
             has_garbage: false,
             finished: false,
-            scrub: Scrubber::new(Pace {
-                bytes_per_second: 0,
-                ..Pace::default()
-            }),
+            scrub: Scrubber::new(Pace { bytes_per_second: 0, ..Pace::default() }),
             damage: Vec::new(),
         })
     }
@@ -350,8 +347,7 @@ impl<F: Files> Turn<F> {
     fn step_inputs(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         self.drop_entries_without_room()?;
         let (clock, unix_ms) = (env.boottime(), env.unix_ms());
-        self.machine
-            .step(now, Input::Clock { clock, unix_ms }, &mut self.effects);
+        self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.effects);
         let mut inputs = std::mem::take(&mut self.inputs);
         for input in inputs.drain(..) {
             match input {
@@ -424,8 +420,7 @@ impl<F: Files> Turn<F> {
     /// Reports what was applied to the clients that watch it. After all other output, which it must not delay.
     fn report_changes(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = env.now();
-        self.machine
-            .report_changes(now, &mut |connection| env.has_room(connection), &mut self.effects);
+        self.machine.report_changes(now, &mut |connection| env.has_room(connection), &mut self.effects);
         if self.effects.is_empty() {
             return Ok(());
         }
@@ -465,24 +460,10 @@ impl<F: Files> Turn<F> {
                 Effect::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Effect::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Effect::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
-                Effect::Forward {
-                    id,
-                    to,
-                    relay,
-                    request,
-                    heartbeat,
-                } => {
+                Effect::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
                     let principal = Vec::new();
-                    env.send(
-                        to,
-                        relay,
-                        Frame::Forward {
-                            principal,
-                            request,
-                            heartbeat,
-                        },
-                    );
+                    env.send(to, relay, Frame::Forward { principal, request, heartbeat });
                 }
                 Effect::ForwardReply { to, relay, reply } => {
                     self.answered += 1;
@@ -493,20 +474,9 @@ impl<F: Files> Turn<F> {
                     env.reply(id, reply);
                 }
                 Effect::WatchReply { id, reply } => env.reply_to_watch(id, reply),
-                Effect::ReadChosen {
-                    to,
-                    first,
-                    last,
-                    bytes_max,
-                } => self.reads.push(
-                    self.records.last(),
-                    Read::Chosen {
-                        to,
-                        first,
-                        last,
-                        bytes_max,
-                    },
-                ),
+                Effect::ReadChosen { to, first, last, bytes_max } => {
+                    self.reads.push(self.records.last(), Read::Chosen { to, first, last, bytes_max })
+                }
                 Effect::Reread { restart } => self.reads.push(self.records.last(), Read::Reread { restart }),
                 Effect::Refuse { peer, code, detail } => env.refuse(peer, code, &detail),
                 Effect::Note(note) => env.event(now, Event::Note(note)),

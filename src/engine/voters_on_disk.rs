@@ -30,13 +30,7 @@ struct Evidence {
 
 /// Whether the readable parts of the directory show `own` as the only voter. False if they show no voters at all.
 pub(crate) fn is_only_voter<Fs: Files>(files: &Fs, own: NodeId) -> Result<bool, OpenError> {
-    let mut evidence = Evidence {
-        own,
-        config: 0,
-        voters: Vec::new(),
-        config_in_use: 0,
-        has_seen_others: false,
-    };
+    let mut evidence = Evidence { own, config: 0, voters: Vec::new(), config_in_use: 0, has_seen_others: false };
     for slot in snapshot::list(files)? {
         match unreadable::confirmed(files, SnapshotReader::open(files, &snapshot_name(slot))) {
             // A restored backup says nothing about the members of this cluster.

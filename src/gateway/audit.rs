@@ -18,10 +18,7 @@ pub(crate) fn deletion(context: &mut Context<'_>, op: &RequestOp) {
         && context.authorize_request(op).is_ok()
     {
         let line = format!("{} asks to delete {keys}", who(context));
-        context
-            .shared
-            .monitor
-            .log(log::Level::Info, "deletion", context.now, &line);
+        context.shared.monitor.log(log::Level::Info, "deletion", context.now, &line);
     }
 }
 
@@ -29,10 +26,7 @@ pub(crate) fn deletion(context: &mut Context<'_>, op: &RequestOp) {
 pub(crate) fn backup_stored(context: &mut Context<'_>, slot: Slot) {
     context.shared.monitor.metrics.backup_unix_s = context.unix_us() / 1_000_000;
     let line = format!("{} has stored a backup of slot {slot}", who(context));
-    context
-        .shared
-        .monitor
-        .log(log::Level::Info, "backup", context.now, &line);
+    context.shared.monitor.log(log::Level::Info, "backup", context.now, &line);
 }
 
 /// The client's address, and its user if it has one.
@@ -66,12 +60,7 @@ fn deleted_range(op: &RequestOp) -> Option<String> {
         0 => String::new(),
         common => format!(" that begin with {}", shown(&first[..common])),
     };
-    Some(format!(
-        "{} keys{prefix}, from {} to {}",
-        txn.then.len(),
-        shown(first),
-        shown(last)
-    ))
+    Some(format!("{} keys{prefix}, from {} to {}", txn.then.len(), shown(first), shown(last)))
 }
 
 #[cfg(test)]
@@ -80,10 +69,7 @@ mod tests {
     use synod_proto::kv::{Condition, Test, Txn};
 
     fn deleting(keys: &[&'static str]) -> Txn {
-        Txn {
-            then: keys.iter().map(|key| Action::Del { key: (*key).into() }).collect(),
-            ..Txn::default()
-        }
+        Txn { then: keys.iter().map(|key| Action::Del { key: (*key).into() }).collect(), ..Txn::default() }
     }
 
     fn described(txn: Txn) -> Option<String> {

@@ -63,10 +63,7 @@ pub struct Budget {
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Budget {
-        Budget {
-            bytes_max,
-            ..Budget::default()
-        }
+        Budget { bytes_max, ..Budget::default() }
     }
 
     /// The sums.
@@ -182,9 +179,7 @@ impl Budget {
         if !self.is_nearly_full() {
             resumed.append(&mut self.unfinished);
         } else if !self.is_favoured_receiving {
-            let mut later = self
-                .unfinished
-                .range((Bound::Excluded(self.favoured), Bound::Unbounded));
+            let mut later = self.unfinished.range((Bound::Excluded(self.favoured), Bound::Unbounded));
             if let Some(next) = later.next().or_else(|| self.unfinished.first()).copied() {
                 (self.favoured, self.is_favoured_receiving) = (next, true);
                 self.unfinished.remove(&next);

@@ -163,9 +163,7 @@ impl Config {
         match self.tls.as_ref().map(|tls| tls.mode) {
             None => Security::Off,
             Some(TlsMode::Allow) => Security::Allow,
-            Some(TlsMode::Require) => Security::Require {
-                takes_secrets: self.users.is_some(),
-            },
+            Some(TlsMode::Require) => Security::Require { takes_secrets: self.users.is_some() },
         }
     }
 
@@ -198,9 +196,7 @@ impl Config {
             quota: self.quota,
             unit_steps: self.redis_steps,
             progress_every: self.heartbeat,
-            addresses: (self.members.iter())
-                .map(|member| (member.node, member.address.clone()))
-                .collect(),
+            addresses: (self.members.iter()).map(|member| (member.node, member.address.clone())).collect(),
             fast_sync: self.fast_sync.unwrap_or(defaults.fast_sync),
             ..defaults
         }

@@ -64,11 +64,7 @@ impl Cost {
     pub(crate) const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
 
     pub(crate) const fn reserving(bytes: usize) -> Cost {
-        Cost {
-            reply_bytes: bytes,
-            reserved_bytes: bytes,
-            waited: Duration::ZERO,
-        }
+        Cost { reply_bytes: bytes, reserved_bytes: bytes, waited: Duration::ZERO }
     }
 }
 
@@ -111,11 +107,7 @@ impl Context<'_> {
         if let Err(denied) = self.authorize_request(op) {
             self.shared.monitor.event_log.recorder.request(at, id, op);
             self.log_denial(&format!("{}: {denied}", op.name()));
-            let outcome = Outcome::NotDone {
-                code: Code::Forbidden,
-                retry_after_ms: 0,
-                detail: denied.0,
-            };
+            let outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail: denied.0 };
             self.answer(request_id, op, outcome);
             return false;
         }
@@ -129,9 +121,7 @@ impl Context<'_> {
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && self.shared.budget.has_room_for_answer(cost.reply_bytes);
         let reserved_bytes = if is_accepted { cost.reserved_bytes } else { 0 };
         let kind = RequestKind::of(op);
-        self.client
-            .in_flight
-            .insert(request_id, reserved_bytes, Arrival { kind, at });
+        self.client.in_flight.insert(request_id, reserved_bytes, Arrival { kind, at });
         if !is_accepted {
             self.answer(request_id, op, busy_for(cost.waited));
         }
@@ -139,11 +129,7 @@ impl Context<'_> {
     }
 
     fn answer(&mut self, request: u64, op: &RequestOp, outcome: Outcome) {
-        self.answered.push(LocalAnswer {
-            request,
-            is_watch: matches!(op, RequestOp::Watch { .. }),
-            outcome,
-        });
+        self.answered.push(LocalAnswer { request, is_watch: matches!(op, RequestOp::Watch { .. }), outcome });
     }
 
     pub(crate) fn authorize_request(&self, op: &RequestOp) -> Result<(), Denied> {
@@ -218,13 +204,7 @@ impl Context<'_> {
     /// The node's status, without the fields that this client may not see.
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
         let (shared, security) = (&self.shared, node.host.security());
-        let mut status = status::json(
-            node.machine,
-            &shared.monitor.storage,
-            &security,
-            self.now,
-            &shared.faults,
-        );
+        let mut status = status::json(node.machine, &shared.monitor.storage, &security, self.now, &shared.faults);
         status::add_users(&mut status, &security, self.authorize(Right::Admin).is_ok());
         status
     }
@@ -238,27 +218,15 @@ impl Context<'_> {
         line: &[u8],
         (purpose, timeout): (Purpose, Duration),
     ) -> bool {
-        let Shared {
-            queries,
-            actions,
-            config,
-            ..
-        } = &mut *self.shared;
+        let Shared { queries, actions, config, .. } = &mut *self.shared;
         let Some(question) =
-            queries
-                .collector
-                .begin(self.now, self.client.id, nodes.iter().copied(), (purpose, timeout))
+            queries.collector.begin(self.now, self.client.id, nodes.iter().copied(), (purpose, timeout))
         else {
             return false;
         };
         let line = Bytes::copy_from_slice(line);
         for id in nodes.iter().copied() {
-            match node
-                .host
-                .peers()
-                .get(&id)
-                .map_or(Err("no such node"), |peer| peer.debug_link())
-            {
+            match node.host.peers().get(&id).map_or(Err("no such node"), |peer| peer.debug_link()) {
                 _ if id == config.node => queries.own_commands.push((question, line.clone())),
                 Ok(link) => {
                     let frame = synod_proto::wire::Frame::Debug { line: line.clone() };
@@ -279,11 +247,6 @@ impl Context<'_> {
             nodes.push(self.shared.config.node);
         }
         let line = crate::cluster::trace::report_command(events, is_for_page);
-        self.ask_nodes(
-            node,
-            &nodes,
-            line.as_bytes(),
-            (Purpose::Debug, crate::limits::TRACE_TIMEOUT),
-        )
+        self.ask_nodes(node, &nodes, line.as_bytes(), (Purpose::Debug, crate::limits::TRACE_TIMEOUT))
     }
 }

@@ -106,13 +106,7 @@ impl Driver<'_> {
     fn deliver_each(&mut self, machine: Option<&Machine>) {
         while !self.context.answered.is_empty() {
             let answer = self.context.answered.remove(0);
-            let is_denied = matches!(
-                answer.outcome,
-                Outcome::NotDone {
-                    code: Code::Forbidden,
-                    ..
-                }
-            );
+            let is_denied = matches!(answer.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
             let reply = Reply {
                 outcome: answer.outcome,
                 leader: machine.filter(|_| !is_denied).and_then(Machine::leader_hint),
@@ -129,9 +123,7 @@ impl Driver<'_> {
 
     /// Counts and logs what the client did wrong, tells it why, and ends its session.
     pub(crate) fn refuse(&mut self, code: ErrorCode, detail: &str) {
-        let Context {
-            client, shared, now, ..
-        } = &mut self.context;
+        let Context { client, shared, now, .. } = &mut self.context;
         if client.state == State::Open {
             shared.monitor.connection_error(&client.address(), code, detail, *now);
             self.context.finish(self.session.refusal(code, detail));
@@ -145,9 +137,7 @@ impl Driver<'_> {
             return;
         }
         self.count_memory();
-        let Context {
-            client, shared, now, ..
-        } = &mut self.context;
+        let Context { client, shared, now, .. } = &mut self.context;
         let pressure = match shared.budget.pressure() {
             // When it is served, it joins the clients that wait for memory.
             Pressure::Full => Pressure::High,
@@ -226,14 +216,8 @@ impl Driver<'_> {
     /// Closes a connection without a user, so that strangers cannot hold one for ever. A Redis client can log out again,
     /// so the check is repeated.
     fn check_authentication(&mut self) {
-        let Context {
-            client, shared, now, ..
-        } = &mut self.context;
-        if shared
-            .users
-            .as_ref()
-            .is_none_or(|users| users.user(&client.identity).is_some())
-        {
+        let Context { client, shared, now, .. } = &mut self.context;
+        if shared.users.as_ref().is_none_or(|users| users.user(&client.identity).is_some()) {
             client.authenticate_by = Some(*now + USER_TIMEOUT);
         } else {
             self.refuse(ErrorCode::TooSlow, "did not authenticate in time");
@@ -284,9 +268,7 @@ impl Driver<'_> {
     #[cold]
     fn end_session(&mut self) {
         std::mem::replace(self.session, Box::new(Lingering)).on_close(&mut self.context);
-        let Context {
-            client, shared, now, ..
-        } = &mut self.context;
+        let Context { client, shared, now, .. } = &mut self.context;
         let connection = client.id;
         if std::mem::take(&mut client.has_watched) {
             shared.inputs.push(Input::ClientGone { connection }.into());
@@ -308,15 +290,7 @@ impl Driver<'_> {
 
 /// Whether a reply carries the value that a read has found.
 fn is_value(reply: &Reply) -> bool {
-    matches!(
-        &reply.outcome,
-        Outcome::Done(
-            Served::Done(Done {
-                answer: Answer::Found(_),
-                ..
-            }) | Served::Stale { .. }
-        )
-    )
+    matches!(&reply.outcome, Outcome::Done(Served::Done(Done { answer: Answer::Found(_), .. }) | Served::Stale { .. }))
 }
 
 /// The session of a connection whose last bytes are queued. Closing a socket with unread input would reset it, and the
@@ -350,9 +324,6 @@ impl Session for Lingering {
     }
 
     fn limits(&self) -> Limits {
-        Limits {
-            reserved_read_bytes: Some(READ_BUDGET_BYTES),
-            ..Limits::TEXT
-        }
+        Limits { reserved_read_bytes: Some(READ_BUDGET_BYTES), ..Limits::TEXT }
     }
 }

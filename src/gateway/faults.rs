@@ -103,9 +103,9 @@ impl Faults {
                 self.active.clear();
                 self.pause = None;
             }
-            FaultCommand::AcceptorUp => self
-                .active
-                .retain(|fault| !matches!(fault.command, FaultCommand::AcceptorDown { .. })),
+            FaultCommand::AcceptorUp => {
+                self.active.retain(|fault| !matches!(fault.command, FaultCommand::AcceptorDown { .. }))
+            }
             FaultCommand::Pause { duration } => self.pause = self.pause.max(Some(*duration)),
             FaultCommand::AcceptorDown { duration }
             | FaultCommand::Drop { duration, .. }
@@ -118,10 +118,7 @@ impl Faults {
                 if self.active.len() >= FAULTS_MAX {
                     return Err(TooManyFaults);
                 }
-                self.active.push(ActiveFault {
-                    command: fault.clone(),
-                    until,
-                });
+                self.active.push(ActiveFault { command: fault.clone(), until });
             }
         }
         log::warn!("injected: {fault}");
@@ -143,14 +140,10 @@ impl Faults {
         for fault in self.active.iter().filter(|fault| fault.until > now) {
             match fault.command {
                 FaultCommand::Isolate { .. } => return Delivery::Drop,
-                FaultCommand::Drop {
-                    peer,
-                    direction,
-                    percent,
-                    ..
-                } if peer == with
-                    && (direction == way || direction == Direction::Both)
-                    && self.rng.u8(0..100) < percent =>
+                FaultCommand::Drop { peer, direction, percent, .. }
+                    if peer == with
+                        && (direction == way || direction == Direction::Both)
+                        && self.rng.u8(0..100) < percent =>
                 {
                     return Delivery::Drop;
                 }
@@ -158,11 +151,7 @@ impl Faults {
                 _ => {}
             }
         }
-        if late.is_zero() {
-            Delivery::Pass
-        } else {
-            Delivery::Delay(late)
-        }
+        if late.is_zero() { Delivery::Pass } else { Delivery::Delay(late) }
     }
 
     /// Additional duration of a sync.
@@ -201,17 +190,10 @@ impl Faults {
         if let Some(failures) = &mut self.failures {
             failures.advance(now);
         }
-        let manual = self
-            .active
-            .iter()
-            .any(|fault| matches!(fault.command, FaultCommand::AcceptorDown { .. }));
+        let manual = self.active.iter().any(|fault| matches!(fault.command, FaultCommand::AcceptorDown { .. }));
         let is_down = manual || self.failures.as_ref().is_some_and(|failures| failures.is_down);
         if std::mem::replace(&mut self.reported_down, is_down) != is_down {
-            inputs.push(if is_down {
-                Input::AcceptorDown
-            } else {
-                Input::AcceptorUp
-            });
+            inputs.push(if is_down { Input::AcceptorDown } else { Input::AcceptorUp });
         }
         let mut active = self.active.iter();
         let duels = active.any(|fault| matches!(fault.command, FaultCommand::Duel { .. }));
@@ -224,9 +206,8 @@ impl Faults {
     pub fn names(&self, now: Time) -> Vec<String> {
         let left = |until: Time| format_time_left(millis(until.since(now)).max(1));
         let manual = self.active.iter().filter(|fault| fault.until > now);
-        let mut names: Vec<String> = manual
-            .map(|fault| format!("{}, {} left", name(&fault.command), left(fault.until)))
-            .collect();
+        let mut names: Vec<String> =
+            manual.map(|fault| format!("{}, {} left", name(&fault.command), left(fault.until))).collect();
         if let Some(duration) = self.pause {
             names.push(format!("pause {}, about to begin", format_duration(duration)));
         }
@@ -241,12 +222,7 @@ impl Failures {
     fn new(node: NodeId, spec: AcceptorFailures) -> Failures {
         let mut rng = fastrand::Rng::with_seed(spec.seed ^ SEED_STEP.wrapping_mul(u64::from(node.0)));
         let next = Time::ZERO + draw(&mut rng, spec.mtbf);
-        Failures {
-            spec,
-            rng,
-            is_down: false,
-            next,
-        }
+        Failures { spec, rng, is_down: false, next }
     }
 
     /// Advances by one change at most: a failure that is overdue after a long turn still happens, with its full
@@ -264,9 +240,7 @@ impl Failures {
 fn draw(rng: &mut fastrand::Rng, mean: Duration) -> Duration {
     // 1 - [0, 1) is never zero, so the logarithm is finite: at most about 37 times the mean.
     let factor = -(1.0 - rng.f64()).ln();
-    Duration::try_from_secs_f64(mean.as_secs_f64() * factor)
-        .unwrap_or(mean)
-        .max(CHANGE_MIN)
+    Duration::try_from_secs_f64(mean.as_secs_f64() * factor).unwrap_or(mean).max(CHANGE_MIN)
 }
 
 /// The command without the word `fault`.
@@ -288,10 +262,7 @@ fn crash() -> ! {
 
 impl fmt::Display for TooManyFaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "there are already {FAULTS_MAX} faults; wait for one to end, or clear them"
-        )
+        write!(f, "there are already {FAULTS_MAX} faults; wait for one to end, or clear them")
     }
 }
 
@@ -339,10 +310,7 @@ mod tests {
         let mut faults = faults();
         inject(&mut faults, 0, "fault drop 2:in 30% 4s");
         inject(&mut faults, 0, "fault slow-sync 50ms");
-        assert_eq!(
-            faults.names(at(1500)),
-            ["drop 2:in 30% 4s, 2s500ms left", "slow-sync 50ms 10s, 8s500ms left"]
-        );
+        assert_eq!(faults.names(at(1500)), ["drop 2:in 30% 4s, 2s500ms left", "slow-sync 50ms 10s, 8s500ms left"]);
         assert_eq!(faults.sync_delay(at(9999)), Duration::from_millis(50));
         assert_eq!(faults.sync_delay(at(10_000)), Duration::ZERO);
         assert_eq!(faults.names(at(4000)).len(), 1);
@@ -367,9 +335,7 @@ mod tests {
         assert_eq!(faults.on_send(at(1), NodeId(2)), Delivery::Pass);
         assert_eq!(faults.on_receive(at(1), NodeId(3)), Delivery::Pass);
         inject(&mut faults, 0, "fault drop 3 30%");
-        let lost = (0..1000)
-            .filter(|_| faults.on_send(at(1), NodeId(3)) == Delivery::Drop)
-            .count();
+        let lost = (0..1000).filter(|_| faults.on_send(at(1), NodeId(3)) == Delivery::Drop).count();
         assert!((230..370).contains(&lost), "{lost} of 1000 at 30%");
         inject(&mut faults, 0, "fault isolate 1s");
         assert_eq!(faults.on_send(at(999), NodeId(2)), Delivery::Drop);
@@ -418,11 +384,7 @@ mod tests {
     #[test]
     fn failures_by_chance_keep_their_means_and_repeat_with_their_seed() {
         let run = |node, seed| {
-            let spec = AcceptorFailures {
-                mtbf: Duration::from_secs(10),
-                mttr: Duration::from_secs(2),
-                seed,
-            };
+            let spec = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed };
             let mut faults = Faults::new(NodeId(node), Some(spec));
             let (mut changes, mut down_for, mut fell) = (Vec::new(), Duration::ZERO, Time::ZERO);
             while changes.len() < 1000 {
@@ -450,11 +412,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_failure_manual_is_not_the_end_of_one_by_chance() {
-        let spec = AcceptorFailures {
-            mtbf: Duration::from_secs(1),
-            mttr: Duration::from_secs(1000),
-            seed: 1,
-        };
+        let spec = AcceptorFailures { mtbf: Duration::from_secs(1), mttr: Duration::from_secs(1000), seed: 1 };
         let mut faults = Faults::new(NodeId(1), Some(spec));
         let fails = faults.deadline().expect("it fails at some time");
         let mut inputs = Vec::new();

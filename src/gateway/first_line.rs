@@ -51,10 +51,7 @@ pub(crate) fn foreign(line: &[u8]) -> Option<Foreign> {
         let is_head = line.starts_with(b"HEAD ");
         return Some(Foreign::Http { is_head });
     }
-    let is_header = line
-        .split(|byte| *byte == b' ')
-        .next()
-        .is_some_and(|word| word.ends_with(b":"));
+    let is_header = line.split(|byte| *byte == b' ').next().is_some_and(|word| word.ends_with(b":"));
     (is_header || !may_begin_command(line)).then_some(Foreign::Other)
 }
 

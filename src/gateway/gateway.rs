@@ -63,11 +63,7 @@ impl Gateway {
     /// A gateway without connections. Time begins at [`Time::ZERO`], which is the Unix time `unix_us`. Without `users`,
     /// authorization is off. `seed` is secret, and differs for every start: the ids of local clients come from it.
     pub fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Gateway {
-        Gateway {
-            table: Table::default(),
-            shared: Shared::new(config, users, seed, unix_us),
-            watch_waits_at: None,
-        }
+        Gateway { table: Table::default(), shared: Shared::new(config, users, seed, unix_us), watch_waits_at: None }
     }
 
     /// The executor for this node's machine. With `clocks`, scripts are also charged for the time that they take.
@@ -193,13 +189,7 @@ impl Gateway {
 
     /// Dismisses a connection that speaks another protocol on the binary port, and says so in that protocol.
     pub fn dismiss_foreign(&mut self, connection: Handover, foreign: Foreign, now: Time) {
-        let bytes = protocols::wrong_port(
-            &mut self.shared,
-            Port::Binary,
-            &connection.remote.to_string(),
-            foreign,
-            now,
-        );
+        let bytes = protocols::wrong_port(&mut self.shared, Port::Binary, &connection.remote.to_string(), foreign, now);
         self.dismiss(connection, bytes, now);
     }
 
@@ -262,9 +252,7 @@ impl Gateway {
         {
             return true;
         }
-        let may_read = self.step(id, now, |driver| {
-            driver.process(node) && !driver.context.client.has_input_ended
-        });
+        let may_read = self.step(id, now, |driver| driver.process(node) && !driver.context.client.has_input_ended);
         self.run_own_commands(node, now);
         self.evict(id, now);
         self.close_killed(now);
@@ -420,12 +408,7 @@ impl Gateway {
 
     /// When [`Gateway::on_turn`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let Shared {
-            timers,
-            faults,
-            queries,
-            ..
-        } = &self.shared;
+        let Shared { timers, faults, queries, .. } = &self.shared;
         earliest([timers.next(), faults.deadline(), queries.collector.deadline()])
     }
 }
@@ -487,13 +470,8 @@ impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
         if let Some(question) = Question::parse(line) {
-            let frame = Frame::DebugReply {
-                text: self.shared.redis.shared.answer(&question),
-            };
-            return self
-                .shared
-                .actions
-                .push(Action::Send(connection, request, Box::new(frame)));
+            let frame = Frame::DebugReply { text: self.shared.redis.shared.answer(&question) };
+            return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));
         }
         self.run_command(Requester::Peer { connection, request }, line, node, now);
         self.run_own_commands(node, now);

@@ -40,11 +40,7 @@ impl InFlight {
 
     pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, arrival: Arrival) {
         let (Ok(place) | Err(place)) = self.place(id);
-        let request = OpenRequest {
-            id,
-            answer_bytes,
-            arrival,
-        };
+        let request = OpenRequest { id, answer_bytes, arrival };
         match place == self.requests.len() {
             true => self.requests.push_back(request),
             false => self.requests.insert(place, request),

@@ -97,10 +97,7 @@ mod tests {
     fn write(number: u64, low: u64) -> Request {
         let (valid_until, op) = (LogTime(90_000), put("k", "a"));
         Request {
-            session: SessionRef {
-                id: 7,
-                ..SessionRef::default()
-            },
+            session: SessionRef { id: 7, ..SessionRef::default() },
             number,
             low,
             ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
@@ -120,38 +117,20 @@ mod tests {
         let apply = |state: &mut State, request: &Request| {
             let (writer, op) = (request.writer().unwrap(), request.op.write().unwrap().clone());
             let (number, low, mut applied) = (request.number, request.low, Vec::new());
-            state.apply(
-                state.applied().next(),
-                LogTime(80_000),
-                &[Command {
-                    writer,
-                    number,
-                    low,
-                    op,
-                }],
-                &mut applied,
-            );
+            state.apply(state.applied().next(), LogTime(80_000), &[Command { writer, number, low, op }], &mut applied);
             applied.remove(0)
         };
-        let release = answered(&write(1, 1), 1)
-            .release(Occasion::ConnectionCloses, false)
-            .unwrap();
+        let release = answered(&write(1, 1), 1).release(Occasion::ConnectionCloses, false).unwrap();
         assert_eq!(release.check(), Ok(()));
         apply(&mut state, &release);
         assert!(state.clients().is_empty());
         apply(&mut state, &write(1, 1));
         apply(&mut state, &release);
         assert_eq!((state.clients().len(), state.clients().bytes()), (1, 0));
-        assert_eq!(
-            apply(&mut state, &write(1, 1)),
-            Applied::Refused(Refusal::NumberForgotten)
-        );
+        assert_eq!(apply(&mut state, &write(1, 1)), Applied::Refused(Refusal::NumberForgotten));
         apply(&mut state, &write(2, 2));
         apply(&mut state, &release);
-        assert!(
-            state.revision() == 2 && state.clients().bytes() > 0,
-            "a late copy changes nothing"
-        );
+        assert!(state.revision() == 2 && state.clients().bytes() > 0, "a late copy changes nothing");
     }
 
     #[test]
@@ -181,11 +160,7 @@ mod tests {
             (1, Occasion::ConnectionCloses, false, true),
         ] {
             let mut kept = answered(&write(1, 1), bytes);
-            assert_eq!(
-                kept.release(occasion, is_crowded).is_some(),
-                is_released,
-                "{bytes} {occasion:?}"
-            );
+            assert_eq!(kept.release(occasion, is_crowded).is_some(), is_released, "{bytes} {occasion:?}");
             assert_eq!(kept.release(Occasion::ConnectionCloses, false).is_some(), !is_released);
         }
         let behind_unknown = answered(&write(2, 1), 100_000).release(Occasion::ConnectionCloses, true);

@@ -184,24 +184,10 @@ impl LocalClient {
                 self.lost.get_or_insert(*code);
             }
         }
-        let next = self.step(
-            now,
-            Input::Frame {
-                endpoint: 0,
-                request_id,
-                frame: Frame::Reply(reply),
-            },
-        );
+        let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
         match final_code {
             // An earlier attempt may have taken the last of the space. Settling it needs none.
-            Some(Code::NoSpace)
-                if self
-                    .client
-                    .as_mut()
-                    .is_some_and(|client| client.settle_doubtful_write(now)) =>
-            {
-                next
-            }
+            Some(Code::NoSpace) if self.client.as_mut().is_some_and(|client| client.settle_doubtful_write(now)) => next,
             Some(_) => self.give_up().unwrap_or(next),
             None => next,
         }
@@ -246,11 +232,7 @@ impl LocalClient {
 
     fn next(&mut self, effects: Vec<Effect>) -> Option<Next> {
         effects.into_iter().find_map(|effect| match effect {
-            Effect::Send {
-                request_id,
-                frame: Frame::Request(request),
-                ..
-            } => {
+            Effect::Send { request_id, frame: Frame::Request(request), .. } => {
                 self.request_id = request_id;
                 self.kept.on_request(&request);
                 Some(Next::Ask(request_id, request))
@@ -271,9 +253,7 @@ impl LocalClient {
                 Cause::Code(code) if !code.is_unknown() => not_done(code, failure.detail),
                 _ => not_done(Code::Expired, String::new()),
             }),
-            End::Unknown(_) => Outcome::Unknown {
-                code: self.lost.unwrap_or(Code::DeadlinePassed),
-            },
+            End::Unknown(_) => Outcome::Unknown { code: self.lost.unwrap_or(Code::DeadlinePassed) },
         }
     }
 }
@@ -289,18 +269,11 @@ fn is_carried_out(outcome: &Outcome) -> bool {
 
 /// Whether a refusal stays the same for as long as an operation lasts, though another node might answer otherwise.
 fn is_final_here(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Expired | Code::ShuttingDown | Code::NotCaughtUp | Code::NoSpace
-    )
+    matches!(code, Code::Expired | Code::ShuttingDown | Code::NotCaughtUp | Code::NoSpace)
 }
 
 fn not_done(code: Code, detail: String) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail,
-    }
+    Outcome::NotDone { code, retry_after_ms: 0, detail }
 }
 
 #[cfg(test)]
@@ -319,16 +292,11 @@ mod tests {
     }
 
     fn del() -> Task {
-        Task::Request(RequestOp::Write(Op::Del {
-            key: Bytes::from_static(b"k"),
-            want_previous: false,
-        }))
+        Task::Request(RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false }))
     }
 
     fn get() -> Task {
-        Task::Request(RequestOp::Get {
-            key: Bytes::from_static(b"k"),
-        })
+        Task::Request(RequestOp::Get { key: Bytes::from_static(b"k") })
     }
 
     fn reply(outcome: Outcome) -> Reply {
@@ -336,11 +304,7 @@ mod tests {
     }
 
     fn done(answer: Answer) -> Reply {
-        reply(Outcome::Done(Served::Done(Done {
-            slot: Slot(9),
-            revision: 1,
-            answer,
-        })))
+        reply(Outcome::Done(Served::Done(Done { slot: Slot(9), revision: 1, answer })))
     }
 
     fn opened() -> Reply {
@@ -348,9 +312,7 @@ mod tests {
     }
 
     fn written() -> Reply {
-        done(Answer::Written {
-            previous: Previous::NotAsked,
-        })
+        done(Answer::Written { previous: Previous::NotAsked })
     }
 
     fn refused(code: Code) -> Reply {
@@ -407,10 +369,7 @@ mod tests {
         let mut client = LocalClient::default();
         assert!(client.close(TIMEOUT).is_none());
         let (id, open) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-        assert_eq!(
-            (open.op, open.session.id, open.number),
-            (RequestOp::Write(Op::Open), ID, 0)
-        );
+        assert_eq!((open.op, open.session.id, open.number), (RequestOp::Write(Op::Open), ID, 0));
         let (id, write) = asked(client.on_reply(at(1), id, opened()));
         assert_eq!((write.session.opened, write.number, write.low), (Slot(7), 1, 1));
         assert!(matches!(ended(client.on_reply(at(2), id, written())), Outcome::Done(_)));
@@ -424,16 +383,10 @@ mod tests {
     #[test]
     fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() {
         let (mut client, id, first) = writing();
-        assert!(matches!(
-            client.on_reply(at(2), id, refused(Code::NoLeader)),
-            Next::Wait
-        ));
+        assert!(matches!(client.on_reply(at(2), id, refused(Code::NoLeader)), Next::Wait));
         let (id, second) = asked(client.on_deadline(client.deadline().unwrap()));
         assert_eq!((second.session, second.number, second.op), (first.session, 1, first.op));
-        assert!(matches!(
-            ended(client.on_reply(at(60), id, written())),
-            Outcome::Done(_)
-        ));
+        assert!(matches!(ended(client.on_reply(at(60), id, written())), Outcome::Done(_)));
     }
 
     #[test]
@@ -476,43 +429,25 @@ mod tests {
     fn an_answer_that_never_comes_is_unknown_for_a_write_and_nothing_for_a_read() {
         let (mut client, ..) = writing();
         let end = ended(client.on_deadline(at(5000)));
-        assert_eq!(
-            end,
-            Outcome::Unknown {
-                code: Code::DeadlinePassed
-            }
-        );
+        assert_eq!(end, Outcome::Unknown { code: Code::DeadlinePassed });
         let mut reader = LocalClient::default();
         let (id, request) = asked(reader.begin(at(0), get(), TIMEOUT, || ID));
         assert_eq!((request.session, request.number), (SessionRef::default(), 0));
         let end = ended(reader.on_deadline(at(5000)));
         assert_eq!(end, not_done(Code::Expired, String::new()));
-        assert!(
-            matches!(reader.on_reply(at(9000), id, written()), Next::Wait),
-            "too late"
-        );
+        assert!(matches!(reader.on_reply(at(9000), id, written()), Next::Wait), "too late");
     }
 
     /// A cluster of version 2, as seen at `now`.
     fn cluster(log_time: u64, now: Time) -> ClusterView {
-        ClusterView {
-            id: 5,
-            version: 2,
-            log_time: LogTime(log_time),
-            are_replies_crowded: false,
-            at: now,
-        }
+        ClusterView { id: 5, version: 2, log_time: LogTime(log_time), are_replies_crowded: false, at: now }
     }
 
     #[test]
     fn after_any_outcome_the_next_write_is_sent_at_once_under_a_new_name() {
         let unknown = |code| reply(Outcome::Unknown { code });
         for code in Code::ALL {
-            let failure = if code.is_unknown() {
-                unknown(code)
-            } else {
-                refused(code)
-            };
+            let failure = if code.is_unknown() { unknown(code) } else { refused(code) };
             let mut client = LocalClient::default();
             client.set_cluster(cluster(70_000, at(0)));
             let (id, first) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
@@ -562,10 +497,7 @@ mod tests {
     #[test]
     fn the_address_of_a_leader_does_not_delay_the_next_attempt() {
         let (mut client, id, _) = writing();
-        let refusal = Reply {
-            leader: Some((NodeId(2), "db2:7001".into())),
-            ..refused(Code::NoLeader)
-        };
+        let refusal = Reply { leader: Some((NodeId(2), "db2:7001".into())), ..refused(Code::NoLeader) };
         assert!(matches!(client.on_reply(at(2), id, refusal), Next::Wait));
         let again = client.deadline().unwrap();
         assert!(again < at(100), "{again}");
@@ -600,10 +532,7 @@ mod tests {
 
         let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, || ID));
         assert_eq!((first.number, first.low), (2, 2));
-        assert!(
-            matches!(client.on_reply(at(3), id, written()), Next::Wait),
-            "an old reply"
-        );
+        assert!(matches!(client.on_reply(at(3), id, written()), Next::Wait), "an old reply");
         assert!(matches!(client.on_reply(at(3), lost_id, lost()), Next::Wait));
         client.set_cluster(cluster(71_000, at(100)));
         let (id, second) = asked(client.on_deadline(at(100)));
@@ -624,10 +553,7 @@ mod tests {
     fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
         let mut client = LocalClient::default();
         let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-        assert_eq!(
-            end_of(&mut client, id, &lost()),
-            (at(5000), not_done(Code::Expired, String::new()))
-        );
+        assert_eq!(end_of(&mut client, id, &lost()), (at(5000), not_done(Code::Expired, String::new())));
     }
 
     #[test]
@@ -645,24 +571,13 @@ mod tests {
         let (_, end) = end_of(&mut client, id, &lost());
         assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
         let unknown = client.unknown_write().expect("it has a name");
-        let expected = WriteId {
-            cluster: 5,
-            client: ID,
-            number: 1,
-            valid_until,
-        };
+        let expected = WriteId { cluster: 5, client: ID, number: 1, valid_until };
         assert_eq!(unknown, expected);
 
         let mut another = LocalClient::default();
         let (_, settle) = asked(another.begin(at(0), Task::Settle(unknown), TIMEOUT, || 1));
         assert_eq!((settle.session.id, settle.number), (ID, 1));
-        assert_eq!(
-            settle.op,
-            RequestOp::WriteOnce {
-                valid_until,
-                op: Op::Settle
-            }
-        );
+        assert_eq!(settle.op, RequestOp::WriteOnce { valid_until, op: Op::Settle });
         assert!(another.close(TIMEOUT).is_none(), "there is no session to close");
     }
 }

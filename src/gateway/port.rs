@@ -27,14 +27,7 @@ pub struct NotLoopback(String);
 
 impl Port {
     /// Every port.
-    pub(crate) const ALL: [Port; 6] = [
-        Port::Binary,
-        Port::Debug,
-        Port::Http,
-        Port::Api,
-        Port::Redis,
-        Port::Sentinel,
-    ];
+    pub(crate) const ALL: [Port; 6] = [Port::Binary, Port::Debug, Port::Http, Port::Api, Port::Redis, Port::Sentinel];
 
     /// The ports that a node listens on, with their addresses.
     pub fn enabled(config: &Config) -> impl Iterator<Item = (Port, &str)> {
@@ -47,9 +40,7 @@ impl Port {
             (Port::Redis, _) => config.redis_listen.as_ref(),
             (Port::Sentinel, _) => config.sentinel_listen.as_ref(),
         };
-        Port::ALL
-            .into_iter()
-            .filter_map(move |port| Some((port, address(port)?.as_str())))
+        Port::ALL.into_iter().filter_map(move |port| Some((port, address(port)?.as_str())))
     }
 
     /// Whether TLS 1.2 is accepted, which some third-party clients need.

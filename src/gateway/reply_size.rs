@@ -33,16 +33,8 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
         // Most replies are small, and nothing tells the others apart before the program runs.
         RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } => SMALL,
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op {
-            Op::Put {
-                key,
-                if_absent,
-                want_previous,
-                ..
-            } if *if_absent || *want_previous => AnswerSize::Value(key),
-            Op::Del {
-                key,
-                want_previous: true,
-            } => AnswerSize::Value(key),
+            Op::Put { key, if_absent, want_previous, .. } if *if_absent || *want_previous => AnswerSize::Value(key),
+            Op::Del { key, want_previous: true } => AnswerSize::Value(key),
             Op::Cas { key, .. } => AnswerSize::Value(key), // if it does not match
             Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
                 AnswerSize::Bytes(txn::ANSWER_BYTES_MAX)
@@ -67,9 +59,7 @@ pub(crate) fn answer_bytes(reply: &Reply) -> usize {
         Outcome::Done(Served::Done(Done { answer, .. })) => match answer {
             Answer::Found(found) | Answer::Exists { current: found } => Some(found),
             Answer::CasFailed { current } => current.as_ref(),
-            Answer::Written {
-                previous: Previous::Was(found),
-            } => Some(found),
+            Answer::Written { previous: Previous::Was(found) } => Some(found),
             Answer::Txn(answer) => return ANSWER_HEAD_BYTES + answer.memory_bytes(),
             Answer::Page(page) => return ANSWER_HEAD_BYTES + page.memory_bytes(),
             Answer::Program(reply) => return ANSWER_HEAD_BYTES + reply.len(),

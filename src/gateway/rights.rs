@@ -17,11 +17,7 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         RequestOp::Write(op) | RequestOp::WriteOnce { op, valid_until: _ } => of_write(op, check),
         RequestOp::Get { key }
         | RequestOp::GetStale { key, at_least: _ }
-        | RequestOp::Elements {
-            key,
-            version: _,
-            rank: _,
-        } => check(Right::Read(key)),
+        | RequestOp::Elements { key, version: _, rank: _ } => check(Right::Read(key)),
         RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => match query {
             Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
                 keys.iter().try_for_each(|key| check(Right::Read(key)))
@@ -47,31 +43,15 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
         Op::Open | Op::Settle => check(Right::WriteSome),
         Op::Close | Op::Program(_) | Op::Effects(_) => Ok(()),
         Op::Load(load) => check(Right::Write(&load.key)),
-        Op::Put {
-            key,
-            value: _,
-            if_absent: _,
-            want_previous: _,
-        }
+        Op::Put { key, value: _, if_absent: _, want_previous: _ }
         | Op::Del { key, want_previous: _ }
-        | Op::Cas {
-            key,
-            expect: _,
-            value: _,
-            want_previous: _,
-        } => check(Right::Write(key)),
+        | Op::Cas { key, expect: _, value: _, want_previous: _ } => check(Right::Write(key)),
         Op::Txn(txn) => {
-            let Txn {
-                conditions,
-                then,
-                otherwise,
-            } = &**txn;
+            let Txn { conditions, then, otherwise } = &**txn;
             // The answer shows whether the conditions hold.
             let mut conditions = conditions.iter();
             conditions.try_for_each(|Condition { key, test: _ }| check(Right::Read(key)))?;
-            then.iter()
-                .chain(otherwise)
-                .try_for_each(|action| of_action(action, check))
+            then.iter().chain(otherwise).try_for_each(|action| of_action(action, check))
         }
     }
 }
@@ -86,11 +66,7 @@ fn of_action<'a, E>(action: &'a Action, check: &mut dyn FnMut(Right<'a>) -> Resu
         | Action::Add { key, by: _ }
         | Action::AddDecimal { key, by: _ }
         | Action::Append { key, suffix: _ }
-        | Action::SetRange {
-            key,
-            offset: _,
-            part: _,
-        } => check(Right::Write(key)),
+        | Action::SetRange { key, offset: _, part: _ } => check(Right::Write(key)),
         Action::Grant { lease, ttl_ms: _ } | Action::KeepAlive { lease } | Action::Revoke { lease } => {
             check(Right::Write(lease))
         }

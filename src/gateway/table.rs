@@ -84,13 +84,7 @@ impl Table {
         let mut connection = self.connections[place].take()?;
         let Connection { client, session } = &mut *connection;
         let had_output = client.unsent_bytes() > 0;
-        let context = Context {
-            now,
-            client,
-            shared,
-            others: self,
-            answered: Vec::new(),
-        };
+        let context = Context { now, client, shared, others: self, answered: Vec::new() };
         let mut driver = Driver { session, context };
         let result = step(&mut driver);
         if driver.finish_step(had_output) {

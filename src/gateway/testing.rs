@@ -58,14 +58,10 @@ impl Bench {
     pub(crate) fn connect(&mut self, port: Port, user: &str) -> u64 {
         self.last_id += 1;
         let (id, remote) = (self.last_id, ([127, 0, 0, 1], 9).into());
-        let name = Some(Name {
-            cluster: "test".into(),
-            who: Who::User(user.into()),
-        });
+        let name = Some(Name { cluster: "test".into(), who: Who::User(user.into()) });
         if port == Port::Binary {
             let (buffers, hello) = (Buffers::default(), Hello::of_client(String::new(), 0));
-            self.gateway
-                .adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
+            self.gateway.adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
         } else {
             self.gateway.open((id, remote), port, true, self.now).unwrap();
             self.gateway.secured(id, name);
@@ -103,19 +99,12 @@ impl Bench {
 
     /// Another node sends a command on connection 3.
     pub(crate) fn command(&mut self, question: u64, line: &str) {
-        let node = &Node {
-            machine: &self.machine,
-            host: &self.host,
-        };
-        self.gateway
-            .on_peer_command((3, question), line.as_bytes(), node, self.now);
+        let node = &Node { machine: &self.machine, host: &self.host };
+        self.gateway.on_peer_command((3, question), line.as_bytes(), node, self.now);
     }
 
     pub(crate) fn serve(&mut self, id: u64) {
-        let node = &Node {
-            machine: &self.machine,
-            host: &self.host,
-        };
+        let node = &Node { machine: &self.machine, host: &self.host };
         self.gateway.process(id, node, self.now);
         self.gateway.on_read(id, false, self.now);
         self.serve_resumed();
@@ -134,10 +123,7 @@ impl Bench {
         self.now = self.now + span;
         self.gateway.after_poll(self.now, 0);
         self.serve_resumed();
-        let node = &Node {
-            machine: &self.machine,
-            host: &self.host,
-        };
+        let node = &Node { machine: &self.machine, host: &self.host };
         self.gateway.on_turn(node, self.now);
         self.serve_resumed();
     }
@@ -179,19 +165,13 @@ impl Bench {
 
     /// The socket accepts no output.
     pub(crate) fn block(&mut self, id: u64) {
-        self.gateway
-            .buffers(id)
-            .unwrap()
-            .note_flush(Flush::Blocked, false, self.now);
+        self.gateway.buffers(id).unwrap().note_flush(Flush::Blocked, false, self.now);
         self.gateway.on_written(id, self.now);
     }
 
     /// Peers have this many unsent bytes.
     pub(crate) fn hold(&mut self, output: usize) {
-        let held = Held {
-            output,
-            ..Held::default()
-        };
+        let held = Held { output, ..Held::default() };
         self.gateway.budget().update(&mut self.held_by_others, held);
     }
 
@@ -237,16 +217,9 @@ pub(crate) fn request(id: u64, op: RequestOp) -> Vec<u8> {
 
 /// The reply to a read that has found this value.
 pub(crate) fn found(value: &str) -> Reply {
-    let answer = Answer::Found(Versioned {
-        value: Bytes::copy_from_slice(value.as_bytes()),
-        created: 1,
-        version: 1,
-    });
+    let answer = Answer::Found(Versioned { value: Bytes::copy_from_slice(value.as_bytes()), created: 1, version: 1 });
     let (slot, revision) = (Slot(1), 1);
-    Reply {
-        outcome: Outcome::Done(Served::Done(Done { slot, revision, answer })),
-        leader: None,
-    }
+    Reply { outcome: Outcome::Done(Served::Done(Done { slot, revision, answer })), leader: None }
 }
 
 /// The frames in the output of a binary client, with their request ids. Text has none.

@@ -38,10 +38,7 @@ fn a_request_without_the_right_never_reaches_the_machine() {
         bench.get(id, port);
         assert_eq!(bench.requests().len(), 0, "{port}");
         let text = bench.text(id);
-        assert!(
-            text.contains("bob may not") || text.contains("NOPERM"),
-            "{port}: {text}"
-        );
+        assert!(text.contains("bob may not") || text.contains("NOPERM"), "{port}: {text}");
         assert!(bench.is_open(id), "{port}");
     }
 }
@@ -109,10 +106,7 @@ fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
 
 #[test]
 fn a_request_that_has_waited_too_long_in_its_socket_is_shed() {
-    for (waited, is_shed) in [
-        (QUEUE_WAIT_MAX, false),
-        (QUEUE_WAIT_MAX + Duration::from_millis(1), true),
-    ] {
+    for (waited, is_shed) in [(QUEUE_WAIT_MAX, false), (QUEUE_WAIT_MAX + Duration::from_millis(1), true)] {
         let mut bench = Bench::new(None);
         let id = bench.connect(Port::Binary, "alice");
         bench.gateway.on_readable(id, bench.now);
@@ -162,10 +156,7 @@ fn a_value_that_has_grown_beyond_the_memory_is_refused_and_replies_keep_their_or
         bench.gateway.reply(asked, found(&large), bench.now);
     }
     let held = bench.held();
-    assert!(
-        held.output < 3 << 20 && held.output + held.answers <= 6 << 20,
-        "{held:?}"
-    );
+    assert!(held.output < 3 << 20 && held.output + held.answers <= 6 << 20, "{held:?}");
     let replies = frames(bench.output(id));
     assert!(replies.iter().map(|(number, _)| *number).eq(1..=9));
     assert!(!is_busy(&replies[..1]) && is_busy(&replies[8..]));
@@ -184,11 +175,7 @@ fn a_client_that_has_closed_its_side_still_gets_its_reply() {
         bench.reply(asked, found("blue"));
         assert!(bench.is_open(id) && bench.text(id).contains("blue"), "{port}");
         assert!(!bench.is_open(id), "{port}");
-        assert_eq!(
-            (bench.held(), bench.gateway.clients(port)),
-            (Held::default(), 0),
-            "{port}"
-        );
+        assert_eq!((bench.held(), bench.gateway.clients(port)), (Held::default(), 0), "{port}");
     }
 }
 
@@ -291,10 +278,7 @@ fn commands_of_other_nodes_run_in_sessions_of_their_own_within_a_limit() {
         let [(asked, _)] = bench.requests().try_into().expect("one request");
         bench.gateway.reply(asked, found("blue"), bench.now);
         let [(answered, text)] = answers(&mut bench).try_into().expect("one answer");
-        assert!(
-            (2..=8).contains(&answered) && text.contains("blue") && text.ends_with("OK\n"),
-            "{text}"
-        );
+        assert!((2..=8).contains(&answered) && text.contains("blue") && text.ends_with("OK\n"), "{text}");
         assert_eq!(bench.held(), Held::default());
         bench.pass(Duration::from_millis(500));
     }
@@ -319,11 +303,7 @@ fn without_a_quorum_a_debug_write_ends_at_the_request_timeout() {
     while bench.now.since(began) < timeout {
         assert_eq!(bench.text(id), "", "the node tries again until then");
         for (asked, _) in bench.requests() {
-            let outcome = Outcome::NotDone {
-                code: Code::NoQuorum,
-                retry_after_ms: 50,
-                detail: String::new(),
-            };
+            let outcome = Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new() };
             bench.reply(asked, Reply { outcome, leader: None });
         }
         bench.pass(step);

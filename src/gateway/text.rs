@@ -45,10 +45,7 @@ pub fn read(file: &Path, bytes_max: u64) -> Result<String, TextError> {
     let is_stdin = file == Path::new("-");
     let mut bytes = Vec::new();
     let read = if is_stdin {
-        io::stdin()
-            .lock()
-            .take(bytes_max.saturating_add(1))
-            .read_to_end(&mut bytes)
+        io::stdin().lock().take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)
     } else {
         File::open(file).and_then(|file| file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes))
     };
@@ -57,10 +54,7 @@ pub fn read(file: &Path, bytes_max: u64) -> Result<String, TextError> {
         Ok(length) if length as u64 > bytes_max => Err(TextFault::TooLong { bytes_max }),
         Ok(_) => decode(bytes),
     };
-    text.map_err(|cause| TextError {
-        name: name(file),
-        cause,
-    })
+    text.map_err(|cause| TextError { name: name(file), cause })
 }
 
 /// The name of the file in messages.
@@ -89,9 +83,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TextFault> {
         text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
     match text.find('\0') {
-        Some(at) => Err(TextFault::Nul {
-            line: line_of(&text.as_bytes()[..at]),
-        }),
+        Some(at) => Err(TextFault::Nul { line: line_of(&text.as_bytes()[..at]) }),
         None => Ok(text),
     }
 }
@@ -99,10 +91,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TextFault> {
 fn utf8(bytes: Vec<u8>) -> Result<String, TextFault> {
     let mut text = String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
-        TextFault::NotUtf8 {
-            line: line_of(&error.as_bytes()[..valid]),
-            byte: error.as_bytes()[valid],
-        }
+        TextFault::NotUtf8 { line: line_of(&error.as_bytes()[..valid]), byte: error.as_bytes()[valid] }
     })?;
     if text.starts_with('\u{feff}') {
         text.drain(..'\u{feff}'.len_utf8());
@@ -114,15 +103,11 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextFault> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(bytes.len());
     for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(decoded.map_err(|_| TextFault::NotUtf16 {
-            line: line_of(text.as_bytes()),
-        })?);
+        text.push(decoded.map_err(|_| TextFault::NotUtf16 { line: line_of(text.as_bytes()) })?);
     }
     match rest {
         [] => Ok(text),
-        _ => Err(TextFault::NotUtf16 {
-            line: line_of(text.as_bytes()),
-        }),
+        _ => Err(TextFault::NotUtf16 { line: line_of(text.as_bytes()) }),
     }
 }
 
@@ -152,10 +137,9 @@ impl fmt::Display for TextFault {
             ),
             TextFault::NotUtf16 { line } => write!(f, "line {line}: broken UTF-16; save the file as UTF-8"),
             TextFault::Utf32 => write!(f, "the file is UTF-32; save it as UTF-8"),
-            TextFault::Nul { line } => write!(
-                f,
-                "line {line}: a NUL byte, which no text has: the file is damaged or is not a text file"
-            ),
+            TextFault::Nul { line } => {
+                write!(f, "line {line}: a NUL byte, which no text has: the file is damaged or is not a text file")
+            }
         }
     }
 }

@@ -42,10 +42,6 @@ impl Timers {
         if self.next().is_none_or(|first| first > now) {
             return Vec::new();
         }
-        self.0
-            .iter()
-            .take_while(|(at, _)| *at <= now)
-            .map(|(_, id)| *id)
-            .collect()
+        self.0.iter().take_while(|(at, _)| *at <= now).map(|(_, id)| *id).collect()
     }
 }

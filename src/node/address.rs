@@ -54,9 +54,7 @@ impl Address {
 
     /// Whether it resolves to this IP address, as far as this node knows.
     pub(crate) fn is_at(&self, remote: IpAddr) -> bool {
-        self.known
-            .iter()
-            .any(|known| known.ip().to_canonical() == remote.to_canonical())
+        self.known.iter().any(|known| known.ip().to_canonical() == remote.to_canonical())
     }
 
     /// The address to dial next.
@@ -124,10 +122,7 @@ impl Address {
     /// `has_failed`: so did the last dial.
     fn must_look_up(&mut self, now: Time, has_failed: bool) -> bool {
         let is_wanted = self.known.is_empty() || has_failed;
-        let due = self
-            .look_up
-            .as_mut()
-            .filter(|look_up| is_wanted && !look_up.is_pending && now >= look_up.not_before);
+        let due = self.look_up.as_mut().filter(|look_up| is_wanted && !look_up.is_pending && now >= look_up.not_before);
         due.is_some_and(|look_up| {
             look_up.is_pending = true;
             true
@@ -141,10 +136,7 @@ impl Address {
         look_up.is_pending = false;
         let had_none = self.known.is_empty();
         let found = found.and_then(|found| match found.is_empty() {
-            true => Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "the name stands for no address",
-            )),
+            true => Err(io::Error::new(io::ErrorKind::NotFound, "the name stands for no address")),
             false => Ok(found),
         });
         match found {
@@ -207,10 +199,7 @@ mod tests {
 
         assert!(!address.found(Time::from_millis(5), silent()));
         assert!(address.next().unwrap_err().to_string().contains("no name server"));
-        assert!(
-            !address.must_look_up(Time::from_millis(6), true),
-            "after a failure it waits"
-        );
+        assert!(!address.must_look_up(Time::from_millis(6), true), "after a failure it waits");
         assert!(address.must_look_up(Time::from_millis(5) + RESOLVE_BACKOFF_BASE, true));
         let now = Time::from_millis(500);
         let both = [at("[::1]:7002"), at("127.0.0.1:7002")];
@@ -236,11 +225,7 @@ mod tests {
         assert!(!address.failed(), "not reached yet");
         assert_eq!(address.next().unwrap(), at("127.0.0.1:7002"));
         address.reached();
-        assert_eq!(
-            address.next().unwrap(),
-            at("127.0.0.1:7002"),
-            "the one that worked is kept"
-        );
+        assert_eq!(address.next().unwrap(), at("127.0.0.1:7002"), "the one that worked is kept");
         assert!(address.failed());
         assert!(!address.failed(), "::1 was never its own");
         assert!(address.failed());

@@ -38,22 +38,12 @@ impl Certificates {
         let Some(TlsConfig { files, .. }) = &config.tls else {
             return Ok(None);
         };
-        let own_name = Name {
-            cluster: config.cluster_name.clone(),
-            who: Who::Node(config.node),
-        };
+        let own_name = Name { cluster: config.cluster_name.clone(), who: Who::Node(config.node) };
         let watched = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
         let watch = FileWatch::new(watched.chain([&files.ca]).cloned().collect(), now);
         let credentials = load(files, &own_name).map_err(|error| error.to_string())?;
         warn_of_exposed_keys(files);
-        Ok(Some(Certificates {
-            files: files.clone(),
-            own_name,
-            credentials,
-            watch,
-            problem: None,
-            next_note: now,
-        }))
+        Ok(Some(Certificates { files: files.clone(), own_name, credentials, watch, problem: None, next_note: now }))
     }
 
     /// The credentials in use.
@@ -142,13 +132,9 @@ fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
     let chain = credentials.chain();
     if let Some(early) = chain.iter().find(|validity| now < validity.from) {
         let (which, from) = (early.position, date(early.from));
-        return Some(format!(
-            "{which} is valid from {from}: the clock of this machine may be wrong"
-        ));
+        return Some(format!("{which} is valid from {from}: the clock of this machine may be wrong"));
     }
-    let ending = chain
-        .iter()
-        .filter(|validity| now + warning_period(validity) > validity.until);
+    let ending = chain.iter().filter(|validity| now + warning_period(validity) > validity.until);
     let first = ending.min_by_key(|validity| validity.until)?;
     let (which, at) = (first.position, date(first.until));
     let advice = match which {
@@ -191,19 +177,10 @@ fn rounded(span: Duration) -> String {
 fn warn_of_exposed_keys(files: &Files) {
     let Some((certificate, key)) = &files.own else { return };
     if fs::metadata(key).is_ok_and(|found| found.permissions().mode() & READABLE_BY_OTHERS != 0) {
-        log::warn!(
-            "every user of this machine can read the key {}: chmod 600 helps",
-            key.display()
-        );
+        log::warn!("every user of this machine can read the key {}: chmod 600 helps", key.display());
     }
-    let directory = certificate
-        .parent()
-        .filter(|directory| !directory.as_os_str().is_empty());
-    for found in fs::read_dir(directory.unwrap_or(Path::new(".")))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
+    let directory = certificate.parent().filter(|directory| !directory.as_os_str().is_empty());
+    for found in fs::read_dir(directory.unwrap_or(Path::new("."))).into_iter().flatten().flatten() {
         let path = found.path();
         if is_key_of(&path, &files.ca) {
             log::warn!(
@@ -228,44 +205,23 @@ mod tests {
 
     fn config(authority: &Authority, name: &str) -> Config {
         let file = |name: String| authority.path(&name).display().to_string();
-        let files = [
-            file("ca.crt".into()),
-            file(format!("{name}.crt")),
-            file(format!("{name}.key")),
-        ];
-        let words = [
-            "synodd",
-            "--id",
-            "1",
-            "--cluster",
-            "1=127.0.0.1:7001",
-            "--data-dir",
-            "d",
-            "--cluster-name",
-            "test",
-        ];
+        let files = [file("ca.crt".into()), file(format!("{name}.crt")), file(format!("{name}.key"))];
+        let words =
+            ["synodd", "--id", "1", "--cluster", "1=127.0.0.1:7001", "--data-dir", "d", "--cluster-name", "test"];
         let [ca, certificate, key] = &files;
         let tls = ["--tls-ca", ca, "--tls-cert", certificate, "--tls-key", key];
-        Flags::try_parse_from(words.into_iter().chain(tls))
-            .unwrap()
-            .check()
-            .unwrap()
+        Flags::try_parse_from(words.into_iter().chain(tls)).unwrap().check().unwrap()
     }
 
     #[test]
     fn a_node_needs_its_own_certificate() {
         let authority = Authority::new();
-        for (name, uri) in [
-            ("two", "synod://test/node/2"),
-            ("user", "synod://test/user/1"),
-            ("other", "synod://other/node/1"),
-        ] {
+        for (name, uri) in
+            [("two", "synod://test/node/2"), ("user", "synod://test/user/1"), ("other", "synod://other/node/1")]
+        {
             authority.issue(name, &[uri], |_| {});
             let error = Certificates::open(&config(&authority, name), Time::ZERO).unwrap_err();
-            assert!(
-                error.contains(uri) && error.contains("this node is synod://test/node/1"),
-                "{error}"
-            );
+            assert!(error.contains(uri) && error.contains("this node is synod://test/node/1"), "{error}");
         }
     }
 
@@ -311,9 +267,7 @@ mod tests {
             (expires + DAY, Some("has expired at 2022-01-01")),
         ] {
             let note = end_note(&credentials, date);
-            let fits = note
-                .as_ref()
-                .map(|note| words.is_some_and(|words| note.contains(words)));
+            let fits = note.as_ref().map(|note| words.is_some_and(|words| note.contains(words)));
             assert_eq!(fits, words.map(|_| true), "{note:?}");
         }
     }

@@ -35,10 +35,7 @@ impl FromStr for JoinList {
             }
         }
         if addresses.len() > MEMBERS_MAX {
-            return Err(format!(
-                "{} addresses; at most {MEMBERS_MAX} are allowed",
-                addresses.len()
-            ));
+            return Err(format!("{} addresses; at most {MEMBERS_MAX} are allowed", addresses.len()));
         }
         let named = ClusterList::or_none(&named.join(","))?;
         Ok(JoinList { addresses, named })
@@ -86,10 +83,7 @@ impl FromStr for ClusterList {
             members.push(member);
         }
         if members.len() > MEMBERS_MAX {
-            return Err(format!(
-                "{} nodes; at most {MEMBERS_MAX} can found a cluster",
-                members.len()
-            ));
+            return Err(format!("{} nodes; at most {MEMBERS_MAX} can found a cluster", members.len()));
         }
         members.sort_by_key(|member| member.node);
         Ok(ClusterList(members))
@@ -97,9 +91,7 @@ impl FromStr for ClusterList {
 }
 
 fn parse_member(item: &str) -> Result<Member, String> {
-    let (id, address) = item
-        .split_once('=')
-        .ok_or_else(|| format!("'{item}' is not ID=HOST:PORT"))?;
+    let (id, address) = item.split_once('=').ok_or_else(|| format!("'{item}' is not ID=HOST:PORT"))?;
     let node = match id.parse::<u16>() {
         Ok(id) if id > 0 => NodeId(id),
         _ => return Err(format!("'{id}' is no node id (1..=65535)")),
@@ -107,10 +99,7 @@ fn parse_member(item: &str) -> Result<Member, String> {
     if split_port(address).is_none() {
         return Err(format!("'{address}' is not HOST:PORT"));
     }
-    Ok(Member {
-        node,
-        address: address.to_string(),
-    })
+    Ok(Member { node, address: address.to_string() })
 }
 
 #[cfg(test)]

@@ -272,10 +272,7 @@ mod tests {
         far.write_all(&vec![1; 100_000]).unwrap();
         fill_until(&mut connection, 100_000);
         let mut scratch = [0; SCRATCH];
-        assert!(matches!(
-            connection.fill(&mut Buffers::default(), Time::ZERO, 1, &mut scratch),
-            (0, Fill::Drained)
-        ));
+        assert!(matches!(connection.fill(&mut Buffers::default(), Time::ZERO, 1, &mut scratch), (0, Fill::Drained)));
         assert!(!connection.may_read());
         far.write_all(&vec![2; 100_000]).unwrap();
         wait_for_input(&mut connection, 20_000 + 2 * SCRATCH);
@@ -295,10 +292,7 @@ mod tests {
         let deadline = buffers.output_deadline().unwrap();
         connection.note_ready(false, true, false);
         let flushed = connection.flush(&mut buffers, Time::from_millis(8)).unwrap();
-        assert_eq!(
-            (flushed, buffers.output_deadline()),
-            ((0, Flush::Blocked), Some(deadline))
-        );
+        assert_eq!((flushed, buffers.output_deadline()), ((0, Flush::Blocked), Some(deadline)));
     }
 
     #[test]
@@ -306,10 +300,7 @@ mod tests {
         let (mut connection, far) = pair();
         drop(far);
         wait_for_input(&mut connection, 0);
-        assert!(matches!(
-            connection.fill(&mut Buffers::default(), Time::ZERO, 100, &mut [0; SCRATCH]),
-            (0, Fill::End)
-        ));
+        assert!(matches!(connection.fill(&mut Buffers::default(), Time::ZERO, 100, &mut [0; SCRATCH]), (0, Fill::End)));
     }
 
     #[test]
@@ -318,9 +309,7 @@ mod tests {
         far.write_all(b"bye").unwrap();
         drop(far);
         let (mut poll, mut events) = (mio::Poll::new().unwrap(), mio::Events::with_capacity(1));
-        poll.registry()
-            .register(connection.stream(), mio::Token(0), mio::Interest::READABLE)
-            .unwrap();
+        poll.registry().register(connection.stream(), mio::Token(0), mio::Interest::READABLE).unwrap();
         while !events.iter().any(mio::event::Event::is_read_closed) {
             poll.poll(&mut events, None).unwrap();
         }

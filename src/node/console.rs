@@ -68,9 +68,7 @@ pub fn is_output_closed() -> bool {
 /// the exit code reports the change, not the output.
 pub fn report(bytes: &[u8]) {
     if let Err(error) = print(bytes) {
-        print_error(&format!(
-            "standard output cannot be written: {error}; the exit code says what was done"
-        ));
+        print_error(&format!("standard output cannot be written: {error}; the exit code says what was done"));
     }
 }
 

@@ -70,10 +70,7 @@ impl ElectionLog {
         self.due_at().filter(|due| *due <= now)?;
         let lines = crate::console::counted(std::mem::take(&mut self.skipped).into(), "line");
         let last = self.role.take().map(|role| format!("; the last: {role}"));
-        Some(format!(
-            "left out {lines} about elections (RUST_LOG=debug shows them){}",
-            last.unwrap_or_default()
-        ))
+        Some(format!("left out {lines} about elections (RUST_LOG=debug shows them){}", last.unwrap_or_default()))
     }
 }
 

@@ -78,10 +78,7 @@ mod tests {
             assert_eq!(value_of(OsStr::new(value), true), expected, "{value:?}");
         }
         assert_eq!(value_of(OsStr::new("\"prod\"\r"), false), "\"prod\"");
-        assert_eq!(
-            value_of(OsStr::from_bytes(b"caf\xe9\r"), true),
-            OsStr::from_bytes(b"caf\xe9")
-        );
+        assert_eq!(value_of(OsStr::from_bytes(b"caf\xe9\r"), true), OsStr::from_bytes(b"caf\xe9"));
     }
 
     #[test]

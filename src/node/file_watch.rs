@@ -37,13 +37,7 @@ impl FileWatch {
     /// Watches `files`, which are read now.
     pub(crate) fn new(files: Vec<PathBuf>, now: Time) -> FileWatch {
         let taken = look(&files);
-        FileWatch {
-            seen: taken.clone(),
-            taken,
-            files,
-            seen_since: now,
-            next_look: now + FILES_LOOKED_AT_EVERY,
-        }
+        FileWatch { seen: taken.clone(), taken, files, seen_since: now, next_look: now + FILES_LOOKED_AT_EVERY }
     }
 
     /// When [`FileWatch::have_changed`] is due.

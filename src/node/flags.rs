@@ -92,10 +92,7 @@ impl Arguments {
         }
         let host_name = own_id::host_name();
         let own = match flags.id.number(&host_name).map_err(UsageError::Id)? {
-            Some(node) if join.named.member(node).is_none() => Member {
-                node,
-                address: flags.own_address(&host_name)?,
-            },
+            Some(node) if join.named.member(node).is_none() => Member { node, address: flags.own_address(&host_name)? },
             _ => flags.id.find(&join.named, &host_name).map_err(UsageError::Id)?.clone(),
         };
         flags.check_for(&own)
@@ -315,10 +312,7 @@ pub enum UsageError {
     /// `--id` selects no entry of `--cluster`.
     Id(IdError),
     /// Three heartbeats are longer than the election timeout.
-    Heartbeat {
-        heartbeat: Duration,
-        election_timeout: Duration,
-    },
+    Heartbeat { heartbeat: Duration, election_timeout: Duration },
     /// An address is not `host:port`.
     Address { flag: &'static str, given: String },
     /// `--http-host` is more than a name.
@@ -400,17 +394,10 @@ impl Flags {
             return Err(UsageError::NoRedisPort);
         }
         let redis = redis_listen.as_deref().map(|listen| reachable(listen, &advertise));
-        let redis = address(
-            "--redis-advertise",
-            self.redis_advertise.clone(),
-            &redis.unwrap_or_default(),
-        )?;
+        let redis = address("--redis-advertise", self.redis_advertise.clone(), &redis.unwrap_or_default())?;
         let near = if redis.is_empty() { &advertise } else { &redis };
         let sentinel = sentinel_listen.as_deref().map(|listen| reachable(listen, near));
-        let redis_advertise = RedisAddresses {
-            sentinel: sentinel.unwrap_or_default(),
-            store: redis,
-        };
+        let redis_advertise = RedisAddresses { sentinel: sentinel.unwrap_or_default(), store: redis };
         if let Some(given) = self.http_host.iter().find(|name| !is_host_name(name)) {
             return Err(UsageError::HttpHost { given: given.clone() });
         }
@@ -468,10 +455,7 @@ impl Flags {
 
     fn check_timers(&self) -> Result<(), UsageError> {
         if self.heartbeat * HEARTBEATS_IN_ELECTION_TIMEOUT > self.election_timeout {
-            return Err(UsageError::Heartbeat {
-                heartbeat: self.heartbeat,
-                election_timeout: self.election_timeout,
-            });
+            return Err(UsageError::Heartbeat { heartbeat: self.heartbeat, election_timeout: self.election_timeout });
         }
         if let Some(lease) = self.read_lease
             && !(self.heartbeat * HEARTBEATS_IN_LEASE..=LEASE_MAX).contains(&lease)
@@ -483,10 +467,7 @@ impl Flags {
         }
         // The protocol sends deadlines in milliseconds, in 32 bits.
         if self.request_timeout > Duration::from_secs(3600) {
-            return Err(UsageError::Range {
-                flag: "--request-timeout",
-                must: "at most 1h",
-            });
+            return Err(UsageError::Range { flag: "--request-timeout", must: "at most 1h" });
         }
         Ok(())
     }
@@ -503,10 +484,7 @@ impl Flags {
             return range("--snapshot-bytes", "16MiB to 1TiB");
         }
         if self.quota.is_some_and(|bytes| bytes < QUOTA_BYTES_MIN) {
-            return range(
-                "--quota",
-                "at least 64KiB; without the flag, it follows from the memory",
-            );
+            return range("--quota", "at least 64KiB; without the flag, it follows from the memory");
         }
         if self.queue_bytes.is_some_and(|bytes| bytes < QUEUE_BYTES_MIN) {
             return range("--queue-bytes", "at least 4MiB");
@@ -527,19 +505,11 @@ impl Flags {
         if let (Some(certificate), Some(key), Some(ca)) = (&self.tls_cert, &self.tls_key, &self.tls_ca) {
             let path = |given: &PathBuf| own_id::fill_in(given, node);
             return Ok(Some(TlsConfig {
-                files: Files {
-                    ca: path(ca),
-                    own: Some((path(certificate), path(key))),
-                },
+                files: Files { ca: path(ca), own: Some((path(certificate), path(key))) },
                 mode: self.tls_mode.unwrap_or(TlsMode::Require),
             }));
         }
-        let first = |is_given| {
-            given
-                .iter()
-                .find(|(_, found)| *found == is_given)
-                .map(|(flag, _)| *flag)
-        };
+        let first = |is_given| given.iter().find(|(_, found)| *found == is_given).map(|(flag, _)| *flag);
         match (first(true), first(false)) {
             (Some(given), Some(missing)) => Err(UsageError::Tls { given, missing }),
             _ => Ok(None),
@@ -587,10 +557,7 @@ impl fmt::Display for UsageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             UsageError::Id(error) => error.fmt(f),
-            UsageError::Heartbeat {
-                heartbeat,
-                election_timeout,
-            } => write!(
+            UsageError::Heartbeat { heartbeat, election_timeout } => write!(
                 f,
                 "--heartbeat {heartbeat:?} × {HEARTBEATS_IN_ELECTION_TIMEOUT} must not be above \
                  --election-timeout {election_timeout:?}"
@@ -601,10 +568,7 @@ impl fmt::Display for UsageError {
             }
             UsageError::NoRedisPort => f.write_str("--redis-advertise needs --redis-listen, the port that it is about"),
             UsageError::Tls { given, missing } => {
-                write!(
-                    f,
-                    "{given} needs {missing}, too: TLS takes --tls-cert, --tls-key and --tls-ca together"
-                )
+                write!(f, "{given} needs {missing}, too: TLS takes --tls-cert, --tls-key and --tls-ca together")
             }
             UsageError::NoDebugPort { port } => write!(
                 f,
@@ -656,15 +620,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let name = directory.path().join("data\r");
         let check = || {
-            let words = [
-                "synodd",
-                "--id",
-                "1",
-                "--cluster",
-                THREE,
-                "--data-dir",
-                name.to_str().unwrap(),
-            ];
+            let words = ["synodd", "--id", "1", "--cluster", THREE, "--data-dir", name.to_str().unwrap()];
             Flags::try_parse_from(words).unwrap().check()
         };
         let error = check().unwrap_err().to_string();
@@ -705,16 +661,7 @@ mod tests {
         }
     }
 
-    const TLS: [&str; 8] = [
-        "--tls-cert",
-        "c",
-        "--tls-key",
-        "k",
-        "--tls-ca",
-        "ca",
-        "--tls-mode",
-        "allow",
-    ];
+    const TLS: [&str; 8] = ["--tls-cert", "c", "--tls-key", "k", "--tls-ca", "ca", "--tls-mode", "allow"];
     const THREE: &str = "1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003";
 
     #[test]
@@ -764,53 +711,29 @@ mod tests {
             (&["--id", "1", "--cluster", "1=a"], "not HOST:PORT"),
             (&["--id", "1", "--cluster", "0=a:1"], "'0' is no node id"),
             (&["--id", "1", "--cluster", ""], "not ID=HOST:PORT"),
-            (
-                &["--id", "1", "--cluster", THREE, "--heartbeat", "101ms"],
-                "--heartbeat 101ms × 3",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--heartbeat", "101ms"], "--heartbeat 101ms × 3"),
             (&["--id", "1", "--cluster", THREE, "--heartbeat", "50"], "50"),
-            (
-                &["--id", "1", "--cluster", THREE, "--read-lease", "149ms"],
-                "--read-lease must be at least 3 heartbeats",
-            ),
-            (
-                &["--id", "1", "--cluster", THREE, "--read-lease", "61s"],
-                "--read-lease must be",
-            ),
-            (
-                &["--id", "1", "--cluster", THREE, "--listen", "7001"],
-                "--listen '7001' is not HOST:PORT",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--read-lease", "149ms"], "--read-lease must be at least 3 heartbeats"),
+            (&["--id", "1", "--cluster", THREE, "--read-lease", "61s"], "--read-lease must be"),
+            (&["--id", "1", "--cluster", THREE, "--listen", "7001"], "--listen '7001' is not HOST:PORT"),
             (&["--id", "1", "--cluster", "1=a:65500"], "use --debug-listen"),
-            (
-                &["--id", "1", "--cluster", THREE, "--http-listen", "9100"],
-                "--http-listen '9100' is not HOST:PORT",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--http-listen", "9100"], "--http-listen '9100' is not HOST:PORT"),
             (
                 &["--id", "1", "--cluster", THREE, "--http-host", "http://db1:80"],
                 "--http-host 'http://db1:80' is not a host name alone",
             ),
-            (
-                &["--id", "1", "--cluster", THREE, "--segment-bytes", "1MiB"],
-                "--segment-bytes must be",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--segment-bytes", "1MiB"], "--segment-bytes must be"),
             (
                 &["--id", "1", "--cluster", THREE, "--redis-advertise", "db1:7201"],
                 "--redis-advertise needs --redis-listen",
             ),
             (&["--id", "1"], "required arguments were not provided: --cluster <LIST>"),
-            (
-                &["--id", "1", "--cluster", THREE, "--users", "u"],
-                "--users needs --tls-cert",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--users", "u"], "--users needs --tls-cert"),
             (
                 &[&["--id", "1", "--cluster", THREE, "--users", "u"], &TLS[..]].concat(),
                 "--users needs --tls-mode require",
             ),
-            (
-                &["--id", "1", "--cluster", THREE, "--acceptor-failures", "mtbf=1s"],
-                "mttr is missing",
-            ),
+            (&["--id", "1", "--cluster", THREE, "--acceptor-failures", "mtbf=1s"], "mttr is missing"),
         ];
         for (extra, part) in wrong {
             let error = config(extra).unwrap_err();
@@ -824,9 +747,7 @@ mod tests {
         let timeout = |extra: &[&str]| {
             let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
             let parsed = Arguments::try_parse_from(words.iter().chain(extra));
-            parsed
-                .map(|parsed| parsed.redis_timeout)
-                .map_err(|error| one_line(&error))
+            parsed.map(|parsed| parsed.redis_timeout).map_err(|error| one_line(&error))
         };
         assert_eq!(timeout(&[]), Ok(synod_gateway::redis::session::TIMEOUT));
         assert_eq!(timeout(&["--redis-timeout", "59s"]), Ok(Duration::from_secs(59)));
@@ -838,14 +759,7 @@ mod tests {
 
     #[test]
     fn http_has_an_address_and_further_names() {
-        let flags = [
-            "--http-listen",
-            "0.0.0.0:7201",
-            "--http-host",
-            "a.example",
-            "--http-host",
-            "b,c",
-        ];
+        let flags = ["--http-listen", "0.0.0.0:7201", "--http-host", "a.example", "--http-host", "b,c"];
         let config = config(&[&["--id", "1", "--cluster", THREE], &flags[..]].concat()).unwrap();
         assert_eq!(config.http_listen.as_deref(), Some("0.0.0.0:7201"));
         assert_eq!(config.http_hosts, ["a.example", "b", "c"]);
@@ -859,14 +773,7 @@ mod tests {
             (&["--redis-listen", "10.0.0.1:7201"], "10.0.0.1:7201", ""),
             (&["--redis-listen", "0.0.0.0:7201"], "127.0.0.1:7201", ""),
             (
-                &[
-                    "--advertise",
-                    "[2001:db8::1]:7001",
-                    "--redis-listen",
-                    "[::]:7201",
-                    "--sentinel-listen",
-                    "[::]:7301",
-                ],
+                &["--advertise", "[2001:db8::1]:7001", "--redis-listen", "[::]:7201", "--sentinel-listen", "[::]:7301"],
                 "[2001:db8::1]:7201",
                 "[2001:db8::1]:7301",
             ),
@@ -887,11 +794,7 @@ mod tests {
         for (flags, store, sentinel) in table {
             let config = config(&[&["--id", "1", "--cluster", THREE], flags].concat()).unwrap();
             let addresses = config.settings().redis;
-            assert_eq!(
-                (&addresses.store[..], &addresses.sentinel[..]),
-                (store, sentinel),
-                "{flags:?}"
-            );
+            assert_eq!((&addresses.store[..], &addresses.sentinel[..]), (store, sentinel), "{flags:?}");
         }
     }
 
@@ -910,9 +813,6 @@ mod tests {
         .unwrap();
         assert_eq!(config.debug, DebugListen::Off);
         let failures = config.acceptor_failures.unwrap();
-        assert_eq!(
-            (failures.mtbf, failures.mttr, failures.seed),
-            (Duration::from_secs(10), Duration::from_secs(2), 7)
-        );
+        assert_eq!((failures.mtbf, failures.mttr, failures.seed), (Duration::from_secs(10), Duration::from_secs(2), 7));
     }
 }

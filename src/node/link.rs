@@ -156,7 +156,6 @@ impl Link {
                 ]
             }
         };
-        all.into_iter()
-            .filter_map(|(deadline, overdue)| Some((deadline?, overdue)))
+        all.into_iter().filter_map(|(deadline, overdue)| Some((deadline?, overdue)))
     }
 }

@@ -58,11 +58,7 @@ impl LogQueue {
     /// cannot keep them out.
     pub(crate) fn push(&self, line: &[u8], is_urgent: bool) {
         let mut state = self.lock();
-        let bytes_max = if is_urgent {
-            2 * LOG_QUEUE_BYTES
-        } else {
-            LOG_QUEUE_BYTES
-        };
+        let bytes_max = if is_urgent { 2 * LOG_QUEUE_BYTES } else { LOG_QUEUE_BYTES };
         if state.bytes + line.len() > bytes_max {
             state.dropped += 1;
             return;
@@ -75,9 +71,7 @@ impl LogQueue {
 
     /// Waits until everything is written, for `timeout` at most. Returns whether everything is written.
     pub(crate) fn flush(&self, timeout: Duration) -> bool {
-        let waited = self
-            .changed
-            .wait_timeout_while(self.lock(), timeout, |state| state.bytes > 0);
+        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |state| state.bytes > 0);
         waited.unwrap_or_else(PoisonError::into_inner).0.bytes == 0
     }
 
@@ -104,11 +98,7 @@ impl LogQueue {
         let mut state = self.lock();
         state.bytes -= bytes;
         let has_room = state.bytes <= LOG_QUEUE_BYTES / 2;
-        let dropped = if has_room {
-            std::mem::take(&mut state.dropped)
-        } else {
-            0
-        };
+        let dropped = if has_room { std::mem::take(&mut state.dropped) } else { 0 };
         drop(state);
         self.changed.notify_all();
         dropped

@@ -101,21 +101,13 @@ fn logger(queue: &Arc<LogQueue>, levels: &str, is_urgent: bool) -> Logger {
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
         || std::env::var_os("TERM").is_some_and(|value| value == "dumb")
         || !io::stderr().is_terminal();
-    let style = if is_plain {
-        WriteStyle::Never
-    } else {
-        WriteStyle::Always
-    };
+    let style = if is_plain { WriteStyle::Never } else { WriteStyle::Always };
     let mut builder = Builder::new();
     builder.write_style(style);
     if let Ok(style) = std::env::var("RUST_LOG_STYLE") {
         builder.parse_write_style(&style);
     }
-    builder
-        .parse_filters(levels)
-        .target(Target::Pipe(Box::new(Lines { queue, is_urgent })))
-        .format(write_line)
-        .build()
+    builder.parse_filters(levels).target(Target::Pipe(Box::new(Lines { queue, is_urgent }))).format(write_line).build()
 }
 
 /// env_logger's own format, with the time from the crate that also reads durations.
@@ -125,23 +117,14 @@ fn write_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
     let level = record.level();
     let level_style = out.default_level_style(level);
     let is_plain = level_style == Style::new();
-    let dim = if is_plain {
-        Style::new()
-    } else {
-        AnsiColor::BrightBlack.on_default()
-    };
+    let dim = if is_plain { Style::new() } else { AnsiColor::BrightBlack.on_default() };
     let text = record.args().to_string().replace('\n', "\n    ");
-    writeln!(
-        out,
-        "{dim}[{dim:#}{time} {level_style}{level:<5}{level_style:#}{dim}]{dim:#} {text}"
-    )
+    writeln!(out, "{dim}[{dim:#}{time} {level_style}{level:<5}{level_style:#}{dim}]{dim:#} {text}")
 }
 
 /// Converts a target to the module's public path, so that filters such as `RUST_LOG=synod::node=debug` work.
 fn public_target(target: &str) -> Cow<'_, str> {
-    const TOP_LEVEL: [&str; 8] = [
-        "access", "certs", "command", "kv", "machine", "redis", "storage", "trace",
-    ];
+    const TOP_LEVEL: [&str; 8] = ["access", "certs", "command", "kv", "machine", "redis", "storage", "trace"];
     let Some(path) = target.strip_prefix("synod_") else {
         return Cow::Borrowed(target);
     };
@@ -168,11 +151,7 @@ impl Log for QueuedLog {
             return;
         }
         let target = public_target(record.target());
-        let record = Record::builder()
-            .args(*record.args())
-            .level(record.level())
-            .target(&target)
-            .build();
+        let record = Record::builder().args(*record.args()).level(record.level()).target(&target).build();
         if record.level() <= Level::Warn {
             self.urgent.log(&record);
         } else {
@@ -211,10 +190,7 @@ mod tests {
             .target(Target::Pipe(Box::new(target)))
             .format(write_line)
             .build();
-        let record = Record::builder()
-            .level(Level::Warn)
-            .args(format_args!("first\nsecond"))
-            .build();
+        let record = Record::builder().level(Level::Warn).args(format_args!("first\nsecond")).build();
         logger.log(&record);
         let mut text = vec![0; 200];
         let length = file.read_at(&mut text, 0).expect("what was written");

@@ -35,21 +35,11 @@ impl Given {
         let queue = self.queue.unwrap_or(share.clamp(QUEUE_BYTES_MIN, 64 << 20));
         let cache = self.cache.unwrap_or(share.min(64 << 20));
         let default = memory.map_or(Quota::NONE.bytes, |memory| {
-            let left = [buffer, queue, cache, OTHER_BYTES]
-                .into_iter()
-                .fold(memory, u64::saturating_sub);
+            let left = [buffer, queue, cache, OTHER_BYTES].into_iter().fold(memory, u64::saturating_sub);
             (left / 2).max(memory / 16) // a snapshot may copy all data
         });
-        let quota = Quota {
-            bytes: self.quota.unwrap_or(default),
-            is_explicit: self.quota.is_some(),
-        };
-        Sizes {
-            buffer,
-            queue,
-            cache,
-            quota,
-        }
+        let quota = Quota { bytes: self.quota.unwrap_or(default), is_explicit: self.quota.is_some() };
+        Sizes { buffer, queue, cache, quota }
     }
 }
 
@@ -75,31 +65,10 @@ mod tests {
     #[test]
     fn given_sizes_are_kept_and_reduce_the_default_quota() {
         let (buffer, quota) = (Some(100 * MIB), Some(900 * MIB));
-        assert_eq!(
-            mebibytes(
-                Given {
-                    buffer,
-                    ..Given::default()
-                },
-                512
-            ),
-            [100, 64, 64, 110]
-        );
+        assert_eq!(mebibytes(Given { buffer, ..Given::default() }, 512), [100, 64, 64, 110]);
         let cache = Some(u64::MAX);
-        assert_eq!(
-            mebibytes(
-                Given {
-                    cache,
-                    ..Given::default()
-                },
-                512
-            )[3],
-            32
-        );
-        let given = Given {
-            quota,
-            ..Given::default()
-        };
+        assert_eq!(mebibytes(Given { cache, ..Given::default() }, 512)[3], 32);
+        let given = Given { quota, ..Given::default() };
         assert_eq!(mebibytes(given, 512)[3], 900);
         assert!(given.with_defaults(None).quota.is_explicit);
     }

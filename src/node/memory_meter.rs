@@ -26,11 +26,7 @@ pub(super) struct MemoryMeter {
 impl MemoryMeter {
     /// `None`: the system does not report the memory of a process.
     pub(super) fn open() -> Option<MemoryMeter> {
-        Some(MemoryMeter {
-            gauge: MemoryGauge::open()?,
-            limits: MemoryLimits::read(),
-            limits_at: Time::ZERO,
-        })
+        Some(MemoryMeter { gauge: MemoryGauge::open()?, limits: MemoryLimits::read(), limits_at: Time::ZERO })
     }
 
     pub(super) fn measure(&mut self, now: Time) -> Option<Memory> {
@@ -68,14 +64,9 @@ fn closest(limits: MemoryLimits, in_use: MemoryUse, reusable: u64) -> Option<Mem
     let data = in_use.data.saturating_sub(reusable);
     // Free blocks need not be resident, so they cannot simply be subtracted from the resident memory.
     let resident = in_use.resident.min(data + in_use.resident_files);
-    let all = [
-        (limits.resident, resident),
-        (limits.data, data),
-        (limits.mapped, in_use.mapped.saturating_sub(reusable)),
-    ];
-    let known = all
-        .into_iter()
-        .filter_map(|(limit, used)| Some(Memory { limit: limit?, used }));
+    let all =
+        [(limits.resident, resident), (limits.data, data), (limits.mapped, in_use.mapped.saturating_sub(reusable))];
+    let known = all.into_iter().filter_map(|(limit, used)| Some(Memory { limit: limit?, used }));
     known.min_by_key(|memory| i128::from(memory.limit) - i128::from(memory.used))
 }
 
@@ -85,12 +76,7 @@ mod tests {
 
     #[test]
     fn each_limit_is_compared_with_the_use_that_it_bounds() {
-        let in_use = MemoryUse {
-            resident: 500,
-            resident_files: 20,
-            data: 600,
-            mapped: 900,
-        };
+        let in_use = MemoryUse { resident: 500, resident_files: 20, data: 600, mapped: 900 };
         for ([resident, data, mapped], reusable, expected) in [
             ([None, None, None], 0, None),
             ([Some(1000), None, None], 0, Some((1000, 500))),
@@ -122,11 +108,7 @@ mod tests {
         let mut meter = MemoryMeter::open().unwrap();
         let mut values = Vec::from_iter((0..400).map(|_| black_box(vec![1_u8; 100_000])));
         let full = meter.gauge.read().unwrap().data;
-        meter.limits = MemoryLimits {
-            resident: None,
-            data: Some(full),
-            mapped: None,
-        };
+        meter.limits = MemoryLimits { resident: None, data: Some(full), mapped: None };
         let mut used_after_keeping_every = |nth: usize| {
             let freed = values.iter_mut().rev().enumerate().filter(|(index, _)| index % nth > 0);
             freed.for_each(|(_, value)| *value = Vec::new());

@@ -38,9 +38,7 @@ impl OwnId {
             OwnId::Given(id) => Ok(Some(id)),
             OwnId::Auto => Ok(None),
             OwnId::Ordinal => {
-                let ordinal = first_label(host_name)
-                    .rsplit(|letter: char| !letter.is_ascii_digit())
-                    .next();
+                let ordinal = first_label(host_name).rsplit(|letter: char| !letter.is_ascii_digit()).next();
                 let id = ordinal.and_then(|digits| digits.parse::<u16>().ok()?.checked_add(1));
                 let host_name = host_name.to_owned();
                 id.map(|id| Some(NodeId(id))).ok_or(IdError::NoOrdinal { host_name })
@@ -60,10 +58,9 @@ impl OwnId {
         match matches[..] {
             [own] => Ok(own),
             [] => Err(IdError::NoMatch { host_name }),
-            _ => Err(IdError::SeveralMatches {
-                host_name,
-                matches: matches.iter().map(|member| member.node).collect(),
-            }),
+            _ => {
+                Err(IdError::SeveralMatches { host_name, matches: matches.iter().map(|member| member.node).collect() })
+            }
         }
     }
 }

@@ -30,9 +30,7 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
         ),
     };
     let path = path.display();
-    Some(format!(
-        "{path} belongs to user {owner}, and this node runs as user {user}: {next_step}"
-    ))
+    Some(format!("{path} belongs to user {owner}, and this node runs as user {user}: {next_step}"))
 }
 
 /// The directory as a word for a shell in any working directory. `None`: it may hold files of other programs.

@@ -28,9 +28,7 @@ impl PeerAddresses {
         let dialled = self.all.get(self.current).map(|address| address.text.as_str());
         let current = texts.iter().position(|text| Some(&**text) == dialled);
         let known = |text: &str| self.all.iter().find(|address| address.text == text).cloned();
-        let all = texts
-            .iter()
-            .map(|text| known(text).unwrap_or_else(|| Address::new(text)));
+        let all = texts.iter().map(|text| known(text).unwrap_or_else(|| Address::new(text)));
         *self = PeerAddresses {
             all: all.collect(),
             current: current.unwrap_or(0),

@@ -25,10 +25,7 @@ pub fn raise(wanted: usize) -> Room {
     let needed = (wanted + RESERVED) as u64;
     let hard = limit.maximum.unwrap_or(u64::MAX);
     if limit.current.is_some_and(|soft| soft < needed) {
-        let raised = Rlimit {
-            current: Some(needed.min(hard)),
-            maximum: limit.maximum,
-        };
+        let raised = Rlimit { current: Some(needed.min(hard)), maximum: limit.maximum };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
             log::warn!("cannot raise the open file limit: {error}");
         }
@@ -46,10 +43,7 @@ fn fitting(wanted: usize, soft: Option<u64>) -> Room {
     let soft = soft.map_or(usize::MAX, |soft| usize::try_from(soft).unwrap_or(usize::MAX));
     let sockets = soft.saturating_sub(OTHER_DESCRIPTORS).max(SOCKETS_MIN);
     let beside = (DEBUG_CONNECTIONS_MAX + RESERVED_CONNECTIONS).min(sockets / 2);
-    Room {
-        clients: wanted.min(sockets - beside),
-        sockets,
-    }
+    Room { clients: wanted.min(sockets - beside), sockets }
 }
 
 #[cfg(test)]
@@ -67,11 +61,7 @@ mod tests {
             (100, Some(OTHER_DESCRIPTORS as u64 + 40), 20, 40),
             (100, Some(8), 4, SOCKETS_MIN),
         ] {
-            assert_eq!(
-                fitting(wanted, soft),
-                Room { clients, sockets },
-                "{wanted} under {soft:?}"
-            );
+            assert_eq!(fitting(wanted, soft), Room { clients, sockets }, "{wanted} under {soft:?}");
         }
     }
 }

@@ -135,9 +135,7 @@ impl Node {
     /// # Errors
     /// The system's error.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
-        self.server
-            .address(Port::Binary)
-            .ok_or(std::io::ErrorKind::NotConnected.into())
+        self.server.address(Port::Binary).ok_or(std::io::ErrorKind::NotConnected.into())
     }
 
     /// The sockets.
@@ -207,10 +205,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
     let options = Options {
         segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
         snapshot_bytes: config.snapshot_bytes,
-        scrub: Pace {
-            bytes_per_second: config.scrub_bytes_per_second,
-            ..Pace::default()
-        },
+        scrub: Pace { bytes_per_second: config.scrub_bytes_per_second, ..Pace::default() },
         ..Options::new(config.node, config.cluster_name.clone(), seed)
     };
     let disk = Disk::new(&config.data_dir);

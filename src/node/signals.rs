@@ -69,12 +69,7 @@ impl Signals {
             pipe::register(signal, far.try_clone()?)?;
         }
         let stream = UnixStream::from_std(near);
-        Ok(Signals {
-            stream,
-            is_starting,
-            is_ending,
-            must_reload,
-        })
+        Ok(Signals { stream, is_starting, is_ending, must_reload })
     }
 
     /// Delivers signals to the event loop under `token` from now on. They no longer end the process at once.
@@ -92,10 +87,7 @@ impl Signals {
         // Each signal sets its flag, then writes one byte. The handlers never close their end, so the loop ends with
         // `WouldBlock`.
         while let Ok(1..) = self.stream.read(&mut [0; 64]) {}
-        Asked {
-            end: self.is_ending.load(Ordering::SeqCst),
-            reload: self.must_reload.swap(false, Ordering::SeqCst),
-        }
+        Asked { end: self.is_ending.load(Ordering::SeqCst), reload: self.must_reload.swap(false, Ordering::SeqCst) }
     }
 }
 

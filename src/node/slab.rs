@@ -25,11 +25,7 @@ pub(crate) struct Slab<T> {
 impl<T> Slab<T> {
     /// An empty slab, whose numbers begin with `first`.
     pub(crate) fn starting_at(first: u64) -> Slab<T> {
-        Slab {
-            places: (0..PLACES_MIN).map(|_| None).collect(),
-            occupied: 0,
-            next: first,
-        }
+        Slab { places: (0..PLACES_MIN).map(|_| None).collect(), occupied: 0, next: first }
     }
 
     /// Number of entries.
@@ -147,11 +143,7 @@ mod tests {
                 next
             })
             .collect();
-        assert_eq!(
-            others,
-            (18..=32).chain(34..=38).collect::<Vec<u64>>(),
-            "33 would stand where {stays} does"
-        );
+        assert_eq!(others, (18..=32).chain(34..=38).collect::<Vec<u64>>(), "33 would stand where {stays} does");
         assert_eq!(table.get(stays), Some(&"stays"));
         assert_eq!((table.len(), table.values().count()), (1, 1));
     }
@@ -179,9 +171,6 @@ mod tests {
         assert!(map.iter().all(|(number, entry)| table.get(*number) == Some(entry)));
         assert_eq!(table.values().count(), map.len());
         assert!((16..=2048).contains(&table.places.len()), "{}", table.places.len());
-        assert!(
-            table.next_number() < 16 + 2 * 20_000 + 2048,
-            "at most half of the numbers are passed over"
-        );
+        assert!(table.next_number() < 16 + 2 * 20_000 + 2048, "at most half of the numbers are passed over");
     }
 }

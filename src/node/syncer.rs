@@ -21,10 +21,7 @@ pub(crate) struct Syncer {
 }
 
 /// Syncs `file` on the calling thread. `delay`: an injected fault.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the event loop may see the end of a sync much later"
-)]
+#[expect(clippy::disallowed_methods, reason = "the event loop may see the end of a sync much later")]
 pub(crate) fn sync(file: File, delay: Duration) -> Synced<File> {
     let began = Instant::now();
     if !delay.is_zero() {

@@ -38,12 +38,7 @@ impl UsersFile {
     pub fn open(path: &Path, now: Time) -> Result<(UsersFile, Users), String> {
         let watch = FileWatch::new(vec![path.to_owned()], now);
         let (users, hash) = parse(path, read(path)?)?;
-        let file = UsersFile {
-            path: path.to_owned(),
-            hash,
-            problem: None,
-            watch,
-        };
+        let file = UsersFile { path: path.to_owned(), hash, problem: None, watch };
         Ok((file, users))
     }
 
@@ -101,10 +96,7 @@ pub fn check_mode(path: &Path, status: &Metadata) -> io::Result<()> {
     if status.mode() & WRITABLE_BY_OTHERS == 0 {
         return Ok(());
     }
-    Err(io::Error::other(format!(
-        "others than its owner can write it; `chmod go-w {}` changes that",
-        path.display()
-    )))
+    Err(io::Error::other(format!("others than its owner can write it; `chmod go-w {}` changes that", path.display())))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -114,9 +106,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 /// The users in the bytes of a file, and the beginning of their SHA-256.
 fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
     let name = format!("users file {}", path.display());
-    let hash = sha256(&bytes)[..HASH_BYTES]
-        .iter()
-        .fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
+    let hash = sha256(&bytes)[..HASH_BYTES].iter().fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
     let text = text::decode(bytes).map_err(|error| format!("{name}: {error}"))?;
     let users = text.parse().map_err(|error| format!("{name}: {error}"))?;
     Ok((users, hash))

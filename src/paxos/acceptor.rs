@@ -95,15 +95,9 @@ impl Acceptor {
     pub fn prepare(&mut self, ballot: Ballot) -> Result<Change, Refused> {
         // An equal ballot is granted again: the proposer repeats PREPARE if the first promise was lost.
         if ballot < self.promised {
-            return Err(Refused {
-                promised: self.promised,
-            });
+            return Err(Refused { promised: self.promised });
         }
-        let change = if ballot == self.promised {
-            Change::Known
-        } else {
-            Change::New
-        };
+        let change = if ballot == self.promised { Change::Known } else { Change::New };
         self.promised = ballot;
         Ok(change)
     }
@@ -118,9 +112,7 @@ impl Acceptor {
     pub fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry) -> Result<Change, Refused> {
         // Compare with the promise, not with the slot's last vote: the promise covers slots that have no vote, too.
         if ballot < self.promised {
-            return Err(Refused {
-                promised: self.promised,
-            });
+            return Err(Refused { promised: self.promised });
         }
         if let Some(vote) = self.accepted.get(&slot) {
             assert!(
@@ -129,10 +121,7 @@ impl Acceptor {
                 vote.ballot
             );
             if vote.ballot == ballot {
-                assert!(
-                    vote.entry == *entry,
-                    "one-entry-per-ballot: two entries for slot {slot} at ballot {ballot}"
-                );
+                assert!(vote.entry == *entry, "one-entry-per-ballot: two entries for slot {slot} at ballot {ballot}");
                 if !vote.is_copy {
                     return Ok(Change::Known);
                 }
@@ -226,12 +215,7 @@ mod tests {
     fn a_promise_never_goes_down_and_equal_ballots_are_granted_again() {
         let mut acceptor = Acceptor::default();
         // ballot of PREPARE, is it granted?, promised afterwards
-        let table = [
-            ((1, 1), true, (1, 1)),
-            ((1, 1), true, (1, 1)),
-            ((2, 3), true, (2, 3)),
-            ((2, 2), false, (2, 3)),
-        ];
+        let table = [((1, 1), true, (1, 1)), ((1, 1), true, (1, 1)), ((2, 3), true, (2, 3)), ((2, 2), false, (2, 3))];
         for ((round, node), granted, (r, n)) in table {
             assert_eq!(acceptor.prepare(ballot(round, node)).is_ok(), granted, "{round}.{node}");
             assert_eq!(acceptor.promised(), ballot(r, n));
@@ -241,15 +225,11 @@ mod tests {
     #[test]
     fn an_acceptance_is_tested_against_the_promise_and_raises_it() {
         let mut acceptor = Acceptor::default();
-        acceptor
-            .accept(ballot(3, 1), Slot(1), &entry(b"a"))
-            .expect("nothing is promised");
+        acceptor.accept(ballot(3, 1), Slot(1), &entry(b"a")).expect("nothing is promised");
         assert_eq!(acceptor.promised(), ballot(3, 1), "accepting promises, too");
         acceptor.prepare(ballot(5, 2)).expect("higher");
         // Slot 2 has no vote. The promise alone refuses the entry.
-        let refused = acceptor
-            .accept(ballot(4, 1), Slot(2), &entry(b"b"))
-            .expect_err("promised 5.2");
+        let refused = acceptor.accept(ballot(4, 1), Slot(2), &entry(b"b")).expect_err("promised 5.2");
         assert_eq!(refused.promised, ballot(5, 2));
         assert!(acceptor.vote(Slot(2)).is_none(), "a refusal changes nothing");
     }
@@ -270,9 +250,7 @@ mod tests {
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(7), &entry(b"b")), Ok(Change::New));
         assert_eq!(acceptor.vote(Slot(7)).map(|vote| vote.ballot), Some(ballot(2, 2)));
         assert!(
-            acceptor
-                .votes_down_from(Slot(9))
-                .all(|(_, vote)| vote.ballot != ballot(1, 1)),
+            acceptor.votes_down_from(Slot(9)).all(|(_, vote)| vote.ballot != ballot(1, 1)),
             "a watermark of ballot 1.1 proves nothing here"
         );
         acceptor.check();
@@ -283,10 +261,7 @@ mod tests {
         let mut acceptor = Acceptor::default();
         assert!(acceptor.copy(Slot(1), ballot(2, 2), &entry(b"a")));
         assert!(!acceptor.copy(Slot(1), ballot(1, 1), &entry(b"b")), "an older ballot's");
-        assert_eq!(
-            (acceptor.promised(), acceptor.votes_from(Slot(1)).count()),
-            (ballot(2, 2), 1)
-        );
+        assert_eq!((acceptor.promised(), acceptor.votes_from(Slot(1)).count()), (ballot(2, 2), 1));
         assert!(acceptor.accept(ballot(1, 1), Slot(1), &entry(b"b")).is_err());
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(1), &entry(b"a")), Ok(Change::New));
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(1), &entry(b"a")), Ok(Change::Known));

@@ -23,17 +23,11 @@ pub struct Ballot {
 
 impl Ballot {
     /// Below every ballot that a node can use: nothing promised, nothing accepted.
-    pub const ZERO: Ballot = Ballot {
-        round: 0,
-        node: NodeId(0),
-    };
+    pub const ZERO: Ballot = Ballot { round: 0, node: NodeId(0) };
 
     /// Below every ballot that a node can use in configuration `config`, and above all ballots of earlier ones.
     pub fn floor(config: u64) -> Ballot {
-        Ballot {
-            round: (config - 1) << ROUND_BITS,
-            node: NodeId(0),
-        }
+        Ballot { round: (config - 1) << ROUND_BITS, node: NodeId(0) }
     }
 
     /// The number of the configuration that the ballot belongs to.
@@ -58,19 +52,8 @@ mod tests {
 
     #[test]
     fn ballots_are_ordered_by_round_and_then_by_node() {
-        let b = |round, node| Ballot {
-            round,
-            node: NodeId(node),
-        };
-        let ascending = [
-            Ballot::ZERO,
-            b(1, 1),
-            b(1, 2),
-            b(2, 1),
-            b(2, 3),
-            b(10, 1),
-            b(u64::MAX, 1),
-        ];
+        let b = |round, node| Ballot { round, node: NodeId(node) };
+        let ascending = [Ballot::ZERO, b(1, 1), b(1, 2), b(2, 1), b(2, 3), b(10, 1), b(u64::MAX, 1)];
         assert!(ascending.windows(2).all(|pair| pair[0] < pair[1]));
     }
 }

@@ -81,15 +81,7 @@ pub struct Announcement {
 impl Member {
     /// A member whose role is not about to change.
     pub fn new(node: NodeId, address: String, role: MemberRole) -> Member {
-        Member {
-            node,
-            address,
-            role,
-            target: Some(role),
-            incarnation: None,
-            is_new: false,
-            is_preferred: false,
-        }
+        Member { node, address, role, target: Some(role), incarnation: None, is_new: false, is_preferred: false }
     }
 
     /// Whether it votes in this configuration.
@@ -182,11 +174,7 @@ impl Configurations {
 impl Announcement {
     /// Configuration 1, with these voters.
     pub fn founding(voters: Vec<NodeId>) -> Announcement {
-        Announcement {
-            number: 1,
-            voters,
-            ..Announcement::default()
-        }
+        Announcement { number: 1, voters, ..Announcement::default() }
     }
 
     /// Voters, then learners.

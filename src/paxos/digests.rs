@@ -114,9 +114,8 @@ impl Digests {
         if self.waiting.values().all(|(slot, _)| *slot > last) {
             return;
         }
-        let (due, waiting) = std::mem::take(&mut self.waiting)
-            .into_iter()
-            .partition::<Vec<_>, _>(|(_, (slot, _))| *slot <= last);
+        let (due, waiting) =
+            std::mem::take(&mut self.waiting).into_iter().partition::<Vec<_>, _>(|(_, (slot, _))| *slot <= last);
         self.waiting = waiting.into_iter().collect();
         for (source, (slot, digest)) in due {
             self.compare(source, slot, digest);
@@ -225,10 +224,7 @@ impl Digests {
 
     /// Peers that differ above the highest slot at which a quorum agrees with this node.
     fn disagreeing(&self) -> impl Iterator<Item = (NodeId, Slot)> + '_ {
-        let differing = self
-            .peers
-            .iter()
-            .filter_map(|(node, peer)| Some((*node, peer.differs?)));
+        let differing = self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.differs?)));
         differing.filter(|(_, slot)| *slot > self.agreed.0)
     }
 
@@ -274,10 +270,7 @@ mod tests {
     fn only_recent_slots_are_kept_and_a_state_that_comes_as_a_whole_begins_anew() {
         let mut digests = Digests::default();
         (1..=DIGESTS_KEPT as u64 + 5).for_each(|slot| digests.note(Slot(slot), slot));
-        assert_eq!(
-            (digests.first(), digests.digest_at(Slot(5)), digests.digest_at(Slot(6))),
-            (Slot(6), None, Some(6))
-        );
+        assert_eq!((digests.first(), digests.digest_at(Slot(5)), digests.digest_at(Slot(6))), (Slot(6), None, Some(6)));
         digests.note(Slot(9000), 1);
         assert_eq!((digests.first(), digests.newest()), (Slot(9000), (Slot(9000), 1)));
     }
@@ -287,18 +280,11 @@ mod tests {
         let mut leader = applied();
         leader.on_peer_digest(N3, Slot(8), 0);
         leader.evaluate(&three(), N1);
-        let suspect = Health::Suspect {
-            slot: Slot(8),
-            peer: N3,
-        };
+        let suspect = Health::Suspect { slot: Slot(8), peer: N3 };
         assert_eq!(leader.health(), suspect, "n2 has not been heard");
         leader.on_peer_digest(N2, Slot(7), 107);
         leader.evaluate(&three(), N1);
-        assert_eq!(
-            leader.health(),
-            suspect,
-            "n2 agreed before the difference, which proves nothing after it"
-        );
+        assert_eq!(leader.health(), suspect, "n2 agreed before the difference, which proves nothing after it");
         leader.on_peer_digest(N2, Slot(9), 109);
         leader.evaluate(&three(), N1);
         assert_eq!((leader.health(), leader.agreed()), (Health::Sound, (Slot(9), 109)));
@@ -307,13 +293,7 @@ mod tests {
         (1..=7).for_each(|slot| n3.note(Slot(slot), 100 + slot));
         (8..=10).for_each(|slot| n3.note(Slot(slot), 200 + slot));
         n3.on_peer_digest(N1, Slot(10), 110);
-        assert_eq!(
-            n3.health(),
-            Health::Suspect {
-                slot: Slot(10),
-                peer: N1
-            }
-        );
+        assert_eq!(n3.health(), Health::Suspect { slot: Slot(10), peer: N1 });
         n3.on_quorum_digest(Slot(9), 109);
         assert_eq!(n3.health(), Health::Diverged { slot: Slot(9) });
     }

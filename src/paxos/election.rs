@@ -184,20 +184,13 @@ impl Election {
         if let Some(node) = own {
             members.add(&mut granted, node);
         }
-        PreVote {
-            attempt: self.attempt,
-            granted,
-        }
+        PreVote { attempt: self.attempt, granted }
     }
 
     /// An election was lost. Sets the deadline after a random backoff between zero and base · 2^tries, with a limit.
     pub fn back_off(&mut self, now: Time) -> Duration {
         self.tries += 1;
-        let ceiling = self
-            .timing
-            .backoff_base
-            .saturating_mul(1 << self.tries.min(16))
-            .min(self.timing.backoff_max);
+        let ceiling = self.timing.backoff_base.saturating_mul(1 << self.tries.min(16)).min(self.timing.backoff_max);
         let backoff = if self.rules.backoff {
             // The ballot of a rival may take as long to sync. A higher one meanwhile would defeat it unheard.
             self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync)
@@ -264,17 +257,8 @@ mod tests {
             assert!(backoff <= ceiling, "try {tries}: {backoff:?} above {ceiling:?}");
             longest = longest.max(backoff);
         }
-        assert!(
-            longest > Duration::from_millis(500),
-            "jitter uses the whole span: {longest:?}"
-        );
-        election.follow(
-            Ballot {
-                round: 1,
-                node: NodeId(2),
-            },
-            Time::ZERO,
-        );
+        assert!(longest > Duration::from_millis(500), "jitter uses the whole span: {longest:?}");
+        election.follow(Ballot { round: 1, node: NodeId(2) }, Time::ZERO);
         assert_eq!(election.tries(), 0);
     }
 

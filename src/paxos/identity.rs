@@ -81,10 +81,7 @@ impl Incarnations {
         let newest = BTreeMap::from([(node, incarnation.generation)]);
         let generations = newest.iter().map(|(node, generation)| (*node, *generation)).collect();
         Incarnations {
-            own: Voter {
-                incarnation,
-                generations,
-            },
+            own: Voter { incarnation, generations },
             voters: vec![node],
             known,
             newest,
@@ -119,10 +116,7 @@ impl Incarnations {
 
     /// `incarnation` is durable here. True if votes of an older one must be dropped.
     pub fn know(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
-        let newer = self
-            .known
-            .insert(node, incarnation)
-            .is_some_and(|old| old != incarnation);
+        let newer = self.known.insert(node, incarnation).is_some_and(|old| old != incarnation);
         if newer {
             // The new incarnation need not show what the old one voted.
             self.highest_votes.remove(&node);
@@ -158,10 +152,7 @@ impl Incarnations {
         self.known.get(&from) == Some(&voter.incarnation)
             && !self.unproven.contains(&from)
             && self.forgetful.get(&from) != Some(&voter.incarnation)
-            && self
-                .newest
-                .get(&from)
-                .is_none_or(|newest| voter.incarnation.generation >= *newest)
+            && self.newest.get(&from).is_none_or(|newest| voter.incarnation.generation >= *newest)
     }
 
     /// `from` reported that it accepted slots up to `slot` at `ballot`.
@@ -207,23 +198,14 @@ mod tests {
     fn a_vote_counts_only_from_the_life_that_is_on_disk_here_and_is_the_newest() {
         let (a, b, c) = (NodeId(1), NodeId(2), NodeId(3));
         let life = |generation, token| Incarnation { generation, token };
-        let vote = |incarnation, list: &[(NodeId, u32)]| Voter {
-            incarnation,
-            generations: list.into(),
-        };
+        let vote = |incarnation, list: &[(NodeId, u32)]| Voter { incarnation, generations: list.into() };
         let mut lives = Incarnations::new(a, life(1, 10));
         lives.set_voters(&[a, b, c]);
         let mut outdated = Vec::new();
-        assert!(
-            !lives.counts(b, &vote(life(1, 20), &[]), &mut outdated),
-            "not known here"
-        );
+        assert!(!lives.counts(b, &vote(life(1, 20), &[]), &mut outdated), "not known here");
         lives.know(b, life(1, 20));
         assert!(lives.counts(b, &vote(life(1, 20), &[]), &mut outdated));
-        assert!(
-            !lives.counts(b, &vote(life(1, 21), &[]), &mut outdated),
-            "another directory under its id"
-        );
+        assert!(!lives.counts(b, &vote(life(1, 21), &[]), &mut outdated), "another directory under its id");
         // c reports that b has a second incarnation. Votes of the first no longer count.
         lives.know(c, life(1, 30));
         assert!(lives.counts(c, &vote(life(1, 30), &[(b, 2)]), &mut outdated));

@@ -61,9 +61,7 @@ impl Learner {
 
     /// The highest slot that this node knows as chosen, also after a gap.
     pub fn highest(&self) -> Slot {
-        self.after_gap
-            .last_key_value()
-            .map_or(self.chosen_upto, |(slot, _)| *slot)
+        self.after_gap.last_key_value().map_or(self.chosen_upto, |(slot, _)| *slot)
     }
 
     /// The highest slot that any node reported as chosen.
@@ -93,11 +91,7 @@ impl Learner {
             return self.after_gap.get(&slot);
         }
         let first = self.first_recent();
-        if slot < first {
-            None
-        } else {
-            self.recent.get((slot.0 - first.0) as usize)
-        }
+        if slot < first { None } else { self.recent.get((slot.0 - first.0) as usize) }
     }
 
     /// Bytes of the prefix in memory; within the limit once all entries are applied.
@@ -158,11 +152,7 @@ impl Learner {
 
     /// Whether an entry is chosen and not applied.
     pub fn has_to_apply(&self) -> bool {
-        let upto = if self.rules.apply_without_holes {
-            self.chosen_upto
-        } else {
-            self.highest()
-        };
+        let upto = if self.rules.apply_without_holes { self.chosen_upto } else { self.highest() };
         self.applied < upto
     }
 
@@ -177,10 +167,7 @@ impl Learner {
             return None;
         }
         let slot = self.applied.next();
-        let entry = self
-            .entry(slot)
-            .expect("entries not yet applied are never dropped from memory")
-            .clone();
+        let entry = self.entry(slot).expect("entries not yet applied are never dropped from memory").clone();
         self.applied = slot;
         self.trim();
         Some((slot, entry))
@@ -208,10 +195,7 @@ impl Learner {
             self.chosen_upto
         );
         let hole = self.chosen_upto.next();
-        assert!(
-            !self.after_gap.contains_key(&hole),
-            "apply-without-holes: slot {hole} is known and not in the prefix"
-        );
+        assert!(!self.after_gap.contains_key(&hole), "apply-without-holes: slot {hole} is known and not in the prefix");
     }
 }
 
@@ -221,9 +205,7 @@ mod tests {
     use crate::testing::entry;
 
     fn applied(learner: &mut Learner) -> Vec<u64> {
-        std::iter::from_fn(|| learner.next_to_apply())
-            .map(|(slot, _)| slot.0)
-            .collect()
+        std::iter::from_fn(|| learner.next_to_apply()).map(|(slot, _)| slot.0).collect()
     }
 
     #[test]
@@ -271,11 +253,7 @@ mod tests {
         assert!(learner.knows(Slot(3)) && learner.entry(Slot(3)).is_none() && learner.entry(Slot(2)).is_none());
         assert_eq!(applied(&mut learner), [5, 6]);
         learner.skip_to(Slot(3), LogTime(1));
-        assert_eq!(
-            (learner.chosen_upto(), learner.log_time()),
-            (Slot(6), LogTime(7)),
-            "no mark goes down"
-        );
+        assert_eq!((learner.chosen_upto(), learner.log_time()), (Slot(6), LogTime(7)), "no mark goes down");
         assert_eq!(learner.highest(), Slot(9));
         learner.check();
     }

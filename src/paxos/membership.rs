@@ -33,17 +33,8 @@ impl Membership {
         let mut voters: Vec<NodeId> = nodes.into_iter().collect();
         voters.sort_unstable();
         voters.dedup();
-        assert!(
-            (1..=MEMBERS_MAX).contains(&voters.len()),
-            "1..={MEMBERS_MAX} members, not {}",
-            voters.len()
-        );
-        Membership {
-            number: 1,
-            voters,
-            learners: Vec::new(),
-            rules: Rules::KEPT,
-        }
+        assert!((1..=MEMBERS_MAX).contains(&voters.len()), "1..={MEMBERS_MAX} members, not {}", voters.len());
+        Membership { number: 1, voters, learners: Vec::new(), rules: Rules::KEPT }
     }
 
     /// The members of a later configuration.
@@ -84,11 +75,7 @@ impl Membership {
     /// How many distinct voters are a quorum.
     pub fn quorum(&self) -> usize {
         let majority = self.voters.len() / 2 + 1;
-        if self.rules.majority {
-            majority
-        } else {
-            (majority - 1).max(1)
-        }
+        if self.rules.majority { majority } else { (majority - 1).max(1) }
     }
 
     /// How many peers must answer a node that lost its durable state. Together they share a node with every quorum that
@@ -105,11 +92,7 @@ impl Membership {
     /// Whether this number of distinct voters is a quorum. More than a majority is one, too
     /// (`more-than-majority`).
     pub fn suffice(&self, voters: usize) -> bool {
-        if self.rules.more_than_majority {
-            voters >= self.quorum()
-        } else {
-            voters == self.quorum()
-        }
+        if self.rules.more_than_majority { voters >= self.quorum() } else { voters == self.quorum() }
     }
 
     /// Adds `node` to `votes`. False if it is no voter, or in the set already.
@@ -172,10 +155,7 @@ mod tests {
             for node in 1..=members {
                 assert_eq!(membership.is_quorum(votes), votes.len() >= quorum, "{members} members");
                 assert!(membership.add(&mut votes, NodeId(node)));
-                assert!(
-                    !membership.add(&mut votes, NodeId(node)),
-                    "a vote that arrives twice counts once"
-                );
+                assert!(!membership.add(&mut votes, NodeId(node)), "a vote that arrives twice counts once");
             }
             assert!(membership.is_quorum(votes), "more votes than needed still are a quorum");
         }

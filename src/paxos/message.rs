@@ -35,12 +35,7 @@ pub enum Message {
         entry: Entry,
     },
     /// Phase 2b for the slots `first..=last`. Sent after the sync of the votes.
-    Accepted {
-        ballot: Ballot,
-        first: Slot,
-        last: Slot,
-        voter: Voter,
-    },
+    Accepted { ballot: Ballot, first: Slot, last: Slot, voter: Voter },
     /// Refuses a PREPARE, ACCEPT or HEARTBEAT of `ballot`. Sent before the sync: a refusal reports no vote.
     Nack {
         ballot: Ballot,
@@ -340,74 +335,36 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name())?;
         match self {
-            Message::Prepare {
-                ballot,
-                attempt,
-                from_slot,
-                ..
-            } => {
+            Message::Prepare { ballot, attempt, from_slot, .. } => {
                 write!(f, " ballot={ballot} attempt={attempt} from_slot={from_slot}")
             }
             Message::Promise(promise) => write!(f, " {promise}"),
-            Message::Accept {
-                ballot,
-                slot,
-                chosen_upto,
-                entry,
-                ..
-            } => {
+            Message::Accept { ballot, slot, chosen_upto, entry, .. } => {
                 write!(f, " ballot={ballot} slot={slot} chosen_upto={chosen_upto} {entry}")
             }
-            Message::Accepted {
-                ballot, first, last, ..
-            } if first == last => write!(f, " ballot={ballot} slot={first}"),
-            Message::Accepted {
-                ballot, first, last, ..
-            } => write!(f, " ballot={ballot} slots={first}..{last}"),
+            Message::Accepted { ballot, first, last, .. } if first == last => {
+                write!(f, " ballot={ballot} slot={first}")
+            }
+            Message::Accepted { ballot, first, last, .. } => write!(f, " ballot={ballot} slots={first}..{last}"),
             Message::Nack { ballot, promised } => write!(f, " ballot={ballot} promised={promised}"),
             Message::PreVote { attempt, highest } => write!(f, " attempt={attempt} highest={highest}"),
-            Message::PreVoteAnswer {
-                attempt,
-                granted,
-                highest,
-                ..
-            } => {
+            Message::PreVoteAnswer { attempt, granted, highest, .. } => {
                 write!(f, " attempt={attempt} granted={granted} highest={highest}")
             }
-            Message::Heartbeat(h) => write!(
-                f,
-                " ballot={} round={} chosen_upto={}",
-                h.ballot, h.round, h.chosen_upto
-            ),
-            Message::HeartbeatAck(h) => write!(
-                f,
-                " ballot={} round={} chosen_upto={}",
-                h.ballot, h.round, h.chosen_upto
-            ),
+            Message::Heartbeat(h) => write!(f, " ballot={} round={} chosen_upto={}", h.ballot, h.round, h.chosen_upto),
+            Message::HeartbeatAck(h) => {
+                write!(f, " ballot={} round={} chosen_upto={}", h.ballot, h.round, h.chosen_upto)
+            }
             Message::Fetch { from, to } => write!(f, " slots={from}..{to}"),
-            Message::Chosen {
-                first,
-                entries,
-                chosen_upto,
-            } => {
+            Message::Chosen { first, entries, chosen_upto } => {
                 write!(f, " first={first} entries={} chosen_upto={chosen_upto}", entries.len())
             }
             Message::HandOver { ballot } | Message::Release { ballot } => write!(f, " ballot={ballot}"),
             Message::ReadPosition { ask, .. } => write!(f, " ask={}", ask.number),
-            Message::ReadPositionAnswer {
-                ask,
-                ballot,
-                chosen_upto,
-                ..
-            } => {
+            Message::ReadPositionAnswer { ask, ballot, chosen_upto, .. } => {
                 write!(f, " ask={} ballot={ballot} chosen_upto={chosen_upto}", ask.number)
             }
-            Message::Recover {
-                incarnation,
-                attempt,
-                from_slot,
-                ..
-            } => {
+            Message::Recover { incarnation, attempt, from_slot, .. } => {
                 let generation = incarnation.generation;
                 write!(f, " generation={generation} attempt={attempt} from_slot={from_slot}")
             }
@@ -419,25 +376,14 @@ impl fmt::Display for Message {
 
 impl fmt::Display for Promise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Promise {
-            ballot,
-            attempt,
-            first,
-            last,
-            ..
-        } = self;
+        let Promise { ballot, attempt, first, last, .. } = self;
         write!(f, "ballot={ballot} attempt={attempt} slots={first}..{last}")?;
         if !self.is_last {
             write!(f, " more")?;
         }
         write!(f, " chosen_upto={}", self.chosen_upto)?;
         for accepted in &self.accepted {
-            let AcceptedEntry {
-                slot,
-                ballot,
-                chosen,
-                entry,
-            } = accepted;
+            let AcceptedEntry { slot, ballot, chosen, entry } = accepted;
             let known = if *chosen { " chosen" } else { "" };
             write!(f, " [slot={slot} at {ballot}{known} {entry}]")?;
         }

@@ -308,25 +308,12 @@ impl fmt::Display for Note {
         match self {
             Note::StartsPreVote { attempt, reason } => write!(f, "asks for a pre-vote, attempt={attempt}: {reason}"),
             Note::StartsPhase1 { ballot, from_slot } => write!(f, "candidate, ballot={ballot} from_slot={from_slot}"),
-            Note::Leads {
-                ballot,
-                recovered,
-                first_open,
-            } => {
-                write!(
-                    f,
-                    "leader, ballot={ballot} recovered={recovered} first_open={first_open}"
-                )
+            Note::Leads { ballot, recovered, first_open } => {
+                write!(f, "leader, ballot={ballot} recovered={recovered} first_open={first_open}")
             }
             Note::Follows { ballot } => write!(f, "follower of {}, ballot={ballot}", ballot.node),
             Note::StepsDown { ballot, reason } => write!(f, "steps down, ballot={ballot}: {reason}"),
-            Note::LostElection {
-                ballot,
-                reason,
-                backoff,
-                in_pre_vote,
-                tries,
-            } => {
+            Note::LostElection { ballot, reason, backoff, in_pre_vote, tries } => {
                 match in_pre_vote {
                     true => write!(f, "pre-vote failed,")?,
                     false => write!(f, "election lost, ballot={ballot}")?,
@@ -335,19 +322,11 @@ impl fmt::Display for Note {
             }
             Note::LeaderLost { leader, reason } => write!(f, "leader {leader} lost: {reason}"),
             Note::Grants { ballot, length } => {
-                write!(
-                    f,
-                    "grants {} leases of {}ms, ballot={ballot}",
-                    ballot.node,
-                    length.as_millis()
-                )
+                write!(f, "grants {} leases of {}ms, ballot={ballot}", ballot.node, length.as_millis())
             }
             Note::BoundByLease { ballot, holder, left } => {
                 let left = left.as_millis();
-                write!(
-                    f,
-                    "does not answer PREPARE ballot={ballot}: for {left}ms it is bound by "
-                )?;
+                write!(f, "does not answer PREPARE ballot={ballot}: for {left}ms it is bound by ")?;
                 match holder {
                     Some(holder) => write!(f, "the lease of {holder}"),
                     None => write!(f, "what it may have granted before it restarted"),
@@ -374,24 +353,13 @@ impl fmt::Display for Note {
                  directory; `synod status` names the next step"
             ),
             Note::Recovers { incarnation, needed } => {
-                write!(
-                    f,
-                    "recovers under incarnation {incarnation}, needs the answers of {needed} peers"
-                )
+                write!(f, "recovers under incarnation {incarnation}, needs the answers of {needed} peers")
             }
-            Note::RecoveryLearns {
-                promised,
-                copied,
-                chosen_upto,
-            } => write!(
-                f,
-                "recovers: promised={promised} copied={copied}, learns what is chosen up to {chosen_upto}"
-            ),
+            Note::RecoveryLearns { promised, copied, chosen_upto } => {
+                write!(f, "recovers: promised={promised} copied={copied}, learns what is chosen up to {chosen_upto}")
+            }
             Note::Recovered { incarnation, promised } => {
-                write!(
-                    f,
-                    "recovered, votes again under incarnation {incarnation}, promised={promised}"
-                )
+                write!(f, "recovered, votes again under incarnation {incarnation}, promised={promised}")
             }
             Note::AcceptorFailed => write!(f, "acceptor failed"),
             Note::AcceptorRestarted { promised, accepted } => {

@@ -37,11 +37,7 @@ pub struct QuorumReport {
 impl Promises {
     /// Begins to collect promises for all slots from `from_slot` on.
     pub(crate) fn new(from_slot: Slot) -> Promises {
-        Promises {
-            from_slot,
-            parts: BTreeMap::new(),
-            whole: VoterSet::EMPTY,
-        }
+        Promises { from_slot, parts: BTreeMap::new(), whole: VoterSet::EMPTY }
     }
 
     /// Takes one part. False if it is useless: from a node that is no member, after a part that was lost, or of a
@@ -88,10 +84,7 @@ impl Promises {
     /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
     pub(crate) fn show(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
         let parts = self.parts.get(&node).map(Vec::as_slice).unwrap_or_default();
-        let reported = parts
-            .iter()
-            .flat_map(|part| &part.accepted)
-            .find(|accepted| accepted.slot == slot);
+        let reported = parts.iter().flat_map(|part| &part.accepted).find(|accepted| accepted.slot == slot);
         slot < self.from_slot
             || parts.iter().any(|part| slot <= part.chosen_upto)
             || reported.is_some_and(|accepted| accepted.chosen || accepted.ballot >= ballot)
@@ -115,12 +108,7 @@ impl Promises {
 
 impl QuorumReport {
     fn add(&mut self, reported: &message::AcceptedEntry, rules: Rules) {
-        let message::AcceptedEntry {
-            slot,
-            ballot,
-            chosen,
-            entry,
-        } = reported;
+        let message::AcceptedEntry { slot, ballot, chosen, entry } = reported;
         if *chosen {
             self.chosen.insert(*slot, entry.clone());
             return;
@@ -134,8 +122,6 @@ impl QuorumReport {
     /// The highest slot that is reported.
     pub fn highest(&self) -> Slot {
         let last = |slot: Option<&Slot>| slot.copied().unwrap_or(Slot::ZERO);
-        self.chosen_upto
-            .max(last(self.chosen.keys().next_back()))
-            .max(last(self.accepted.keys().next_back()))
+        self.chosen_upto.max(last(self.chosen.keys().next_back())).max(last(self.accepted.keys().next_back()))
     }
 }

@@ -40,14 +40,7 @@ pub(crate) struct Phase1 {
 impl Phase1 {
     /// Begins phase 1 of `ballot` for all slots from `from_slot` on.
     pub(crate) fn new(ballot: Ballot, from_slot: Slot, resend_at: Time) -> Phase1 {
-        Phase1 {
-            ballot,
-            attempt: 1,
-            from_slot,
-            is_durable: false,
-            resend_at,
-            promises: Promises::new(from_slot),
-        }
+        Phase1 { ballot, attempt: 1, from_slot, is_durable: false, resend_at, promises: Promises::new(from_slot) }
     }
 
     /// Takes one part of a promise. True once a quorum has promised completely. A part may answer an earlier attempt,
@@ -151,20 +144,8 @@ impl Phase2 {
             self.phase1_chosen_upto
         );
         self.open_bytes += entry.body.len();
-        let before = self.open.insert(
-            slot,
-            Open {
-                entry,
-                votes: VoterSet::EMPTY,
-                repeated: 0,
-                sent_at: now,
-            },
-        );
-        assert!(
-            before.is_none(),
-            "one-entry-per-ballot: slot {slot} proposed twice at ballot {}",
-            self.ballot
-        );
+        let before = self.open.insert(slot, Open { entry, votes: VoterSet::EMPTY, repeated: 0, sent_at: now });
+        assert!(before.is_none(), "one-entry-per-ballot: slot {slot} proposed twice at ballot {}", self.ballot);
         self.next_slot = self.next_slot.max(slot.next());
     }
 
@@ -257,9 +238,7 @@ impl Phase2 {
 
     /// Drops the votes of `node`, which lost the state that gave them.
     pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
-        self.open
-            .values_mut()
-            .for_each(|open| members.remove(&mut open.votes, node));
+        self.open.values_mut().for_each(|open| members.remove(&mut open.votes, node));
     }
 }
 
@@ -283,21 +262,13 @@ mod tests {
             is_last,
             chosen_upto: Slot::ZERO,
             log_time: LogTime(0),
-            voter: Voter {
-                incarnation: Incarnation::default(),
-                generations: [].into(),
-            },
+            voter: Voter { incarnation: Incarnation::default(), generations: [].into() },
             accepted,
         }
     }
 
     fn at(slot: u64, round: u64, chosen: bool, body: &'static [u8]) -> AcceptedEntry {
-        AcceptedEntry {
-            slot: Slot(slot),
-            ballot: ballot(round, 2),
-            chosen,
-            entry: entry(body),
-        }
+        AcceptedEntry { slot: Slot(slot), ballot: ballot(round, 2), chosen, entry: entry(body) }
     }
 
     #[test]
@@ -309,11 +280,7 @@ mod tests {
             NodeId(1),
             part(1, 2, true, vec![at(1, 4, false, b"new"), at(2, 3, false, b"x")])
         ));
-        assert!(phase1.add(
-            &members,
-            NodeId(2),
-            part(1, 2, true, vec![at(1, 2, false, b"old"), at(2, 1, true, b"y")])
-        ));
+        assert!(phase1.add(&members, NodeId(2), part(1, 2, true, vec![at(1, 2, false, b"old"), at(2, 1, true, b"y")])));
         let report = phase1.report(&members, Rules::KEPT);
         assert_eq!(report.accepted[&Slot(1)].1, entry(b"new"));
         assert_eq!(report.chosen[&Slot(2)], entry(b"y"));
@@ -325,18 +292,9 @@ mod tests {
         let members = members();
         let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
         assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])));
-        assert!(
-            !phase1.add(&members, NodeId(1), part(1, 3, true, vec![])),
-            "the same voter again is no quorum"
-        );
-        assert!(
-            !phase1.add(&members, NodeId(2), part(1, 3, false, vec![])),
-            "not whole yet"
-        );
-        assert!(
-            !phase1.add(&members, NodeId(2), part(6, 9, true, vec![])),
-            "slots 4 and 5 are missing"
-        );
+        assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])), "the same voter again is no quorum");
+        assert!(!phase1.add(&members, NodeId(2), part(1, 3, false, vec![])), "not whole yet");
+        assert!(!phase1.add(&members, NodeId(2), part(6, 9, true, vec![])), "slots 4 and 5 are missing");
         assert!(phase1.add(&members, NodeId(2), part(4, 9, true, vec![])));
     }
 
@@ -349,20 +307,11 @@ mod tests {
             part
         };
         phase1.add(&members, NodeId(1), of(1, part(1, 9, true, vec![])));
-        assert!(
-            !phase1.add(&members, NodeId(2), of(2, part(1, 9, true, vec![]))),
-            "never asked"
-        );
+        assert!(!phase1.add(&members, NodeId(2), of(2, part(1, 9, true, vec![]))), "never asked");
         phase1.next_attempt();
         phase1.add(&members, NodeId(2), of(1, part(1, 3, false, vec![])));
-        assert!(
-            !phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))),
-            "two moments"
-        );
-        assert!(
-            phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))),
-            "one moment, told late"
-        );
+        assert!(!phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))), "two moments");
+        assert!(phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))), "one moment, told late");
     }
 
     #[test]
@@ -389,11 +338,7 @@ mod tests {
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None);
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
         phase2.forget(&members, NodeId(2));
-        assert_eq!(
-            phase2.vote(&members, Slot(1), NodeId(3)),
-            None,
-            "n1 and n3 are two of five"
-        );
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(3)), None, "n1 and n3 are two of five");
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(4)), Some(entry(b"a")));
     }
 
@@ -403,21 +348,9 @@ mod tests {
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
         assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
-        assert_eq!(
-            phase2.vote(&members, Slot(1), NodeId(2)),
-            None,
-            "a vote that arrives twice counts once"
-        );
-        assert_eq!(
-            phase2.vote(&members, Slot(1), NodeId(3)),
-            Some(entry(b"a")),
-            "its own vote is not needed"
-        );
-        assert_eq!(
-            phase2.vote(&members, Slot(1), NodeId(1)),
-            None,
-            "more votes than needed change nothing"
-        );
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None, "a vote that arrives twice counts once");
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(3)), Some(entry(b"a")), "its own vote is not needed");
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None, "more votes than needed change nothing");
         assert_eq!(phase2.open_size(), (0, 0));
     }
 }

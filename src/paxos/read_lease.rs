@@ -64,10 +64,7 @@ pub struct BlockingReadLease {
 impl Grants {
     /// No grants, under these rules.
     pub fn under(rules: Rules) -> Grants {
-        Grants {
-            rules,
-            ..Grants::default()
-        }
+        Grants { rules, ..Grants::default() }
     }
 
     /// The length of every lease; zero: the cluster has no leases.
@@ -99,11 +96,7 @@ impl Grants {
 
     /// Forgets all grants, and waits for them.
     pub fn restart(&mut self) {
-        let wait = if self.rules.wait_for_leases {
-            self.length
-        } else {
-            Duration::ZERO
-        };
+        let wait = if self.rules.wait_for_leases { self.length } else { Duration::ZERO };
         self.to.clear();
         self.bound_until = self.clock.map(|clock| clock + wait);
     }
@@ -143,10 +136,7 @@ impl Grants {
         let others = self.to.iter().filter(|(node, _)| **node != asker);
         let others = others.map(|(node, grant)| (grant.until, Some(*node)));
         let (until, holder) = others.fold((bound_until, None), |longest, other| longest.max(other));
-        (until > clock).then(|| BlockingReadLease {
-            holder,
-            left: until.since(clock),
-        })
+        (until > clock).then(|| BlockingReadLease { holder, left: until.since(clock) })
     }
 }
 

@@ -59,14 +59,7 @@ pub struct View {
 impl Recovery {
     /// Begins to ask for all slots from `from_slot` on.
     pub fn new(nonce: u64, from_slot: Slot, resend_at: Time) -> Recovery {
-        Recovery {
-            nonce,
-            attempt: 1,
-            from_slot,
-            resend_at,
-            stage: Stage::Asking,
-            answers: Promises::new(from_slot),
-        }
+        Recovery { nonce, attempt: 1, from_slot, resend_at, stage: Stage::Asking, answers: Promises::new(from_slot) }
     }
 
     /// Takes one part of an answer. The caller has checked that the incarnation of `from` counts.

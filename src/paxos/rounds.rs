@@ -234,16 +234,9 @@ mod tests {
         rounds.answer(&members, NodeId(2), first);
         assert_eq!(rounds.confirmed(), 0, "one node answering twice is no quorum");
         rounds.answer(&members, NodeId(1), second);
-        assert_eq!(
-            (rounds.confirmed(), rounds.confirmed_begun()),
-            (first, Some(Time::from_millis(1)))
-        );
+        assert_eq!((rounds.confirmed(), rounds.confirmed_begun()), (first, Some(Time::from_millis(1))));
         rounds.answer(&members, NodeId(3), 99);
-        assert_eq!(
-            rounds.confirmed(),
-            second,
-            "a round that was never begun is not confirmed"
-        );
+        assert_eq!(rounds.confirmed(), second, "a round that was never begun is not confirmed");
     }
 
     #[test]
@@ -294,11 +287,7 @@ mod tests {
         let most = Membership::founding((1..=64).map(NodeId));
         let mut heard = LastHeard::default();
         (1..=64).for_each(|node| heard.hear(NodeId(node), ms(u64::from(node) * 37 % 64)));
-        assert_eq!(
-            heard.quorum_until(&most, timeout),
-            ms(131),
-            "33 of 64 were heard at 31 ms or later"
-        );
+        assert_eq!(heard.quorum_until(&most, timeout), ms(131), "33 of 64 were heard at 31 ms or later");
     }
 
     #[test]

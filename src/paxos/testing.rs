@@ -4,10 +4,7 @@ use super::{Ballot, Entry, EntryKind, LogTime, NodeId};
 use bytes::Bytes;
 
 pub fn ballot(round: u64, node: u16) -> Ballot {
-    Ballot {
-        round,
-        node: NodeId(node),
-    }
+    Ballot { round, node: NodeId(node) }
 }
 
 pub fn entry(body: &'static [u8]) -> Entry {

@@ -60,20 +60,14 @@ impl Add<Duration> for Boottime {
 impl Add<Duration> for Time {
     type Output = Time;
     fn add(self, span: Duration) -> Time {
-        Time(
-            self.0
-                .saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)),
-        )
+        Time(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }
 }
 
 impl Sub<Duration> for Time {
     type Output = Time;
     fn sub(self, span: Duration) -> Time {
-        Time(
-            self.0
-                .saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)),
-        )
+        Time(self.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }
 }
 
@@ -117,11 +111,7 @@ impl SuspendDetector {
 
     /// Upper bound on the time since `earlier`, suspends included.
     pub fn age(&self, now: Time, earlier: Time) -> Duration {
-        let slept = if earlier < self.resumed {
-            self.slept
-        } else {
-            Duration::ZERO
-        };
+        let slept = if earlier < self.resumed { self.slept } else { Duration::ZERO };
         now.since(earlier) + slept
     }
 }
@@ -140,27 +130,14 @@ mod tests {
     fn a_suspend_is_detected_when_only_one_clock_advances() {
         let (at, boot) = (Time::from_millis, |ms: u64| Boottime(ms * 1_000_000));
         let mut suspends = SuspendDetector::default();
-        assert!(
-            !suspends.read(at(10), boot(70_000)),
-            "the clocks have different origins"
-        );
-        assert!(
-            !suspends.read(at(20), boot(70_160)),
-            "the process waited between the readings"
-        );
+        assert!(!suspends.read(at(10), boot(70_000)), "the clocks have different origins");
+        assert!(!suspends.read(at(20), boot(70_160)), "the process waited between the readings");
         assert!(!suspends.read(at(5_170), boot(75_160)));
         assert_eq!(suspends.age(at(5_180), at(5_000)), Duration::from_millis(180));
         assert!(suspends.read(at(5_200), boot(3_675_190)), "an hour");
         let age = suspends.age(at(5_210), at(5_190));
-        assert!(
-            age >= Duration::from_secs(3_600) && age < Duration::from_secs(3_602),
-            "{age:?}"
-        );
-        assert_eq!(
-            suspends.age(at(5_260), at(5_210)),
-            Duration::from_millis(50),
-            "since the resume"
-        );
+        assert!(age >= Duration::from_secs(3_600) && age < Duration::from_secs(3_602), "{age:?}");
+        assert_eq!(suspends.age(at(5_260), at(5_210)), Duration::from_millis(50), "since the resume");
         assert_eq!(suspends.with_suspends(at(5_210)).since(at(5_190)), age);
     }
 }

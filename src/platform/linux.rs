@@ -113,10 +113,7 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
             limits.extend(names.iter().map(|name| labelled_bytes(&directory.join(name), "")));
             if !controllers.is_empty() {
                 // Version 1 also reports the limits of groups above the mounted one.
-                limits.push(labelled_bytes(
-                    &directory.join("memory.stat"),
-                    "hierarchical_memory_limit ",
-                ));
+                limits.push(labelled_bytes(&directory.join("memory.stat"), "hierarchical_memory_limit "));
             }
         }
     }
@@ -154,12 +151,7 @@ impl MemoryGauge {
         let length = self.statm.read_at(&mut line, 0).ok()?;
         let line = std::str::from_utf8(&line[..length]).ok()?;
         let field = |index| Some(line.split(' ').nth(index)?.parse::<u64>().ok()? * self.page_bytes);
-        Some(MemoryUse {
-            mapped: field(0)?,
-            resident: field(1)?,
-            resident_files: field(2)?,
-            data: field(5)?,
-        })
+        Some(MemoryUse { mapped: field(0)?, resident: field(1)?, resident_files: field(2)?, data: field(5)? })
     }
 }
 
@@ -304,11 +296,7 @@ mod tests {
     fn a_limit_that_shows_only_in_meminfo_counts() {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("proc")).unwrap();
-        fs::write(
-            root.path().join("proc/meminfo"),
-            "MemTotal:    2048 kB\nMemFree: 1 kB\n",
-        )
-        .unwrap();
+        fs::write(root.path().join("proc/meminfo"), "MemTotal:    2048 kB\nMemFree: 1 kB\n").unwrap();
         assert_eq!(memory_below(root.path()), Some(2 << 20));
     }
 
@@ -316,12 +304,7 @@ mod tests {
     fn the_gauge_reads_bytes() {
         let block = std::hint::black_box(vec![1_u8; 4 << 20]);
         let found = MemoryGauge::open().unwrap().read().unwrap();
-        let sizes = [
-            block.len() as u64,
-            found.resident - found.resident_files,
-            found.data,
-            found.mapped,
-        ];
+        let sizes = [block.len() as u64, found.resident - found.resident_files, found.data, found.mapped];
         assert!(sizes.is_sorted(), "{found:?}");
     }
 }

@@ -123,14 +123,8 @@ mod tests {
 
     #[test]
     fn a_name_has_one_spelling() {
-        let user = |cluster: &str, user: &str| Name {
-            cluster: cluster.into(),
-            who: Who::User(user.into()),
-        };
-        let node = Name {
-            cluster: "synod".into(),
-            who: Who::Node(NodeId(3)),
-        };
+        let user = |cluster: &str, user: &str| Name { cluster: cluster.into(), who: Who::User(user.into()) };
+        let node = Name { cluster: "synod".into(), who: Who::Node(NodeId(3)) };
         for (name, text) in [
             (node, "synod://synod/node/3"),
             (user("synod", "alice"), "synod://synod/user/alice"),

@@ -26,10 +26,7 @@ impl fmt::Display for UnitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             UnitError::Size { text } => {
-                write!(
-                    f,
-                    "`{text}` is not a size: write bytes, or a number with KiB, MiB or GiB"
-                )
+                write!(f, "`{text}` is not a size: write bytes, or a number with KiB, MiB or GiB")
             }
             UnitError::SizeTooLarge { text } => write!(f, "the size `{text}` is too large"),
             UnitError::Duration { text, why } => {
@@ -56,11 +53,7 @@ pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     let scale = if unit.is_empty() {
         1
     } else {
-        SIZE_UNITS
-            .iter()
-            .find(|(name, _)| *name == unit)
-            .map(|(_, scale)| *scale)
-            .ok_or_else(bad)?
+        SIZE_UNITS.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale).ok_or_else(bad)?
     };
     if digits.is_empty() {
         return Err(bad());
@@ -96,9 +89,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
 pub fn months_warning(text: &str) -> Option<String> {
     let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
     let days = parse_duration(text).ok().filter(|_| has_months)?.as_secs() / (24 * 60 * 60);
-    Some(format!(
-        "{text} is {days} days, since M means months; write m for minutes, or `months` to be sure"
-    ))
+    Some(format!("{text} is {days} days, since M means months; write m for minutes, or `months` to be sure"))
 }
 
 /// Like [`parse_duration`], but refuses zero.
@@ -175,11 +166,7 @@ mod tests {
             assert_eq!(parse_size(text), Err(UnitError::Size { text: text.into() }), "{text}");
         }
         for text in ["99999999999999999999", "18446744073709551615GiB"] {
-            assert_eq!(
-                parse_size(text),
-                Err(UnitError::SizeTooLarge { text: text.into() }),
-                "{text}"
-            );
+            assert_eq!(parse_size(text), Err(UnitError::SizeTooLarge { text: text.into() }), "{text}");
         }
     }
 
@@ -190,10 +177,7 @@ mod tests {
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
         assert_eq!(parse_positive_duration("0s"), Err(UnitError::ZeroDuration));
         for text in ["", "5", "s", "5 parsecs", "-1s"] {
-            assert!(
-                matches!(parse_duration(text), Err(UnitError::Duration { .. })),
-                "{text}"
-            );
+            assert!(matches!(parse_duration(text), Err(UnitError::Duration { .. })), "{text}");
         }
         assert_eq!(format_duration(Duration::from_millis(90_500)), "1m30s500ms");
         assert_eq!([29_500, 599_989].map(format_time_left), ["29s500ms", "9m59s"]);
@@ -223,13 +207,9 @@ mod tests {
         ] {
             assert_eq!(round_duration(Duration::from_micros(micros)), words);
         }
-        for (bytes, words) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1536, "1.5 KiB"),
-            (4 << 20, "4 MiB"),
-            (61_000_000_000, "57 GiB"),
-        ] {
+        for (bytes, words) in
+            [(0, "0 B"), (1023, "1023 B"), (1536, "1.5 KiB"), (4 << 20, "4 MiB"), (61_000_000_000, "57 GiB")]
+        {
             assert_eq!(round_size(bytes), words);
         }
     }

@@ -183,9 +183,7 @@ impl<'a> Context<'a> {
     /// Takes steps from the unit's budget. A step is worth about 10 ns.
     pub fn spend(&mut self, steps: u64) -> Result<(), Error> {
         self.check()?;
-        self.view
-            .spend(steps)
-            .map_err(|stop| remember(&mut self.halt, stop.into()))
+        self.view.spend(steps).map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
     /// See [`View::charge`].
@@ -196,9 +194,7 @@ impl<'a> Context<'a> {
     /// See [`View::expect`].
     pub fn expect(&mut self, steps: u64) -> Result<(), Error> {
         self.check()?;
-        self.view
-            .expect(steps)
-            .map_err(|stop| remember(&mut self.halt, stop.into()))
+        self.view.expect(steps).map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
     /// See [`View::is_short_attempt`].
@@ -252,9 +248,7 @@ impl<'a> Context<'a> {
 
     /// See [`View::unix_us`].
     pub fn unix_us(&mut self) -> Result<u64, Error> {
-        self.view
-            .unix_us()
-            .map_err(|stop| remember(&mut self.halt, stop.into()))
+        self.view.unix_us().map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
     /// A random number.
@@ -293,10 +287,7 @@ impl Context<'_> {
             return Err(error::KEY_LENGTH);
         }
         let stored = database::stored_key(db, name);
-        self.program
-            .user
-            .as_ref()
-            .map_or(Ok(()), |user| user.may_read(&stored))?;
+        self.program.user.as_ref().map_or(Ok(()), |user| user.may_read(&stored))?;
         Ok(Key(stored))
     }
 
@@ -331,16 +322,9 @@ impl Context<'_> {
     pub fn scan(&mut self, db: u8, prefix: &[u8], from: &[u8], visit: &mut Visitor<'_>) -> Result<(), Error> {
         self.check()?;
         let stored_prefix = [database::prefix(db), prefix].concat();
-        self.program
-            .user
-            .as_ref()
-            .map_or(Ok(()), |user| user.may_scan(&stored_prefix))?;
+        self.program.user.as_ref().map_or(Ok(()), |user| user.may_scan(&stored_prefix))?;
         let range = synod_proto::kv::Range::of_prefix(Bytes::from(stored_prefix));
-        let end = if range.end.is_empty() {
-            Bound::Unbounded
-        } else {
-            Bound::Excluded(&range.end[..])
-        };
+        let end = if range.end.is_empty() { Bound::Unbounded } else { Bound::Excluded(&range.end[..]) };
         let mut next = Some([database::prefix(db), prefix.max(from)].concat());
         while let Some(start) = next.take().filter(|start| range.contains(start)) {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
@@ -419,10 +403,6 @@ impl Context<'_> {
         if ranks.is_empty() {
             return Ok(());
         }
-        self.emit(Effect::Cut {
-            key,
-            rank: ranks.start as u64,
-            count: ranks.len() as u64,
-        })
+        self.emit(Effect::Cut { key, rank: ranks.start as u64, count: ranks.len() as u64 })
     }
 }

@@ -59,10 +59,7 @@ impl Cursors {
         if let Some(subkey) = self.subkeys.get(&(cursor, key.clone())) {
             return (elements.rank(subkey).clamp(ranks.start, ranks.end), 0);
         }
-        let near = ((cursor >> 32) as usize)
-            .saturating_sub(1)
-            .saturating_mul(RANK_UNIT)
-            .clamp(ranks.start, ranks.end);
+        let near = ((cursor >> 32) as usize).saturating_sub(1).saturating_mul(RANK_UNIT).clamp(ranks.start, ranks.end);
         let mut later = (near..).zip(elements.ranks(near..ranks.end));
         let mut earlier = (0..near).rev().zip(elements.ranks(ranks.start..near).rev());
         let mut searched = 0;

@@ -10,19 +10,12 @@ pub use synod_engine::kv::databases::{COUNT, prefix, split};
 pub fn parse(word: &[u8]) -> Result<u8, Error> {
     let number = i32::try_from(number::integer(word)?)
         .map_err(|_| Error::new("ERR value is out of range, value must between -2147483648 and 2147483647"))?;
-    u8::try_from(number)
-        .ok()
-        .filter(|db| *db < COUNT)
-        .ok_or(error::DATABASE)
+    u8::try_from(number).ok().filter(|db| *db < COUNT).ok_or(error::DATABASE)
 }
 
 /// The key under which the store keeps `key` of a database.
 pub fn stored_key(db: u8, key: &Bytes) -> Bytes {
-    if db == 0 {
-        key.clone()
-    } else {
-        [prefix(db), key].concat().into()
-    }
+    if db == 0 { key.clone() } else { [prefix(db), key].concat().into() }
 }
 
 #[cfg(test)]

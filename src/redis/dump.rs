@@ -121,11 +121,7 @@ pub struct Builder {
 impl Builder {
     /// An empty collection.
     pub fn new(kind: Kind) -> Builder {
-        Builder {
-            kind,
-            tree: Tree::default(),
-            counters: Counters::default(),
-        }
+        Builder { kind, tree: Tree::default(), counters: Counters::default() }
     }
 
     /// The type of the collection.
@@ -146,19 +142,14 @@ impl Builder {
             }
             (Kind::Stream, Element::Entry(id, fields)) => {
                 if *id == Id::ZERO || fields.is_empty() || !fields.len().is_multiple_of(2) {
-                    return Err(format!(
-                        "the entry {id} needs an id above 0-0, and fields with a value each"
-                    ));
+                    return Err(format!("the entry {id} needs an id above 0-0, and fields with a value each"));
                 }
                 self.insert(&id.subkey(&[stream::ENTRY]), &stream::encode_fields(fields))
             }
             (Kind::Stream, Element::Group(name, group)) => self.insert(&stream::group_subkey(name), &group.encode()),
             (Kind::Stream, Element::Consumer(group, name, seen_ms)) => {
                 self.check_group(group)?;
-                self.insert(
-                    &[&stream::consumers_prefix(group), *name].concat(),
-                    &seen_ms.to_be_bytes(),
-                )
+                self.insert(&[&stream::consumers_prefix(group), *name].concat(), &seen_ms.to_be_bytes())
             }
             (Kind::Stream, Element::Pending(group, id, pending)) => self.add_pending(group, *id, pending),
             (kind, _) => Err(format!("a {} cannot have such an element", kind.name())),
@@ -183,10 +174,7 @@ impl Builder {
         if self.tree.contains(&subkey) {
             return Err(format!("the entry {id} is pending twice in one group"));
         }
-        if !self
-            .tree
-            .contains(&[&stream::consumers_prefix(group), pending.owner].concat())
-        {
+        if !self.tree.contains(&[&stream::consumers_prefix(group), pending.owner].concat()) {
             self.add(&Element::Consumer(group, pending.owner, pending.delivered_ms))?;
         }
         // Import writes this element together with its index.
@@ -198,10 +186,7 @@ impl Builder {
     fn check_group(&self, group: &[u8]) -> Result<(), String> {
         match self.tree.contains(&stream::group_subkey(group)) {
             true => Ok(()),
-            false => Err(format!(
-                "the group \"{}\" is used before it is defined",
-                group.escape_ascii()
-            )),
+            false => Err(format!("the group \"{}\" is used before it is defined", group.escape_ascii())),
         }
     }
 
@@ -219,9 +204,7 @@ impl Builder {
         if self.kind == Kind::Stream {
             let mut entries = self.tree.prefix(&[stream::ENTRY]);
             self.counters.entries_added = self.counters.entries_added.max(entries.len() as u64);
-            let last = entries
-                .next_back()
-                .map_or(Id::ZERO, |(subkey, _)| Id::of_subkey(subkey));
+            let last = entries.next_back().map_or(Id::ZERO, |(subkey, _)| Id::of_subkey(subkey));
             self.counters.last_id = self.counters.last_id.max(last);
             self.tree.insert(stream::COUNTERS, &self.counters.encode());
         }

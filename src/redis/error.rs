@@ -78,11 +78,7 @@ impl Error {
 
     /// `command` has no such subcommand.
     pub fn unknown_subcommand(command: &str, subcommand: &[u8]) -> Error {
-        Error::new(format!(
-            "ERR unknown subcommand '{}'. Try {} HELP.",
-            quoted(subcommand, 0),
-            command.to_uppercase()
-        ))
+        Error::new(format!("ERR unknown subcommand '{}'. Try {} HELP.", quoted(subcommand, 0), command.to_uppercase()))
     }
 }
 

@@ -49,9 +49,7 @@ impl program::Executor for Executor {
         });
         let outcomes = match decoded {
             Ok((head, units)) => self.run_units(&head, units, view),
-            Err(error) => vec![failed(Error::new(format!(
-                "ERR the leader cannot read this request: {error}"
-            )))],
+            Err(error) => vec![failed(Error::new(format!("ERR the leader cannot read this request: {error}")))],
         };
         (!outcomes.is_empty()).then(|| Outcome::encode_all(&outcomes))
     }
@@ -73,10 +71,7 @@ impl program::Executor for Executor {
             name.for_each(|word| script.update(word));
         }
         Origin {
-            user: program
-                .user
-                .map_or(0, |user| crc32fast::hash(user.name.as_bytes()))
-                .into(),
+            user: program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes())).into(),
             script: script.finalize().into(),
         }
     }
@@ -123,9 +118,7 @@ impl Executor {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
                 *self = Executor::new(self.options.clone());
-                Err(Halt::Failed(Error::new(
-                    "ERR nothing was done: internal error, see the log of the node",
-                )))
+                Err(Halt::Failed(Error::new("ERR nothing was done: internal error, see the log of the node")))
             });
             let bytes = ran.as_ref().map_or(0, Outcome::encoded_bytes);
             view.charge((REPLY_COPIES * bytes / BYTES_PER_STEP) as u64);
@@ -133,10 +126,7 @@ impl Executor {
                 bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
                 // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
                 bytes if reply_bytes > EMPTY_REPLY_BYTES && reply_bytes + bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
-                bytes => view
-                    .reserve_reply(reply_bytes + bytes)
-                    .map(|()| outcome)
-                    .map_err(Halt::from),
+                bytes => view.reserve_reply(reply_bytes + bytes).map(|()| outcome).map_err(Halt::from),
             });
             match ran {
                 Ok(_) => view.end_unit()?,

@@ -128,11 +128,7 @@ mod tests {
             ("a\\", "a\\", true),
         ];
         for (pattern, text, expected) in table {
-            assert_eq!(
-                matches(pattern.as_bytes(), text.as_bytes()),
-                expected,
-                "{pattern} {text}"
-            );
+            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
     }
 
@@ -144,13 +140,7 @@ mod tests {
 
     #[test]
     fn the_prefix_ends_at_the_first_special_character() {
-        for (pattern, expected) in [
-            ("user:*", "user:"),
-            ("a\\*b?", "a*b"),
-            ("*", ""),
-            ("[a]", ""),
-            ("ab", "ab"),
-        ] {
+        for (pattern, expected) in [("user:*", "user:"), ("a\\*b?", "a*b"), ("*", ""), ("[a]", ""), ("ab", "ab")] {
             assert_eq!(prefix(pattern.as_bytes()), expected.as_bytes(), "{pattern}");
         }
     }

@@ -42,36 +42,22 @@ pub fn integer(word: &[u8]) -> Result<i64, Error> {
 /// An argument that must be a floating-point number. Infinity is one; NaN and numbers beyond a double's range are not.
 pub fn double(word: &[u8]) -> Result<f64, Error> {
     let value = strtod(word).ok_or(error::NOT_A_FLOAT)?;
-    let exponent_marks: &[u8] = if word.iter().any(|byte| b"xX".contains(byte)) {
-        b"pP"
-    } else {
-        b"eE"
-    };
+    let exponent_marks: &[u8] = if word.iter().any(|byte| b"xX".contains(byte)) { b"pP" } else { b"eE" };
     let mut mantissa = word.iter().take_while(|byte| !exponent_marks.contains(byte));
     let is_rounded_away = (value.is_infinite() || value == 0.0) && mantissa.any(|byte| (b'1'..=b'9').contains(byte));
-    if is_rounded_away {
-        Err(error::NOT_A_FLOAT)
-    } else {
-        Ok(value)
-    }
+    if is_rounded_away { Err(error::NOT_A_FLOAT) } else { Ok(value) }
 }
 
 /// A bound of a score range. Redis is more lenient here: the text may be empty, begin with
 /// spaces, or overflow to infinity.
 pub fn lenient_double(word: &[u8]) -> Option<f64> {
     let word = word.split(|byte| *byte == 0).next().unwrap_or_default();
-    if word.is_empty() {
-        Some(0.0)
-    } else {
-        strtod(word.trim_ascii_start())
-    }
+    if word.is_empty() { Some(0.0) } else { strtod(word.trim_ascii_start()) }
 }
 
 /// The whole text as C's `strtod` reads it, except NaN.
 fn strtod(word: &[u8]) -> Option<f64> {
-    let text = std::str::from_utf8(word)
-        .ok()
-        .filter(|text| text.len() <= FLOAT_BYTES_MAX)?;
+    let text = std::str::from_utf8(word).ok().filter(|text| text.len() <= FLOAT_BYTES_MAX)?;
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     match unsigned.strip_prefix("0x").or_else(|| unsigned.strip_prefix("0X")) {
         Some(digits) => hexadecimal(digits).map(|value| if text.starts_with('-') { -value } else { value }),
@@ -102,11 +88,7 @@ pub fn format_general(value: f64, precision: usize) -> String {
         return value.to_string().to_lowercase();
     }
     if value.fract() == 0.0 && value.abs() < 10_f64.powi(precision as i32) {
-        return if value == 0.0 {
-            value.to_string()
-        } else {
-            (value as i64).to_string()
-        };
+        return if value == 0.0 { value.to_string() } else { (value as i64).to_string() };
     }
     let scientific = format!("{value:.places$e}");
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
@@ -120,11 +102,7 @@ pub fn format_general(value: f64, precision: usize) -> String {
 }
 
 fn trim_fraction(text: &str) -> &str {
-    if text.contains('.') {
-        text.trim_end_matches('0').trim_end_matches('.')
-    } else {
-        text
-    }
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
 /// The sum for INCRBYFLOAT and HINCRBYFLOAT, with at most 17 digits after the point. Redis adds in extended precision, so
@@ -171,10 +149,7 @@ mod tests {
     #[test]
     fn floats_of_any_length_are_added() {
         assert_eq!(add_floats(b"0.1", b"0.2").unwrap(), "0.3");
-        assert_eq!(
-            add_floats(b"0", b"0.0012345678901234567").unwrap(),
-            "0.00123456789012346"
-        );
+        assert_eq!(add_floats(b"0", b"0.0012345678901234567").unwrap(), "0.00123456789012346");
         assert_eq!(add_floats(b"1", b"inf"), Err(error::FLOAT_OVERFLOW));
     }
 

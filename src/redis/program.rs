@@ -133,11 +133,7 @@ impl Program {
         let mut reader = Reader::new(bytes);
         let from = &mut reader;
         take_format(from)?;
-        let protocol = if from.flag("protocol")? {
-            Protocol::Resp3
-        } else {
-            Protocol::Resp2
-        };
+        let protocol = if from.flag("protocol")? { Protocol::Resp3 } else { Protocol::Resp2 };
         let user = match from.flag("user")? {
             true => Some(User {
                 name: String::from_utf8_lossy(&take_string(from)?).into_owned(),
@@ -157,12 +153,7 @@ impl Program {
             let end = reader.take_if(|_| number == count).map_or(Ok(()), Reader::finish);
             Some(unit.and_then(|unit| end.map(|()| unit)))
         });
-        let head = Program {
-            protocol,
-            user,
-            scripts,
-            units: Vec::new(),
-        };
+        let head = Program { protocol, user, scripts, units: Vec::new() };
         Ok((head, units))
     }
 }
@@ -248,10 +239,7 @@ fn put_unit(unit: &Unit, out: &mut Writer<'_>) {
 fn take_unit(from: &mut Reader<'_>) -> Result<Unit, DecodeError> {
     let db = from.u8("database")?;
     if db >= database::COUNT {
-        return Err(DecodeError::Unknown {
-            field: "database",
-            byte: db,
-        });
+        return Err(DecodeError::Unknown { field: "database", byte: db });
     }
     let body = match from.u8("unit")? {
         UNIT_COMMAND => Body::Command(take_strings(from)?),
@@ -309,28 +297,12 @@ mod tests {
     #[test]
     fn programs_and_outcomes_are_decoded_as_encoded() {
         let words = vec![Bytes::from("GET"), Bytes::new()];
-        let transaction = Body::Transaction {
-            watched: vec![("k".into(), 7)],
-            commands: vec![words.clone(); 2],
-        };
+        let transaction = Body::Transaction { watched: vec![("k".into(), 7)], commands: vec![words.clone(); 2] };
         let program = Program {
             protocol: Protocol::Resp3,
-            user: Some(User {
-                name: "app".into(),
-                readable: vec!["a/".into()],
-                writable: vec![Bytes::new()],
-            }),
+            user: Some(User { name: "app".into(), readable: vec!["a/".into()], writable: vec![Bytes::new()] }),
             scripts: vec![("hash".into(), "return 1".into())],
-            units: vec![
-                Unit {
-                    db: 15,
-                    body: Body::Command(words.clone()),
-                },
-                Unit {
-                    db: 0,
-                    body: transaction,
-                },
-            ],
+            units: vec![Unit { db: 15, body: Body::Command(words.clone()) }, Unit { db: 0, body: transaction }],
         };
         let bytes = program.encode();
         assert_eq!(Program::decode(&bytes), Ok(program));
@@ -348,10 +320,7 @@ mod tests {
             Outcome::NeedsScript("hash".into()),
         ];
         let bytes = Bytes::from(Outcome::encode_all(&outcomes));
-        assert_eq!(
-            bytes.len(),
-            1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>()
-        );
+        assert_eq!(bytes.len(), 1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>());
         assert_eq!(Outcome::decode_all(&bytes), Ok(outcomes));
     }
 }

@@ -83,14 +83,7 @@ pub struct NamedKey<'a> {
 
 /// A row.
 pub const fn spec(name: &'static str, arity: i8, flags: u8, keys: Keys, run: Run, summary: &'static str) -> Spec {
-    Spec {
-        name,
-        arity,
-        flags,
-        keys,
-        summary,
-        run,
-    }
+    Spec { name, arity, flags, keys, summary, run }
 }
 
 /// A row with the first bytes of its name as a number, which makes the search cheap.
@@ -103,11 +96,7 @@ struct Indexed {
 static SORTED: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut rows = Vec::new();
     for (group, specs) in FAMILIES {
-        let indexed = |spec: &'static Spec| Indexed {
-            prefix: prefix(spec.name.as_bytes()),
-            group,
-            spec,
-        };
+        let indexed = |spec: &'static Spec| Indexed { prefix: prefix(spec.name.as_bytes()), group, spec };
         rows.extend(specs.iter().map(indexed));
     }
     rows.sort_by_key(|row| row.spec.name);
@@ -149,11 +138,7 @@ pub fn by_name(name: &[u8]) -> Option<&'static Spec> {
 /// The name in lower case, if `name` is a command with subcommands.
 pub fn container(name: &[u8]) -> Option<&'static str> {
     let wanted = prefix(&[name.get(..16).unwrap_or(name), b"|"].concat());
-    let (container, _) = SORTED
-        .get(SORTED.partition_point(|row| row.prefix < wanted))?
-        .spec
-        .name
-        .split_once('|')?;
+    let (container, _) = SORTED.get(SORTED.partition_point(|row| row.prefix < wanted))?.spec.name.split_once('|')?;
     container.as_bytes().eq_ignore_ascii_case(name).then_some(container)
 }
 
@@ -189,23 +174,11 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("Redis functions (use EVAL)", "fcall fcall_ro function"),
     ("Redis modules", "module"),
     ("swapping databases, which are key prefixes", "swapdb"),
-    (
-        "MIGRATE (use DUMP and RESTORE, or synod export)",
-        "migrate restore-asking",
-    ),
+    ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate restore-asking"),
     ("Redis ACLs (use the users file)", "acl"),
-    (
-        "Redis persistence (every write is on disk; use synod backup)",
-        "bgrewriteaof bgsave lastsave save",
-    ),
-    (
-        "Redis replication (use synod backup or synod export)",
-        "failover psync replconf replicaof slaveof sync",
-    ),
-    (
-        "the diagnostics of Redis (use INFO, or the metrics)",
-        "debug latency monitor slowlog",
-    ),
+    ("Redis persistence (every write is on disk; use synod backup)", "bgrewriteaof bgsave lastsave save"),
+    ("Redis replication (use synod backup or synod export)", "failover psync replconf replicaof slaveof sync"),
+    ("the diagnostics of Redis (use INFO, or the metrics)", "debug latency monitor slowlog"),
     ("stopping a node by command (send it SIGTERM)", "shutdown"),
 ];
 
@@ -214,9 +187,7 @@ fn unknown(words: &[Bytes]) -> Error {
     for (feature, commands) in UNSUPPORTED {
         if let Some(command) = commands.split(' ').find(|command| is(name, command)) {
             // Clients that probe for a feature look for the beginning of this text.
-            return Error::new(format!(
-                "ERR unknown command '{command}': Synod does not support {feature}"
-            ));
+            return Error::new(format!("ERR unknown command '{command}': Synod does not support {feature}"));
         }
     }
     Error::unknown_command(words)
@@ -262,10 +233,9 @@ impl Spec {
     pub fn key_positions(&self) -> ((i8, i8, i8), bool) {
         match self.keys {
             Keys::Range(first, last, step) => ((first, last, step), false),
-            Keys::Into { target, first, last } => (
-                (target.min(first), if last < 0 { last } else { target.max(last) }, 1),
-                false,
-            ),
+            Keys::Into { target, first, last } => {
+                ((target.min(first), if last < 0 { last } else { target.max(last) }, 1), false)
+            }
             Keys::IntoCounted | Keys::Sort => ((1, 1, 1), true),
             Keys::Counted(_) | Keys::Streams => ((0, 0, 0), true),
         }
@@ -274,28 +244,20 @@ impl Spec {
     /// The keys that a request with this row names. If its arguments are invalid, some may be missing.
     pub fn keys<'a>(&self, words: &'a [Bytes]) -> Vec<NamedKey<'a>> {
         let place = |at: i8| {
-            if at < 0 {
-                words.len().saturating_add_signed(at.into())
-            } else {
-                at as usize
-            }
+            if at < 0 { words.len().saturating_add_signed(at.into()) } else { at as usize }
         };
         let between = |first: i8, last: i8| words.get(place(first)..=place(last)).unwrap_or_default();
         let counted = |at: i8| {
-            let count = words
-                .get(place(at))
-                .and_then(|count| usize::try_from(number::parse(count)?).ok());
-            count
-                .and_then(|count| words.get(place(at) + 1..)?.get(..count))
-                .unwrap_or_default()
+            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count)?).ok());
+            count.and_then(|count| words.get(place(at) + 1..)?.get(..count)).unwrap_or_default()
         };
         let named = |keys: &'a [Bytes], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
         let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
         match self.keys {
             Keys::Range(0, ..) => Vec::new(),
-            Keys::Range(first, last, step) => named(between(first, last), self.is_write())
-                .step_by(step as usize)
-                .collect(),
+            Keys::Range(first, last, step) => {
+                named(between(first, last), self.is_write()).step_by(step as usize).collect()
+            }
             Keys::Counted(at) => named(counted(at), self.is_write()).collect(),
             Keys::Into { target, first, last } => copied(between(target, target), between(first, last)),
             Keys::IntoCounted => copied(between(1, 1), counted(2)),
@@ -313,13 +275,7 @@ impl Spec {
     /// The value of BLOCK in a request of XREAD or XREADGROUP.
     pub fn block_option<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
         let options = (self.keys == Keys::Streams).then_some(words)?;
-        option_values(
-            options,
-            1,
-            "block",
-            &[("group", 2), ("count", 1), ("streams", words.len())],
-        )
-        .first()
+        option_values(options, 1, "block", &[("group", 2), ("count", 1), ("streams", words.len())]).first()
     }
 
     /// How long a request may wait for a change of its [`Spec::keys`]; `None`: without limit. This is meaningful once
@@ -330,9 +286,7 @@ impl Spec {
             Keys::Counted(_) => timeout_ms(words.get(1)?).ok(),
             _ => timeout_ms(words.last()?).ok(),
         };
-        milliseconds
-            .filter(|ms| *ms > 0)
-            .map(|ms| Duration::from_millis(ms as u64))
+        milliseconds.filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms as u64))
     }
 }
 
@@ -342,10 +296,7 @@ fn option_values<'a>(words: &'a [Bytes], mut from: usize, option: &str, others: 
         if is(word, option) {
             return &words[from + 1..];
         }
-        from += 1 + others
-            .iter()
-            .find(|(name, _)| is(word, name))
-            .map_or(0, |(_, values)| *values);
+        from += 1 + others.iter().find(|(name, _)| is(word, name)).map_or(0, |(_, values)| *values);
     }
     &[]
 }

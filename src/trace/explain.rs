@@ -26,11 +26,7 @@ struct Refusal {
 }
 
 const REFUSALS: &[Refusal] = &[
-    refusal(
-        "not_leader",
-        "the node to which it was forwarded no longer led",
-        "Try again: a leader is found by then.",
-    ),
+    refusal("not_leader", "the node to which it was forwarded no longer led", "Try again: a leader is found by then."),
     refusal(
         "no_leader",
         "the node knew no leader",
@@ -41,47 +37,23 @@ const REFUSALS: &[Refusal] = &[
         "the node reached no majority of the nodes",
         "Try another node, start the missing ones, or repair the network.",
     ),
-    refusal(
-        "wrong_type",
-        "its key holds a Redis collection, not a string",
-        "Read it with a Redis client.",
-    ),
-    refusal(
-        "not_founded",
-        "the cluster waits for nodes that have never been up",
-        "Start every listed node once.",
-    ),
+    refusal("wrong_type", "its key holds a Redis collection, not a string", "Read it with a Redis client."),
+    refusal("not_founded", "the cluster waits for nodes that have never been up", "Start every listed node once."),
     refusal(
         "busy",
         "a queue was full, the leader was not ready for it, or it reached the leader too late",
         "Wait a moment and try again, or use fewer clients.",
     ),
-    refusal(
-        "too_large",
-        "a key, a value or the request is above its limit",
-        "Send less at once.",
-    ),
+    refusal("too_large", "a key, a value or the request is above its limit", "Send less at once."),
     refusal("bad_request", "the request makes no sense", "Correct it."),
-    refusal(
-        "session_expired",
-        "the session of the client had ended",
-        "Try again with a new session.",
-    ),
-    refusal(
-        "number_forgotten",
-        "its number is below what the client still waits for",
-        "Try again under a new number.",
-    ),
+    refusal("session_expired", "the session of the client had ended", "Try again with a new session."),
+    refusal("number_forgotten", "its number is below what the client still waits for", "Try again under a new number."),
     refusal(
         "expired",
         "its deadline passed before it was proposed",
         "Try again, with a later deadline if the cluster is slow.",
     ),
-    refusal(
-        "no_space",
-        "the disks of a majority are nearly full",
-        "Make room on them, or delete keys.",
-    ),
+    refusal("no_space", "the disks of a majority are nearly full", "Make room on them, or delete keys."),
     refusal("shutting_down", "the node was shutting down", "Try another node."),
     refusal(
         "not_caught_up",
@@ -98,31 +70,15 @@ const REFUSALS: &[Refusal] = &[
         "the cluster does not use the version of the protocol that has this request",
         "Finish the upgrade.",
     ),
-    refusal(
-        "too_late",
-        "the time until which it could run had passed",
-        "Try again: it has not run, and never will.",
-    ),
-    refusal(
-        "number_reused",
-        "the client has used its number for another write",
-        "Use a new number for each write.",
-    ),
+    refusal("too_late", "the time until which it could run had passed", "Try again: it has not run, and never will."),
+    refusal("number_reused", "the client has used its number for another write", "Use a new number for each write."),
     refusal(
         "too_early",
         "the time until which it could run is too far from the leader's clock",
         "Let the client read the time of the cluster again.",
     ),
-    refusal(
-        "forbidden",
-        "the user may not do that",
-        "Ask an admin for the right to the key.",
-    ),
-    refusal(
-        "refused",
-        "the members or the leader could not be changed in that way",
-        "Check `synod members`.",
-    ),
+    refusal("forbidden", "the user may not do that", "Ask an admin for the right to the key."),
+    refusal("refused", "the members or the leader could not be changed in that way", "Check `synod members`."),
 ];
 
 /// Outcomes that leave open whether a write takes effect.
@@ -163,9 +119,7 @@ pub fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
     if let Some(refusal) = REFUSALS.iter().find(|refusal| refusal.code == code) {
         lines.push(format!("Nothing was done, because {}. {}", refusal.why, refusal.next));
     } else if let Some((_, why)) = UNKNOWN.iter().find(|(unknown, _)| *unknown == code) {
-        lines.push(format!(
-            "Its outcome is unknown: {why}. It may have taken effect, or may yet."
-        ));
+        lines.push(format!("Its outcome is unknown: {why}. It may have taken effect, or may yet."));
         lines.push(
             "What is safe now: read the key, or let `synod settle TOKEN` decide the write, with the token that the command \
              showed. A client that repeats it under the same number does it once."
@@ -188,18 +142,10 @@ fn nothing_known(trace: &Trace, key: Option<&[u8]>) -> String {
         Some(age) => format!("The oldest that the nodes remember arrived {} ago.", short_time(age)),
         None => "The nodes remember none since their start.".into(),
     };
-    let silent: Vec<String> = trace
-        .nodes
-        .iter()
-        .filter(|node| node.problem.is_some())
-        .map(name_of)
-        .collect();
+    let silent: Vec<String> = trace.nodes.iter().filter(|node| node.problem.is_some()).map(name_of).collect();
     match &silent[..] {
         [] => format!("{what} is in the trace. {reach}"),
-        _ => format!(
-            "{what} is in the trace, but {} did not answer. {reach}",
-            silent.join(" and ")
-        ),
+        _ => format!("{what} is in the trace, but {} did not answer. {reach}", silent.join(" and ")),
     }
 }
 
@@ -215,43 +161,30 @@ impl Explainer<'_> {
 
     fn when(&self, node: NodeId, what: Stage) -> Option<Micros> {
         let mut steps = self.request.steps.iter();
-        steps
-            .find(|step| step.node == node && step.what == what)
-            .map(|step| step.at_us)
+        steps.find(|step| step.node == node && step.what == what).map(|step| step.at_us)
     }
 
     /// The node that proposed it, and when.
     fn leader(&self) -> Option<(NodeId, Micros)> {
         let mut steps = self.request.steps.iter();
-        steps
-            .find(|step| step.what == Stage::AcceptSent)
-            .map(|step| (step.node, step.at_us))
+        steps.find(|step| step.what == Stage::AcceptSent).map(|step| (step.node, step.at_us))
     }
 
     fn summary(&self) -> String {
         let Request { node, op, took_us, .. } = self.request;
-        let key = self
-            .request
-            .key
-            .as_ref()
-            .map_or(String::new(), |key| format!(" {}", quote(key)));
+        let key = self.request.key.as_ref().map_or(String::new(), |key| format!(" {}", quote(key)));
         let more = match self.request.keys {
             0 | 1 => String::new(),
             keys => format!(" (and {} more)", keys - 1),
         };
         let age = short_time(self.trace.now_us - self.request.at_us);
         let took = short_time(*took_us as Micros);
-        let times = self
-            .node(*node)
-            .map(|node| if is_read(op) { node.read_us } else { node.write_us });
+        let times = self.node(*node).map(|node| if is_read(op) { node.read_us } else { node.write_us });
         let usual = times.and_then(|times| times.p50).map_or(String::new(), |usual| {
             let kind = if is_read(op) { "reads" } else { "writes" };
             format!("; the median of {kind} there is {}", short_time(usual as Micros))
         });
-        format!(
-            "{op}{key}{more} reached node {} {age} ago, and was answered after {took}{usual}.",
-            node.0
-        )
+        format!("{op}{key}{more} reached node {} {age} ago, and was answered after {took}{usual}.", node.0)
     }
 
     /// The attempts of the client before this one.
@@ -279,10 +212,7 @@ impl Explainer<'_> {
         match count {
             0 => None,
             1 => Some(format!("An attempt {waited} earlier ended as {}.", codes.join(", "))),
-            _ => Some(format!(
-                "{count} attempts in the {waited} before ended as {}.",
-                codes.join(", ")
-            )),
+            _ => Some(format!("{count} attempts in the {waited} before ended as {}.", codes.join(", "))),
         }
     }
 
@@ -308,15 +238,9 @@ impl Explainer<'_> {
         let Some(voters) = status["voters"].as_array() else {
             return Some(self.trace.nodes.len());
         };
-        let slot = self
-            .trace
-            .slots
-            .iter()
-            .find(|slot| Some(slot.slot) == self.request.slot);
+        let slot = self.trace.slots.iter().find(|slot| Some(slot.slot) == self.request.slot);
         let config = slot.and_then(|slot| slot.ballot).map(|ballot| ballot.config());
-        config
-            .is_none_or(|config| status["config"] == config)
-            .then_some(voters.len())
+        config.is_none_or(|config| status["config"] == config).then_some(voters.len())
     }
 
     /// The vote that completed the majority.
@@ -328,10 +252,7 @@ impl Explainer<'_> {
         let (leader, proposed_us) = self.leader()?;
         let (chosen_us, last) = self.decisive()?;
         let (all, needed) = (self.voters()?, self.voters()? / 2 + 1);
-        let slot = self
-            .request
-            .slot
-            .map_or(String::new(), |slot| format!(" in slot {slot}"));
+        let slot = self.request.slot.map_or(String::new(), |slot| format!(" in slot {slot}"));
         let proposed = short_time(proposed_us - self.request.at_us);
         let chosen = short_time(chosen_us - proposed_us);
         let by = match leader == last {
@@ -351,16 +272,10 @@ impl Explainer<'_> {
         let mut part = |from: Option<Micros>, to: Option<Micros>, text: &dyn Fn(String) -> String| {
             if let Some((from_us, to_us)) = from.zip(to) {
                 let took_us = to_us - from_us;
-                parts.push(Part {
-                    from_us,
-                    took_us,
-                    text: text(short_time(took_us)),
-                });
+                parts.push(Part { from_us, took_us, text: text(short_time(took_us)) });
             }
         };
-        let Request {
-            node, at_us, took_us, ..
-        } = self.request;
+        let Request { node, at_us, took_us, .. } = self.request;
         let answered_us = at_us + *took_us as Micros;
         let (Some((leader, proposed_us)), Some((chosen_us, voter))) = (self.leader(), self.decisive()) else {
             return parts;
@@ -385,14 +300,9 @@ impl Explainer<'_> {
             ] {
                 let times = sent_us.zip(received_us);
                 let unread_us = times.and_then(|times| self.unread_since(from, to, times));
-                part(sent_us, unread_us.or(received_us), &|took| {
-                    self.way(kind, from, to, &took)
-                });
+                part(sent_us, unread_us.or(received_us), &|took| self.way(kind, from, to, &took));
                 part(unread_us, received_us, &|took| {
-                    format!(
-                        "{kind} waited {took} for the disk of node {}, which was blocked in a sync.",
-                        to.0
-                    )
+                    format!("{kind} waited {took} for the disk of node {}, which was blocked in a sync.", to.0)
                 });
             }
         }
@@ -426,18 +336,13 @@ impl Explainer<'_> {
 
     fn sync(&self, node: NodeId, took: &str) -> String {
         let usual = self.node(node).and_then(|node| node.sync_us.p50);
-        let usual = usual.map_or(String::new(), |usual| {
-            format!(", its median is {}", short_time(usual as Micros))
-        });
+        let usual = usual.map_or(String::new(), |usual| format!(", its median is {}", short_time(usual as Micros)));
         format!("Node {} took {took} to sync{usual}.", node.0)
     }
 
     fn way(&self, kind: &str, from: NodeId, to: NodeId, took: &str) -> String {
         let usual = self.round_trip_us(from, to).map_or(String::new(), |usual| {
-            format!(
-                "; the fastest messages between them need {} there and back",
-                short_time(usual)
-            )
+            format!("; the fastest messages between them need {} there and back", short_time(usual))
         });
         format!("{kind} took {took} from node {} to node {}{usual}.", from.0, to.0)
     }
@@ -469,14 +374,9 @@ impl Explainer<'_> {
         let about_it = self.trace.messages.iter().filter(|message| {
             message.state == Delivery::Lost && message.slot.is_some() && message.slot == self.request.slot
         });
-        for message in about_it
-            .filter(|message| message.kind == "ACCEPT" || message.kind == "ACCEPTED")
-            .take(STEPS_MAX)
+        for message in about_it.filter(|message| message.kind == "ACCEPT" || message.kind == "ACCEPTED").take(STEPS_MAX)
         {
-            let reason = message
-                .reason
-                .as_ref()
-                .map_or(String::new(), |reason| format!(": {reason}"));
+            let reason = message.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
             lines.push(format!(
                 "{} from node {} to node {} was lost{reason}.",
                 message.kind, message.from.0, message.to.0
@@ -492,11 +392,7 @@ impl Explainer<'_> {
                 format!("Node {} was busy with a sync of {took} at that time.", sync.node.0)
             }));
         }
-        let notes = self
-            .trace
-            .notes
-            .iter()
-            .filter(|note| (from_us..=to_us).contains(&note.at_us));
+        let notes = self.trace.notes.iter().filter(|note| (from_us..=to_us).contains(&note.at_us));
         lines.extend(notes.take(STEPS_MAX).map(|note| {
             let after = short_time(note.at_us - from_us);
             format!("After {after}, node {} reported: {}.", note.node.0, note.text)
@@ -519,11 +415,7 @@ pub fn short_time(us: Micros) -> String {
         ..7200e6 => (us / 60e6, "min"),
         _ => (us / 3600e6, "h"),
     };
-    let rounded = if value < 9.95 {
-        (value * 10.0).round() / 10.0
-    } else {
-        value.round()
-    };
+    let rounded = if value < 9.95 { (value * 10.0).round() / 10.0 } else { value.round() };
     format!("{rounded} {unit}")
 }
 

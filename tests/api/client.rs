@@ -78,11 +78,7 @@ impl<'a> Api<'a> {
         let fields: BTreeMap<String, String> = lines.filter_map(field).collect();
         let mut received = vec![0; fields.get("content-length").map_or(0, |bytes| bytes.parse().unwrap())];
         self.stream.read_exact(&mut received).unwrap();
-        let response = Response {
-            status,
-            headers: fields,
-            body: received,
-        };
+        let response = Response { status, headers: fields, body: received };
         self.document.check((line, headers, body), &response);
         response
     }

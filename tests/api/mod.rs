@@ -22,10 +22,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     let api = &mut connect();
     keys(api);
     assert_eq!(api.get("/v1/openapi.json").ok(), document.root);
-    assert_eq!(
-        api.get("/v1").ok()["readable"],
-        json!([{ "prefix": "", "write": true }])
-    );
+    assert_eq!(api.get("/v1").ok()["readable"], json!([{ "prefix": "", "write": true }]));
     conditions(api);
     collections(api, &cluster);
     lists(api);
@@ -33,17 +30,10 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     leases(api);
     watches(api, connect);
     assert_eq!(document.unseen(), [""; 0]);
-    let absolute = http_get(
-        cluster.debug_address(1),
-        "http://localhost/v1/keys/color?raw",
-        "localhost",
-    );
+    let absolute = http_get(cluster.debug_address(1), "http://localhost/v1/keys/color?raw", "localhost");
     assert_eq!(absolute, (200, "red".into()));
     // The web UI finds it at its own origin, and load balancers find a health check.
-    assert_eq!(
-        http_get(cluster.debug_address(1), "/v1/keys/color?raw", "localhost").1,
-        "red"
-    );
+    assert_eq!(http_get(cluster.debug_address(1), "/v1/keys/color?raw", "localhost").1, "red");
     assert_eq!(http_get(cluster.api_address(1), "/readyz", "localhost").0, 200);
 }
 
@@ -59,10 +49,7 @@ fn keys(api: &mut Api<'_>) {
 
     api.put("/v1/keys/%FF/a+b%20c", b"\xff<html>").ok();
     let binary = api.get("/v1/keys/%ff%2Fa%2Bb%20c").ok();
-    assert_eq!(
-        [&binary["key_base64"], &binary["value_base64"]],
-        ["/y9hK2IgYw==", "/zxodG1sPg=="]
-    );
+    assert_eq!([&binary["key_base64"], &binary["value_base64"]], ["/y9hK2IgYw==", "/zxodG1sPg=="]);
     let raw = api.get("/v1/keys/%FF/a+b%20c?raw");
     assert_eq!(raw.body, b"\xff<html>");
     assert_eq!(raw.headers["content-type"], "application/octet-stream");
@@ -71,15 +58,9 @@ fn keys(api: &mut Api<'_>) {
     api.put("/v1/keys/brief?keep_ttl", vec![0; 1 << 20]).ok();
     assert!(api.get("/v1/keys/brief").ok()["ttl_ms"].as_u64().unwrap() > 500_000);
     assert_eq!(api.put("/v1/keys/brief?ttl_ms=0", "").error(), "400 bad_request");
-    assert_eq!(
-        api.put(&format!("/v1/keys/{}", "k".repeat(1025)), "").error(),
-        "413 too_large"
-    );
+    assert_eq!(api.put(&format!("/v1/keys/{}", "k".repeat(1025)), "").error(), "413 too_large");
     let mut delete = |headers| api.send("DELETE /v1/keys/brief", headers, "");
-    assert_eq!(
-        delete(&["Idempotency-Key: d"]).ok(),
-        delete(&["Idempotency-Key: d"]).ok()
-    );
+    assert_eq!(delete(&["Idempotency-Key: d"]).ok(), delete(&["Idempotency-Key: d"]).ok());
     assert_eq!(delete(&[]).error(), "404 not_found");
 }
 
@@ -106,23 +87,14 @@ fn conditions(api: &mut Api<'_>) {
     }
     let txn =
         json!({ "if": [{ "key": "zero", "version": 0 }], "then": [{ "op": "put", "key": "zero", "value": "v" }] });
-    assert_eq!(
-        [(); 2].map(|()| api.post("/v1/txn", &[], &txn).ok()["held"].take()),
-        [true, false]
-    );
+    assert_eq!([(); 2].map(|()| api.post("/v1/txn", &[], &txn).ok()["held"].take()), [true, false]);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
-    assert_eq!(
-        [(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status),
-        [200, 412]
-    );
+    assert_eq!([(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status), [200, 412]);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
     let mut changed_tag = |line: &str, name: &str| api.send(line, &[&format!("{name}: \"1-gzip, a\"")], "");
     assert!(changed_tag("GET /v1/keys/color", "If-None-Match").headers["date"].ends_with(" GMT"));
     assert_eq!(changed_tag("GET /v1/keys/color", "If-None-Match").status, 200);
-    assert_eq!(
-        changed_tag("PUT /v1/keys/color", "If-Match").error(),
-        "412 precondition_failed"
-    );
+    assert_eq!(changed_tag("PUT /v1/keys/color", "If-Match").error(), "412 precondition_failed");
     let mut create = |value| api.send("PUT /v1/keys/new", &["If-None-Match: *", "Idempotency-Key: c"], value);
     assert_eq!(create("a").ok(), create("a").ok());
     assert_eq!(create("b").error(), "422 idempotency_key_reused");
@@ -132,10 +104,7 @@ fn collections(api: &mut Api<'_>, cluster: &TestCluster) {
     let mut redis = TcpStream::connect(cluster.redis_address(1)).unwrap();
     redis.write_all(b"RPUSH jobs a\r\n").unwrap();
     redis.read_exact(&mut [0; 4]).unwrap();
-    for shown in [
-        &api.get("/v1/keys/jobs").ok(),
-        &api.get("/v1/keys?prefix=j").ok()["entries"][0],
-    ] {
+    for shown in [&api.get("/v1/keys/jobs").ok(), &api.get("/v1/keys?prefix=j").ok()["entries"][0]] {
         assert_eq!((&shown["type"], shown.get("value")), (&json!("list"), None));
     }
     assert_eq!(api.get("/v1/keys/jobs?raw").error(), "409 wrong_type");
@@ -150,12 +119,7 @@ fn pages(api: &mut Api<'_>, query: &str, bound: &str) -> Vec<String> {
             let items = page[list].as_array().into_iter().flatten();
             items.map(move |item| item[name].as_str().unwrap())
         };
-        pages.push(
-            all("entries", "key")
-                .chain(all("prefixes", "prefix"))
-                .collect::<Vec<_>>()
-                .join(" "),
-        );
+        pages.push(all("entries", "key").chain(all("prefixes", "prefix")).collect::<Vec<_>>().join(" "));
         next = page["next"].as_str().map(String::from);
     }
     pages
@@ -165,33 +129,21 @@ fn lists(api: &mut Api<'_>) {
     let many = (0..100).map(|number| format!("t/b/{number}"));
     let keys = many.chain(["t/a", "t/c/d/e", "t/c/f", "t/g", "t/h/"].map(String::from));
     let puts = keys.map(|key| json!({ "op": "put", "key": key, "value": "v", "ttl_ms": 600_000 }));
-    api.post("/v1/txn", &[], &json!({ "then": puts.collect::<Value>() }))
-        .ok();
+    api.post("/v1/txn", &[], &json!({ "then": puts.collect::<Value>() })).ok();
     for (query, bound, expected) in [
         ("prefix=t/&delimiter=/", "start", &["t/a t/g t/b/ t/c/ t/h/"][..]),
-        (
-            "prefix=t/&delimiter=/&limit=2",
-            "start",
-            &["t/a t/b/", "t/g t/c/", "t/h/"],
-        ),
+        ("prefix=t/&delimiter=/&limit=2", "start", &["t/a t/b/", "t/g t/c/", "t/h/"]),
         ("prefix=t/c/&delimiter=/&keys_only", "start", &["t/c/f t/c/d/"]),
         ("prefix=t/b&delimiter=/&stale", "start", &["t/b/"]),
         ("prefix=t/c&limit=1", "start", &["t/c/d/e", "t/c/f"]),
-        (
-            "prefix=t/&start=t/c&limit=3&reverse",
-            "end",
-            &["t/h/ t/g t/c/f", "t/c/d/e"],
-        ),
+        ("prefix=t/&start=t/c&limit=3&reverse", "end", &["t/h/ t/g t/c/f", "t/c/d/e"]),
         ("prefix=t/&end=s", "start", &[""]),
     ] {
         assert_eq!(pages(api, query, bound), expected, "{query}");
     }
     assert_eq!(api.get("/v1/keys?prefix=t/&count_only").ok()["count"], 105);
     assert_eq!(api.get("/v1/keys?prefix=t/a").ok()["entries"][0]["value"], "v");
-    assert_eq!(
-        api.get("/v1/keys?prefix=t/a&keys_only").ok()["entries"][0].get("value"),
-        None
-    );
+    assert_eq!(api.get("/v1/keys?prefix=t/a&keys_only").ok()["entries"][0].get("value"), None);
 }
 
 fn transactions(api: &mut Api<'_>) {
@@ -215,25 +167,16 @@ fn transactions(api: &mut Api<'_>) {
     assert_eq!((&first["held"], &first["answers"]), (&json!(true), &answers));
     assert_eq!(api.post("/v1/txn", &["Idempotency-Key: \"sale\""], &sale).ok(), first);
     let second = api.post("/v1/txn", &[], &sale).ok();
-    assert_eq!(
-        (&second["held"], &second["answers"][0]["value"]),
-        (&json!(false), &json!("0"))
-    );
+    assert_eq!((&second["held"], &second["answers"][0]["value"]), (&json!(false), &json!("0")));
 }
 
 fn leases(api: &mut Api<'_>) {
-    let mut grant = |headers| {
-        api.post("/v1/leases", headers, &json!({ "ttl_ms": 600_000, "prefix": "svc/" }))
-            .ok()
-    };
+    let mut grant = |headers| api.post("/v1/leases", headers, &json!({ "ttl_ms": 600_000, "prefix": "svc/" })).ok();
     let (first, other) = (grant(&["Idempotency-Key: g"]), grant(&[]));
     assert_eq!(grant(&["Idempotency-Key: g"]), first);
     let (id, other) = (first["id"].as_str().unwrap(), other["id"].as_str().unwrap());
     let page = api.get("/v1/leases?prefix=svc/&start=a&limit=1").ok();
-    assert_eq!(
-        [&page["leases"][0]["id"], &page["next"]],
-        [id.min(other), id.max(other)]
-    );
+    assert_eq!([&page["leases"][0]["id"], &page["next"]], [id.min(other), id.max(other)]);
 
     api.put(&format!("/v1/keys/svc/a?lease={id}"), "10.0.0.7").ok();
     assert_eq!(api.get("/v1/keys/svc/a").ok()["lease"], id);
@@ -248,26 +191,11 @@ fn leases(api: &mut Api<'_>) {
     assert_eq!(rest["key_count"], 1024);
     assert_eq!(rest["keys"].as_array().unwrap().last().unwrap()["key"], "svc/a");
 
-    assert_eq!(
-        api.send(&format!("PUT {path}"), &["Idempotency-Key: k"], "").ok()["ttl_ms"],
-        600_000
-    );
-    assert_eq!(
-        api.send(&format!("DELETE {path}"), &["Idempotency-Key: r"], "").ok()["key_count"],
-        1024
-    );
+    assert_eq!(api.send(&format!("PUT {path}"), &["Idempotency-Key: k"], "").ok()["ttl_ms"], 600_000);
+    assert_eq!(api.send(&format!("DELETE {path}"), &["Idempotency-Key: r"], "").ok()["key_count"], 1024);
     assert_eq!(api.get("/v1/keys/svc/a").error(), "404 not_found");
-    for line in [
-        "GET /v1/leases/",
-        "PUT /v1/leases/",
-        "DELETE /v1/leases/",
-        "PUT /v1/keys/k?lease=",
-    ] {
-        assert_eq!(
-            api.send(&format!("{line}{id}"), &[], "").error(),
-            "404 no_lease",
-            "{line}"
-        );
+    for line in ["GET /v1/leases/", "PUT /v1/leases/", "DELETE /v1/leases/", "PUT /v1/keys/k?lease="] {
+        assert_eq!(api.send(&format!("{line}{id}"), &[], "").error(), "404 no_lease", "{line}");
     }
 }
 
@@ -278,9 +206,7 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
         json!({ "op": "put", "key": "w/a", "value": "\n\nevent: end" }),
         json!({ "op": "put", "key": "w/b", "value": "" }),
     ];
-    let first = api.post("/v1/txn", &[], &json!({ "then": both })).ok()["revision"]
-        .as_u64()
-        .unwrap();
+    let first = api.post("/v1/txn", &[], &json!({ "then": both })).ok()["revision"].as_u64().unwrap();
     api.send("DELETE /v1/keys/w/a", &[], "").ok();
     let written = json!([
         { "change": "put", "key": "w/a", "value": "\n\nevent: end" }, { "change": "put", "key": "w/b", "value": "" },
@@ -289,11 +215,7 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     assert_eq!(watch.changes(2), [(first, written), deleted.clone()]);
 
     let mut resumed = connect();
-    resumed.send(
-        "GET /v1/watch?prefix=w/&after=1",
-        &[&format!("Last-Event-ID: {first}")],
-        "",
-    );
+    resumed.send("GET /v1/watch?prefix=w/&after=1", &[&format!("Last-Event-ID: {first}")], "");
     assert_eq!(resumed.changes(1), [deleted]);
     let mut one = connect();
     one.get(&format!("/v1/watch?key=w/b&keys_only&after={}", first - 1));
@@ -324,11 +246,7 @@ fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
     let old = cluster.wait_for_leader();
     let add = |api: &mut Api<'_>, key: &str| {
         let header = format!("Idempotency-Key: {key}");
-        api.post(
-            "/v1/txn",
-            &[&header],
-            &json!({ "then": [{ "op": "incr", "key": "n" }] }),
-        )
+        api.post("/v1/txn", &[&header], &json!({ "then": [{ "op": "incr", "key": "n" }] }))
     };
     let served = |api: &mut Api<'_>, key: &str| {
         let mut tries = std::iter::repeat_with(|| add(api, key)).take(10);
@@ -343,20 +261,15 @@ fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
     assert_eq!(served(&mut api, "a"), first);
     let second = served(&mut api, "b");
     assert_eq!(second["answers"][0]["number"], 2);
-    watch.send(
-        "GET /v1/watch?key=n",
-        &[&format!("Last-Event-ID: {}", first["revision"])],
-        "",
-    );
+    watch.send("GET /v1/watch?key=n", &[&format!("Last-Event-ID: {}", first["revision"])], "");
     assert_eq!(watch.changes(1)[0].1[0]["value"], "2");
 
     // A leader that has proposed a write cannot deny it. Once it has stepped down, it proposes nothing.
     cluster.kill_node(follower);
     let outcomes = ["c", "d"].map(|key| {
         let response = add(&mut at_leader, key);
-        cluster.wait_for("it steps down", |nodes| {
-            nodes.status(leader).is_some_and(|status| status["role"] != "leader")
-        });
+        cluster
+            .wait_for("it steps down", |nodes| nodes.status(leader).is_some_and(|status| status["role"] != "leader"));
         (response.status, response.json()["outcome"].clone())
     });
     let (unknown, not_done) = ((504, json!("unknown")), (503, json!("not_done")));

@@ -16,29 +16,17 @@ pub(super) struct Document {
 
 impl Document {
     pub(super) fn new() -> Document {
-        Document {
-            root: serde_json::from_str(OPENAPI).unwrap(),
-            seen: RefCell::default(),
-        }
+        Document { root: serde_json::from_str(OPENAPI).unwrap(), seen: RefCell::default() }
     }
 
     /// The response must be a documented one. Unless it calls the request bad, that must be documented too.
     pub(super) fn check(&self, (line, headers, body): (&str, &[&str], &[u8]), response: &Response) {
         let (method, target) = line.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let fits = |template: &str| {
-            template
-                .split_once('{')
-                .map_or(template == path, |it| path.starts_with(it.0))
-        };
-        let (_, item) = entries(&self.root["paths"])
-            .find(|(template, _)| fits(template))
-            .expect(line);
+        let fits = |template: &str| template.split_once('{').map_or(template == path, |it| path.starts_with(it.0));
+        let (_, item) = entries(&self.root["paths"]).find(|(template, _)| fits(template)).expect(line);
         let operation = &item[method.to_lowercase()];
-        let (id, status) = (
-            operation["operationId"].as_str().expect(line),
-            response.status.to_string(),
-        );
+        let (id, status) = (operation["operationId"].as_str().expect(line), response.status.to_string());
         let has_own = operation["responses"].get(&status).is_some();
         let described = self.resolve(&operation["responses"][if has_own { status.as_str() } else { "default" }]);
         assert!(
@@ -61,10 +49,7 @@ impl Document {
         }
         let parameters = query.split('&').filter_map(|part| part.split('=').next());
         let headers = headers.iter().filter_map(|header| header.split(':').next());
-        for name in parameters
-            .chain(headers)
-            .filter(|name| !matches!(*name, "" | "Content-Type"))
-        {
+        for name in parameters.chain(headers).filter(|name| !matches!(*name, "" | "Content-Type")) {
             assert!(self.parameters(operation).any(|known| known == name), "{line}: {name}");
             self.see(format!("{id} {name}"));
         }
@@ -88,9 +73,7 @@ impl Document {
         let mut all = Vec::new();
         for (_, operation) in entries(&self.root["paths"]).flat_map(|(_, item)| entries(item)) {
             let statuses = entries(&operation["responses"]).map(|(status, _)| status.as_str());
-            let names = statuses
-                .filter(|status| *status < "400")
-                .chain(self.parameters(operation));
+            let names = statuses.filter(|status| *status < "400").chain(self.parameters(operation));
             all.extend(names.map(|name| format!("{} {name}", operation["operationId"].as_str().unwrap())));
         }
         for (name, schema) in entries(&self.root["components"]["schemas"]) {
@@ -105,8 +88,7 @@ impl Document {
     fn parameters<'a>(&'a self, operation: &'a Value) -> impl Iterator<Item = &'a str> {
         let all = operation["parameters"].as_array().into_iter().flatten();
         let all = all.map(|parameter| self.resolve(parameter));
-        all.filter(|it| it["in"] != "path")
-            .map(|it| it["name"].as_str().unwrap())
+        all.filter(|it| it["in"] != "path").map(|it| it["name"].as_str().unwrap())
     }
 
     fn resolve<'a>(&'a self, value: &'a Value) -> &'a Value {
@@ -119,10 +101,7 @@ impl Document {
     }
 
     fn validate(&self, schema: &Value, value: &Value, at: &str) {
-        let at = schema["$ref"]
-            .as_str()
-            .and_then(|it| it.rsplit('/').next())
-            .unwrap_or(at);
+        let at = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next()).unwrap_or(at);
         let schema = self.resolve(schema);
         assert!(schema["type"].is_string(), "{at} has no schema");
         for (keyword, rule) in entries(schema) {

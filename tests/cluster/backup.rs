@@ -41,10 +41,7 @@ fn text(path: &Path) -> &str {
 
 /// The exit code and the error output.
 fn refusal(output: &Output) -> (Option<i32>, String) {
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-    )
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 fn backup(cluster: &TestCluster, file: &Path, more: &[&str]) -> Output {
@@ -61,9 +58,7 @@ fn backup_of(cluster: &TestCluster, file: &Path, more: &[&str]) -> Value {
 
 fn restore(file: &Path, directories: &[&Path]) -> Output {
     let mut words = vec!["restore", text(file)];
-    directories
-        .iter()
-        .for_each(|directory| words.extend(["--data-dir", text(directory)]));
+    directories.iter().for_each(|directory| words.extend(["--data-dir", text(directory)]));
     synod(&words)
 }
 
@@ -79,15 +74,11 @@ fn flip(file: &Path, offset: usize) {
 
 /// Opens a session whose requests the test can repeat later.
 fn open_session(address: &str) -> SessionRef {
-    let unnamed = SessionRef {
-        id: 0xc0ffee,
-        opened: Slot::ZERO,
-    };
+    let unnamed = SessionRef { id: 0xc0ffee, opened: Slot::ZERO };
     match RawClient::connect(address).request(unnamed, 0, RequestOp::Write(Op::Open)) {
-        Some(Outcome::Done(Served::Done(Done {
-            answer: Answer::Opened { opened },
-            ..
-        }))) => SessionRef { opened, ..unnamed },
+        Some(Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. }))) => {
+            SessionRef { opened, ..unnamed }
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -100,23 +91,15 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     let old_id = old.status(1).expect("it runs")["cluster_id"].clone();
     let mut writer = client(&old.addresses(), PATIENCE);
     for number in 0..100 {
-        writer
-            .put(format!("key-{number}"), vec![number; 10_000])
-            .expect("writes are served");
+        writer.put(format!("key-{number}"), vec![number; 10_000]).expect("writes are served");
     }
     let session = open_session(&old.addresses()[0]);
     let writers = Writers::start(&old, 2);
     writers.wait_for_more(&mut old, 20);
     let before = writer.put("last", "before").expect("writes are served");
     let shown = backup_of(&old, &first, &[]);
-    assert!(
-        shown["revision"].as_u64() >= Some(before),
-        "{shown}, {before} was acknowledged before"
-    );
-    assert!(
-        shown["keys"].as_u64() >= Some(121) && shown["bytes"].as_u64() > Some(1_000_000),
-        "{shown}"
-    );
+    assert!(shown["revision"].as_u64() >= Some(before), "{shown}, {before} was acknowledged before");
+    assert!(shown["keys"].as_u64() >= Some(121) && shown["bytes"].as_u64() > Some(1_000_000), "{shown}");
     writers.wait_for_more(&mut old, 20);
 
     // An existing file is overwritten only with `--force`.
@@ -124,10 +107,7 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     assert!(code == Some(3) && words.contains("--force"), "{words}");
     std::fs::copy(&first, &second).expect("there is room");
     let later = backup_of(&old, &second, &["--force"]);
-    assert!(
-        later["slot"].as_u64() > shown["slot"].as_u64(),
-        "{later} behind {shown}"
-    );
+    assert!(later["slot"].as_u64() > shown["slot"].as_u64(), "{later} behind {shown}");
     writers.finish(&mut old);
     let whole = synod(&["inspect", text(&old.data_dir(1)), text(&first)]);
     assert_eq!(whole.status.code(), Some(0), "{:?}", refusal(&whole));
@@ -154,10 +134,7 @@ fn a_backup_comes_from_a_pipe_as_from_a_file() {
     for (number, source) in [text(&file), "-", "/dev/stdin"].into_iter().enumerate() {
         let directories = ["a", "b"].map(|name| place.path().join(format!("{name}{number}")));
         let [a, b] = [text(&directories[0]), text(&directories[1])];
-        let (code, words) = refusal(&synod_reading(
-            &bytes,
-            &["restore", source, "--data-dir", a, "--data-dir", b],
-        ));
+        let (code, words) = refusal(&synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b]));
         assert!(code == Some(0) && words.contains("--min-revision"), "{source}: {words}");
         for directory in directories {
             let mut files = std::fs::read_dir(directory).expect("it was created");
@@ -195,15 +172,8 @@ fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
         assert!(!String::from_utf8_lossy(&output.stdout).contains("lease"), "{output:?}");
     }
     let (code, summary, _) = run(&["inspect", "--check", "-"]);
-    assert!(
-        code == Some(0) && summary.contains("4 keys") && summary.lines().count() == 3,
-        "{summary}"
-    );
-    assert!(
-        !run(&["--output", "json", "inspect", "--check", "-"])
-            .1
-            .contains("lease")
-    );
+    assert!(code == Some(0) && summary.contains("4 keys") && summary.lines().count() == 3, "{summary}");
+    assert!(!run(&["--output", "json", "inspect", "--check", "-"]).1.contains("lease"));
     assert!(run(&["inspect", "-"]).1.contains("lease"));
 }
 
@@ -241,15 +211,10 @@ fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
         std::fs::write(&file, bytes).expect("it can be written");
         for source in [text(&file), "-"] {
             let restore = synod_reading(bytes, &["restore", source, "--data-dir", text(&target)]);
-            for (output, expected_code) in [
-                (restore, 6),
-                (synod_reading(bytes, &["inspect", source]), code_of_inspect),
-            ] {
+            for (output, expected_code) in [(restore, 6), (synod_reading(bytes, &["inspect", source]), code_of_inspect)]
+            {
                 let (code, words) = refusal(&output);
-                assert!(
-                    code == Some(expected_code) && words.contains(expected),
-                    "{code:?}: {words}"
-                );
+                assert!(code == Some(expected_code) && words.contains(expected), "{code:?}: {words}");
                 assert_eq!(words.contains("damaged"), code_of_inspect == 6, "{words}");
                 assert!(!words.contains("vote"), "{words}");
                 assert_eq!(names(&target), ["LOCK", "RESTORING"]);
@@ -288,10 +253,7 @@ fn damage_is_refused_by_name(place: &Path, backup: &Path) {
     assert_eq!(names(&target), ["LOCK", "RESTORING"]);
     let target = place.join("other");
     let (code, words) = refusal(&restore(backup, &[&target, place]));
-    assert!(
-        code == Some(3) && words.contains("not empty") && !target.exists(),
-        "{words}"
-    );
+    assert!(code == Some(3) && words.contains("not empty") && !target.exists(), "{words}");
 }
 
 /// Nodes restored from different backups do not found a cluster. With one backup for all they do, with a new cluster
@@ -320,30 +282,14 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
         let found = reader.get(format!("key-{number}")).expect("reads are served");
         assert_eq!(found.expect("it was backed up").value, vec![number; 10_000]);
     }
-    assert_eq!(
-        &reader
-            .get("last")
-            .expect("reads are served")
-            .expect("it was backed up")
-            .value[..],
-        b"before"
-    );
+    assert_eq!(&reader.get("last").expect("reads are served").expect("it was backed up").value[..], b"before");
     let above = reader.put("new", "value").expect("writes are served");
     assert!(above > MICROS_OF_2020, "revision {above} is no date in microseconds");
     // A late request from a client of the old cluster is refused.
-    let late = Op::Del {
-        key: "new".into(),
-        want_previous: false,
-    };
+    let late = Op::Del { key: "new".into(), want_previous: false };
 
     let outcome = RawClient::connect(&new.addresses()[0]).request(session, 1, RequestOp::Write(late));
-    let is_refused = matches!(
-        outcome,
-        Some(Outcome::NotDone {
-            code: Code::SessionExpired,
-            ..
-        })
-    );
+    let is_refused = matches!(outcome, Some(Outcome::NotDone { code: Code::SessionExpired, .. }));
     assert!(is_refused, "{outcome:?}");
     check_restart_and_damage(&mut new, reader);
 }
@@ -355,9 +301,7 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
     let has_two = |directory: &Path| {
         let names = std::fs::read_dir(directory).expect("it is there");
         let names = names.map(|entry| entry.expect("it can be listed").path());
-        let mut snapshots: Vec<_> = names
-            .filter(|path| path.extension().is_some_and(|end| end == "snap"))
-            .collect();
+        let mut snapshots: Vec<_> = names.filter(|path| path.extension().is_some_and(|end| end == "snap")).collect();
         snapshots.sort();
         snapshots
     };

@@ -62,19 +62,14 @@ fn nodes_refuse_the_directories_of_a_failed_restore_until_it_is_repeated() {
     let mut killed = killed.stdin(Stdio::piped()).spawn().expect("synod runs");
     let pipe = killed.stdin.as_mut().expect("it is piped");
     pipe.write_all(&backup[..100]).expect("the pipe has room");
-    wait_for("the restore begins", || {
-        fs::read_dir(&a).is_ok_and(|mut entries| entries.next().is_some())
-    });
+    wait_for("the restore begins", || fs::read_dir(&a).is_ok_and(|mut entries| entries.next().is_some()));
     killed.kill().expect("it is our child");
     killed.wait().expect("it ends");
     assert_refused(&a);
     assert_eq!(run(restore(&file, &[&a])).0, Some(0));
 
     let (code, errors) = run(restore(&place.path().join("mistyped"), &[&a, &b, &c]));
-    assert!(
-        code == Some(3) && errors.matches("no node starts on").count() == 2,
-        "{errors}"
-    );
+    assert!(code == Some(3) && errors.matches("no node starts on").count() == 2, "{errors}");
     assert_refused(&c);
 
     assert_eq!(run(restore(&file, &[&a, &b, &c, &c])).0, Some(0));

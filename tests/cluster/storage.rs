@@ -83,9 +83,7 @@ fn put_large(client: &mut synod::client::blocking::Client, first: u64, count: u6
     for number in first..first + count {
         let mut value = format!("{number}:").into_bytes();
         value.resize(LARGE_BYTES, number as u8);
-        client
-            .put(format!("large-{}", number % LARGE_KEYS), value)
-            .expect("writes are served");
+        client.put(format!("large-{}", number % LARGE_KEYS), value).expect("writes are served");
     }
 }
 
@@ -113,13 +111,7 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
         let ids = cluster.ids().into_iter();
         let states: Vec<_> = ids
             .filter_map(|id| cluster.status(id))
-            .map(|status| {
-                (
-                    status["applied"].clone(),
-                    status["content"].clone(),
-                    status["digest"].clone(),
-                )
-            })
+            .map(|status| (status["applied"].clone(), status["content"].clone(), status["digest"].clone()))
             .collect();
         states.len() == 3 && states.iter().all(|state| *state == states[0])
     };
@@ -127,19 +119,14 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
     let data = LARGE_KEYS * LARGE_BYTES as u64;
     for id in cluster.ids() {
         let most = 4 * data + 6 * between + (16 << 20);
-        cluster.wait_for("old files are removed", |cluster| {
-            directory_bytes(&cluster.data_dir(id)) <= most
-        });
+        cluster.wait_for("old files are removed", |cluster| directory_bytes(&cluster.data_dir(id)) <= most);
         let status = cluster.status(id).expect("it runs");
         assert!(status["snapshot_slot"].is_u64(), "{status}");
     }
     cluster.wait_for_line(&["goes on from the snapshot that it fetched"]);
     cluster.wait_for_line(&["the snapshot of slot"]);
     for key in 0..LARGE_KEYS {
-        let found = client
-            .get(format!("large-{key}"))
-            .expect("reads are served")
-            .expect("it was written");
+        let found = client.get(format!("large-{key}")).expect("reads are served").expect("it was written");
         assert_eq!(found.value.len(), LARGE_BYTES);
     }
 }
@@ -147,25 +134,13 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
 /// Flips a bit in the oldest segment or newest snapshot of a node. Returns the file's path.
 fn flip(cluster: &TestCluster, id: u16, (begin, end): (&str, &str), offset: u64) -> String {
     let directory = std::fs::read_dir(cluster.data_dir(id)).expect("it is there");
-    let names = directory.map(|entry| {
-        entry
-            .expect("it can be listed")
-            .file_name()
-            .into_string()
-            .expect("a text")
-    });
-    let mut names: Vec<String> = names
-        .filter(|name| name.starts_with(begin) && name.ends_with(end))
-        .collect();
+    let names = directory.map(|entry| entry.expect("it can be listed").file_name().into_string().expect("a text"));
+    let mut names: Vec<String> = names.filter(|name| name.starts_with(begin) && name.ends_with(end)).collect();
     names.sort_unstable();
     let name = if begin == "wal-" { names.first() } else { names.last() };
     let path = cluster.data_dir(id).join(name.expect("there is one"));
     // The node may be using the file, so only this byte is written.
-    let file = std::fs::File::options()
-        .read(true)
-        .write(true)
-        .open(&path)
-        .expect("it is there");
+    let file = std::fs::File::options().read(true).write(true).open(&path).expect("it is there");
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).expect("it can be read");
     file.write_all_at(&[byte[0] ^ 4], offset).expect("it can be written");
@@ -181,9 +156,7 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three nodes");
     let has_snapshot = |cluster: &synod::cluster::LocalCluster| {
         let status = cluster.status(victim).unwrap_or_default();
-        let has_all = cluster
-            .status(leader)
-            .is_some_and(|own| own["applied"] == status["applied"]);
+        let has_all = cluster.status(leader).is_some_and(|own| own["applied"] == status["applied"]);
         has_all && status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null()
     };
     assert!(cluster.wait_until(PATIENCE, has_snapshot), "a snapshot is taken");
@@ -203,10 +176,7 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
         cluster.wait_for_line(&[&format!("repaired: the damage in {path}")]);
     }
     let status = cluster.status(victim).expect("it runs");
-    assert!(
-        status["voter"] == true && status["generation"] == 1,
-        "it never forgot anything: {status}"
-    );
+    assert!(status["voter"] == true && status["generation"] == 1, "it never forgot anything: {status}");
 
     // After the repair, the node can start from its files.
     cluster.kill_node(victim);
@@ -233,9 +203,8 @@ fn a_wiped_node_recovers_from_a_snapshot() {
         let leader = cluster.wait_for_leader();
         let others: Vec<u16> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
         for id in cluster.ids() {
-            cluster.wait_for("the log is truncated", |cluster| {
-                !cluster.data_dir(id).join("wal-0000000001.log").exists()
-            });
+            cluster
+                .wait_for("the log is truncated", |cluster| !cluster.data_dir(id).join("wal-0000000001.log").exists());
         }
         cluster.kill_node(others[0]);
         std::fs::remove_dir_all(cluster.data_dir(others[0])).expect("it had one");
@@ -253,9 +222,7 @@ fn a_wiped_node_recovers_from_a_snapshot() {
 #[test]
 fn a_node_that_cannot_record_its_start_waits_for_space_and_then_starts_by_itself() {
     let mut cluster = start_cluster(1, &[]);
-    client(&cluster.addresses(), PATIENCE)
-        .put("color", "blue")
-        .expect("it serves");
+    client(&cluster.addresses(), PATIENCE).put("color", "blue").expect("it serves");
     cluster.kill_node(1);
     let spare = cluster.data_dir(1).join("IDENTITY.spare");
     std::fs::remove_file(&spare).expect("a start leaves one");
@@ -263,8 +230,6 @@ fn a_node_that_cannot_record_its_start_waits_for_space_and_then_starts_by_itself
     cluster.start_node(1).expect("it starts");
     cluster.wait_for_line(&["No space left on device", "waiting for disk space"]);
     std::fs::remove_file(&spare).expect("the link");
-    let found = client(&cluster.addresses(), PATIENCE)
-        .get("color")
-        .expect("it serves again");
+    let found = client(&cluster.addresses(), PATIENCE).get("color").expect("it serves again");
     assert_eq!(found.expect("it is kept").value, "blue");
 }

@@ -185,23 +185,12 @@ impl Cluster {
         self.stop(id);
         self.requests += 1;
         let seed = (self.seed << 32) + (self.requests << 8) + u64::from(id.0);
-        let options = Options {
-            segment_bytes: 1 << 16,
-            snapshot_bytes: 1 << 18,
-            ..Options::new(id, "synod", seed)
-        };
-        let settings = Settings {
-            seed,
-            disk_reserve: 1 << 10,
-            ..Settings::new(id, members.to_vec())
-        };
+        let options = Options { segment_bytes: 1 << 16, snapshot_bytes: 1 << 18, ..Options::new(id, "synod", seed) };
+        let settings = Settings { seed, disk_reserve: 1 << 10, ..Settings::new(id, members.to_vec()) };
         let place = self.nodes.get_mut(&id).expect("a node of the cluster");
         let opened = recover::recover(place.disk.clone(), &options, settings, |_| {});
         let (mut turn, _) = opened.map_err(|why| why.to_string())?;
-        let mut sockets = Sockets {
-            now: self.now,
-            ..Sockets::default()
-        };
+        let mut sockets = Sockets { now: self.now, ..Sockets::default() };
         turn.start(&mut sockets).map_err(|fatal| fatal.to_string())?;
         place.life = Some((turn, sockets));
         self.dial_at = self.now;
@@ -251,10 +240,7 @@ impl Cluster {
         let applied = self.machine(from).expect("it runs").state().applied();
         let disk = self.nodes[&from].disk.clone();
         let name = snapshot_name(applied);
-        assert!(
-            self.run_until(|_| disk.contents(&name).is_some()),
-            "it takes a snapshot"
-        );
+        assert!(self.run_until(|_| disk.contents(&name).is_some()), "it takes a snapshot");
         let open = || disk.open(&name).expect("it was taken");
         let proven = backup::prove(open(), &name).expect("it is whole");
         self.seed += 1;
@@ -267,11 +253,7 @@ impl Cluster {
     pub(crate) fn offers_backup(&mut self, id: NodeId) -> bool {
         let ask = TurnInput::Transfer {
             from: Remote::Client(9),
-            transfer: Transfer::Ask {
-                slot: Slot(1),
-                offset: u64::MAX,
-                length: 1,
-            },
+            transfer: Transfer::Ask { slot: Slot(1), offset: u64::MAX, length: 1 },
         };
         self.input(id, ask);
         self.run_for(Duration::from_millis(50));
@@ -281,19 +263,13 @@ impl Cluster {
 
     /// Opens the client session of this cluster, as soon as there is a leader.
     pub(crate) fn open_session(&mut self) {
-        self.session = SessionRef {
-            id: self.seed.into(),
-            opened: Slot::ZERO,
-        };
+        self.session = SessionRef { id: self.seed.into(), opened: Slot::ZERO };
         let open = RequestOp::Write(Op::Open);
         let done = self.run_until(|cluster| {
             let opened = cluster.members.clone().into_iter().find_map(|id| {
                 let outcome = cluster.request(id, 0, open.clone(), Duration::from_millis(200))?;
                 match outcome {
-                    Outcome::Done(Served::Done(Done {
-                        answer: Answer::Opened { opened },
-                        ..
-                    })) => Some(opened),
+                    Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) => Some(opened),
                     _ => None,
                 }
             });
@@ -331,10 +307,7 @@ impl Cluster {
 
     fn read(&mut self, id: NodeId, op: RequestOp) -> Option<Option<String>> {
         let found = match self.request(id, 0, op, Duration::from_millis(500))? {
-            Outcome::Done(Served::Done(Done {
-                answer: Answer::Found(found),
-                ..
-            })) => Some(found),
+            Outcome::Done(Served::Done(Done { answer: Answer::Found(found), .. })) => Some(found),
             Outcome::Done(Served::Done(_)) => None,
             Outcome::Done(Served::Stale { found, .. }) => found,
             _ => return None,
@@ -344,10 +317,7 @@ impl Cluster {
 
     fn request(&mut self, node: NodeId, number: u64, op: RequestOp, limit: Duration) -> Option<Outcome> {
         self.requests += 1;
-        let id = RequestId {
-            connection: 1,
-            request: self.requests,
-        };
+        let id = RequestId { connection: 1, request: self.requests };
         let is_read = matches!(op, RequestOp::Get { .. } | RequestOp::GetStale { .. });
         let request = Request {
             deadline_ms: limit.as_millis() as u32,
@@ -455,8 +425,7 @@ impl Cluster {
             self.links.insert((from, to));
         }
         for ((node, peer), side) in [((to, from), at_acceptor), ((from, to), at_dialler)] {
-            self.refusals
-                .extend(side.refusal.map(|(_, detail)| (node, peer, detail)));
+            self.refusals.extend(side.refusal.map(|(_, detail)| (node, peer, detail)));
             side.inputs.into_iter().for_each(|input| self.input(node, input));
         }
     }

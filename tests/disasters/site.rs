@@ -106,10 +106,7 @@ impl Site {
         ));
         let log = File::options().create(true).append(true).open(self.path("nodes.log"));
         let mut command = Command::new(SYNODD);
-        command
-            .args(flags.split_whitespace())
-            .current_dir(&self.place)
-            .env_clear();
+        command.args(flags.split_whitespace()).current_dir(&self.place).env_clear();
         let process = Process::spawn(command.stdin(Stdio::piped()).stderr(log.expect("a file")));
         assert!(self.running.insert(machine, process).is_none(), "{machine} is running");
     }
@@ -154,10 +151,7 @@ impl Site {
         command
             .args(["-c", &format!("exec 2>&1\n{}", self.localize(script))])
             .current_dir(&self.place)
-            .env(
-                "PATH",
-                format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()),
-            )
+            .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()))
             .env("SYNOD_TIMEOUT", "20s")
             .env("SYNOD_ENDPOINTS", self.localize(&endpoints.join(",")));
         if self.mode == Mode::Secure {
@@ -168,10 +162,7 @@ impl Site {
             ]);
         }
         let output = command.output().expect("bash runs");
-        (
-            output.status.success(),
-            String::from_utf8_lossy(&output.stdout).into_owned(),
-        )
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     #[track_caller]
@@ -230,9 +221,7 @@ impl Site {
     #[track_caller]
     pub(super) fn check_data(&self) {
         for id in &self.endpoints {
-            self.run(&format!(
-                "synod --endpoints db{id}:7001 export 2>/dev/null | cmp - data.jsonl"
-            ));
+            self.run(&format!("synod --endpoints db{id}:7001 export 2>/dev/null | cmp - data.jsonl"));
         }
     }
 }

@@ -20,10 +20,7 @@ use writer::Writer;
 fn with_release(scenario: impl FnOnce(&mut Release<'_>, &Network)) {
     let Some(network) = Network::create() else { return };
     let (image, plane) = (Image::get(), ControlPlane::start(network.add_host(1)));
-    let mut release = Release {
-        plane: &plane,
-        kubelet: Kubelet::new(&plane, &network, &image),
-    };
+    let mut release = Release { plane: &plane, kubelet: Kubelet::new(&plane, &network, &image) };
     scenario(&mut release, &network);
 }
 
@@ -41,13 +38,8 @@ fn install_secured(release: &mut Release<'_>, chart: &str, values: &str) -> Stri
 
 fn check_ports(release: &Release<'_>) {
     let log = release.kubelet.pods["synod-2"].container.log();
-    for part in [
-        " node 3 ",
-        "127.0.0.1:7101 (debug)",
-        ":7201 (Redis)",
-        ":7301 (Sentinel)",
-        "TLS required; users from",
-    ] {
+    for part in [" node 3 ", "127.0.0.1:7101 (debug)", ":7201 (Redis)", ":7301 (Sentinel)", "TLS required; users from"]
+    {
         assert!(log.contains(part), "{part}");
     }
     let service = release.plane.get("api/v1", "services/synod-client");
@@ -91,10 +83,7 @@ fn grow_and_shrink(release: &mut Release<'_>) {
         let members = release.synod("synod-0", "members");
         assert!(members.contains(&format!(" {replicas} voters")), "{members}");
     }
-    release.refused(
-        &format!("{UPGRADE} --set replicas=1"),
-        "Run `synod members remove` first",
-    );
+    release.refused(&format!("{UPGRADE} --set replicas=1"), "Run `synod members remove` first");
     assert_eq!(release.ids(&[0, 1, 2]), before, "scaling restarts no pod");
 }
 
@@ -238,9 +227,8 @@ fn uninstall(release: &mut Release<'_>, claims: &str) {
     wait_until("all pods are terminating", || {
         items(&plane.get("api/v1", "pods")["items"]).all(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
     });
-    release.shell(&format!(
-        "while kubectl get pods -o name | grep -q .; do sleep 0.3; done; kubectl delete pvc {claims}"
-    ));
+    release
+        .shell(&format!("while kubectl get pods -o name | grep -q .; do sleep 0.3; done; kubectl delete pvc {claims}"));
 }
 
 /// The Job was interrupted after `synod init`, so only `--record` has left a trace.
@@ -294,9 +282,7 @@ fn a_cluster_is_founded_only_once() {
     with_release(|release, _| {
         // An upgrade completes an installation that has founded nothing.
         release.shell(&format!("helm install {}", plain("localhost/typo")));
-        release.shell(&format!(
-            "{UPGRADE} --set image={IMAGE}; kubectl delete --wait=false pods -l {NODES}"
-        ));
+        release.shell(&format!("{UPGRADE} --set image={IMAGE}; kubectl delete --wait=false pods -l {NODES}"));
         release.roll_out(3);
         release.wait_for_jobs();
         release.synod("synod-0", "put color blue");
@@ -327,14 +313,8 @@ fn a_cluster_is_founded_only_once() {
         // After maintenance mode, not even a render that counts as an installation founds a cluster.
         release.shell("kubectl delete jobs --all");
         uninstall(release, "--all");
-        release.shell(&format!(
-            "helm install --wait --wait-for-jobs {},maintenance=true",
-            plain(IMAGE)
-        ));
-        release.shell(&format!(
-            "helm template -s templates/init.yaml {} | kubectl apply -f -",
-            plain(IMAGE)
-        ));
+        release.shell(&format!("helm install --wait --wait-for-jobs {},maintenance=true", plain(IMAGE)));
+        release.shell(&format!("helm template -s templates/init.yaml {} | kubectl apply -f -", plain(IMAGE)));
         release.wait_for_jobs();
         restore(release, 1);
     });

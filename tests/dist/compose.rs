@@ -24,10 +24,7 @@ fn lose_all_data(engine: &mut Engine<'_>) {
     succeeds(engine.run(&format!("{COMPOSE} down")));
     (1..=3).for_each(|id| engine.remove_volume(&format!("data-{id}")));
     fails(engine.run(&format!("{COMPOSE} up --wait")), "synod init --restored");
-    fails(
-        engine.run(&format!("{COMPOSE} exec -T synod-1 synod ready")),
-        "not ready",
-    );
+    fails(engine.run(&format!("{COMPOSE} exec -T synod-1 synod ready")), "not ready");
 }
 
 /// A client outside reaches the published ports, but cannot resolve the names that the nodes advertise.
@@ -94,10 +91,7 @@ fn a_released_installation_is_upgraded_and_never_founded_again() {
     let upgrade = documented("upgrade with Compose");
 
     let impatient = upgrade.replace("--timeout 5m", "--timeout 1s");
-    fails(
-        engine.run(&format!("{COMPOSE} stop synod-3\n{impatient}")),
-        "not ready: node ",
-    );
+    fails(engine.run(&format!("{COMPOSE} stop synod-3\n{impatient}")), "not ready: node ");
     assert_eq!(engine.starts, 3);
     succeeds(engine.run(&format!("{COMPOSE} up --wait synod-3\n{upgrade}")));
     assert_eq!(engine.starts, 6);

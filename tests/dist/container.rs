@@ -70,17 +70,13 @@ impl Container {
         // A container that runs `cat` waits for this pipe, and so ends even if the test is killed.
         let parent = Process::spawn(command.stdin(Stdio::piped()).stdout(output()).stderr(output()));
         let mut container = Container { spec, parent, log };
-        poll("the container is set up", || {
-            container.is_set_up() || container.exit_code().is_some()
-        });
+        poll("the container is set up", || container.is_set_up() || container.exit_code().is_some());
         container
     }
 
     /// The last step of the setup changes the user.
     fn is_set_up(&self) -> bool {
-        let status = self
-            .init()
-            .and_then(|pid| fs::read_to_string(format!("/proc/{pid}/status")).ok());
+        let status = self.init().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/status")).ok());
         status.is_some_and(|status| status.contains(&format!("\nUid:\t{}\t", self.spec.user)))
     }
 

@@ -43,11 +43,7 @@ pub(crate) struct ControlPlane {
 impl ControlPlane {
     /// `host` must be 10.0.0.1.
     pub(crate) fn start(host: Host) -> ControlPlane {
-        let mut plane = ControlPlane {
-            servers: Vec::new(),
-            host,
-            directory: tempfile::tempdir().unwrap(),
-        };
+        let mut plane = ControlPlane { servers: Vec::new(), host, directory: tempfile::tempdir().unwrap() };
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": SERVER, "certificate-authority": "apiserver/apiserver.crt"}}],
@@ -73,11 +69,7 @@ impl ControlPlane {
         plane.wait_for("/readyz");
         plane.spawn(SERVERS[2]);
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-        plane.call(
-            "POST",
-            "/api/v1/namespaces",
-            &json!({"metadata": {"name": NAMESPACE, "labels": labels}}),
-        );
+        plane.call("POST", "/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE, "labels": labels}}));
         plane.wait_for(&format!("/api/v1/namespaces/{NAMESPACE}/serviceaccounts/default"));
         plane
     }
@@ -121,28 +113,15 @@ impl ControlPlane {
     pub(crate) fn request(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
         let mut curl = self.host.command("curl");
         curl.args(["-s", "--noproxy", "*", "-m", "60", "-w", "\n%{http_code}", "-X", method]);
-        curl.arg("--cacert")
-            .arg(self.directory().join("apiserver/apiserver.crt"));
-        curl.args([
-            "-H",
-            &format!("Authorization: Bearer {TOKEN}"),
-            &format!("{SERVER}{path}"),
-        ]);
+        curl.arg("--cacert").arg(self.directory().join("apiserver/apiserver.crt"));
+        curl.args(["-H", &format!("Authorization: Bearer {TOKEN}"), &format!("{SERVER}{path}")]);
         if !body.is_null() {
             let format = if method == "PATCH" { "merge-patch+json" } else { "json" };
-            curl.args([
-                "-H",
-                &format!("Content-Type: application/{format}"),
-                "-d",
-                &body.to_string(),
-            ]);
+            curl.args(["-H", &format!("Content-Type: application/{format}"), "-d", &body.to_string()]);
         }
         let (_, output) = attempt(&mut curl);
         let (response, status) = output.rsplit_once('\n').unwrap();
-        (
-            status.parse().unwrap_or(0),
-            serde_json::from_str(response).unwrap_or_default(),
-        )
+        (status.parse().unwrap_or(0), serde_json::from_str(response).unwrap_or_default())
     }
 
     /// A request that must succeed.
@@ -154,11 +133,7 @@ impl ControlPlane {
 
     /// An object or list in [`NAMESPACE`]. `group` is `api/v1`, `apis/apps/v1` or the like.
     pub(crate) fn get(&self, group: &str, resource: &str) -> Value {
-        self.call(
-            "GET",
-            &format!("/{group}/namespaces/{NAMESPACE}/{resource}"),
-            &Value::Null,
-        )
+        self.call("GET", &format!("/{group}/namespaces/{NAMESPACE}/{resource}"), &Value::Null)
     }
 }
 
@@ -167,10 +142,7 @@ impl Drop for ControlPlane {
         for index in (0..self.servers.len()).filter(|_| std::thread::panicking()) {
             let log = fs::read_to_string(self.directory().join(format!("server-{index}.log"))).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
-            eprintln!(
-                "--- server {index}\n{}",
-                lines[lines.len().saturating_sub(8)..].join("\n")
-            );
+            eprintln!("--- server {index}\n{}", lines[lines.len().saturating_sub(8)..].join("\n"));
         }
     }
 }

@@ -73,18 +73,8 @@ fn the_units_need_their_disk(machine: &Machine) {
 
 /// Stops the node.
 fn backups_are_pruned_only_after_a_success(machine: &Machine, node: &mut Container) {
-    let configure = |keep| {
-        write(
-            &machine.root.join("etc/synod/backup.env"),
-            format!("KEEP={keep}\nSYNOD_TIMEOUT=3s"),
-        )
-    };
-    let old = [
-        "20010101T000000Z.snap",
-        "20020101T000000Z.snap",
-        "20030101T000000Z.snap.tmp",
-        "manual.snap",
-    ];
+    let configure = |keep| write(&machine.root.join("etc/synod/backup.env"), format!("KEEP={keep}\nSYNOD_TIMEOUT=3s"));
+    let old = ["20010101T000000Z.snap", "20020101T000000Z.snap", "20030101T000000Z.snap.tmp", "manual.snap"];
     let old = old.map(|name| format!("synod-{name}"));
     for name in &old {
         write(&machine.root.join("var/lib/private/synod-backup").join(name), "old");
@@ -111,9 +101,7 @@ fn backups_are_pruned_only_after_a_success(machine: &Machine, node: &mut Contain
 fn the_drop_ins_enable_tls(machine: &Machine) {
     let root = &machine.root;
     let mut init = Command::new(root.join("usr/bin/synod"));
-    run(init
-        .current_dir(root)
-        .args(["certs", "init", "--nodes", "1=127.0.0.1:7001"]));
+    run(init.current_dir(root).args(["certs", "init", "--nodes", "1=127.0.0.1:7001"]));
     fs::rename(root.join("certs/node-1"), root.join("etc/synod/tls")).unwrap();
     fs::rename(root.join("certs/user-admin"), root.join("etc/synod/admin")).unwrap();
     machine.add_drop_in("synodd@.service", "synodd-tls.conf");

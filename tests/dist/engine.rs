@@ -81,9 +81,9 @@ impl<'a> Engine<'a> {
                     self.wait_until_healthy(name);
                 }
             }
-            ("stop" | "down", []) => Vec::from_iter(self.running.keys().cloned())
-                .iter()
-                .for_each(|name| self.stop(name)),
+            ("stop" | "down", []) => {
+                Vec::from_iter(self.running.keys().cloned()).iter().for_each(|name| self.stop(name))
+            }
             ("stop", [name]) => self.stop(name),
             ("exec", [name, command @ ..]) => return as_shell_code(&self.running[*name].container.exec(command)),
             ("run", [name, command @ ..]) => {
@@ -164,9 +164,7 @@ impl<'a> Engine<'a> {
 
     fn host(&mut self, name: &str) -> &Host {
         let number = u8::try_from(self.hosts.len() + 1).unwrap();
-        self.hosts
-            .entry(name.into())
-            .or_insert_with(|| self.network.add_host(number))
+        self.hosts.entry(name.into()).or_insert_with(|| self.network.add_host(number))
     }
 
     /// `command`: the words after the service's name in `run`.
@@ -179,14 +177,10 @@ impl<'a> Engine<'a> {
             spec.command = words;
         }
         let variables = service["environment"].as_object().unwrap().iter();
-        spec.env
-            .extend(variables.map(|(name, value)| (name.clone(), text(value).into())));
+        spec.env.extend(variables.map(|(name, value)| (name.clone(), text(value).into())));
         for mount in items(&service["volumes"]) {
             let target = text(&mount["target"]);
-            let source = volume(
-                self.directory.path().join(text(&mount["source"])),
-                self.image.owner(target),
-            );
+            let source = volume(self.directory.path().join(text(&mount["source"])), self.image.owner(target));
             spec.mounts.push((source, target.into(), "rw"));
         }
         for target in strings(&service["tmpfs"]) {
@@ -200,13 +194,8 @@ impl<'a> Engine<'a> {
 
 /// Code that runs the command with the shell's input and output.
 fn as_shell_code(command: &Command) -> String {
-    let variables = command
-        .get_envs()
-        .map(|(name, value)| format!("{}={}", name.display(), value.unwrap().display()));
+    let variables = command.get_envs().map(|(name, value)| format!("{}={}", name.display(), value.unwrap().display()));
     let words = [command.get_program()].into_iter().chain(command.get_args());
     let words: Vec<String> = variables.chain(words.map(|word| word.display().to_string())).collect();
-    format!(
-        "exec env -i {}",
-        shlex::try_join(words.iter().map(String::as_str)).unwrap()
-    )
+    format!("exec env -i {}", shlex::try_join(words.iter().map(String::as_str)).unwrap())
 }

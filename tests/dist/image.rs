@@ -54,10 +54,7 @@ impl Image {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let step = |arguments: &str| run(&mut buildah(path, arguments));
-        write(
-            &path.join("policy.json"),
-            r#"{"default": [{"type": "insecureAcceptAnything"}]}"#,
-        );
+        write(&path.join("policy.json"), r#"{"default": [{"type": "insecureAcceptAnything"}]}"#);
         let policy = "--signature-policy policy.json";
 
         make_root(&path.join("base"), "sh cat date ls mv rm sleep sync tar");
@@ -83,11 +80,7 @@ impl Image {
         run(buildah(path, &build).arg(dockerfile).arg(REPOSITORY));
         step(&format!("from {policy} --pull-never --name synod localhost/synod"));
         let inspected: Value = serde_json::from_str(&step("inspect --type image localhost/synod")).unwrap();
-        Image {
-            root: step("mount synod").into(),
-            config: inspected["Docker"]["config"].clone(),
-            directory,
-        }
+        Image { root: step("mount synod").into(), config: inspected["Docker"]["config"].clone(), directory }
     }
 
     /// What `docker run` would start without further options.
@@ -122,16 +115,10 @@ pub(crate) fn check_health(test: &Value, container: &Container) -> (i32, String)
 fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     let Some(network) = Network::create() else { return };
     let (image, host, directory) = (Image::get(), network.add_host(1), tempfile::tempdir().unwrap());
-    let files = |root: &Path| {
-        run(Command::new("find")
-            .arg(root)
-            .args(["-type", "f", "-size", "+0", "-printf", "%P\n"]))
-    };
+    let files =
+        |root: &Path| run(Command::new("find").arg(root).args(["-type", "f", "-size", "+0", "-printf", "%P\n"]));
     let (base, all) = (files(&image.directory.path().join("base")), files(&image.root));
-    let mut added: Vec<&str> = all
-        .lines()
-        .filter(|file| !base.lines().any(|other| other == *file))
-        .collect();
+    let mut added: Vec<&str> = all.lines().filter(|file| !base.lines().any(|other| other == *file)).collect();
     added.sort_unstable();
     let expected = [
         "bin/synod",
@@ -144,10 +131,7 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
 
     let mut spec = image.spec("db1");
     assert_ne!(spec.user, 0);
-    assert_eq!(
-        ["/var/lib", "/usr/local/bin/synodd"].map(|path| image.owner(path)),
-        [0, 0]
-    );
+    assert_eq!(["/var/lib", "/usr/local/bin/synodd"].map(|path| image.owner(path)), [0, 0]);
     for path in image.config["Volumes"].as_object().unwrap().keys() {
         let source = volume(directory.path().join("volume"), image.owner(path));
         spec.mounts.push((source, path.clone(), "rw"));
@@ -165,9 +149,7 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     // Under Swarm, nodes find each other only after they have become healthy.
     let mut lonely = spec.clone();
     lonely.mounts[0].0 = volume(directory.path().join("other"), spec.user);
-    lonely
-        .env
-        .insert("SYNOD_CLUSTER".into(), "1=db1:7001,2=db2:7001".into());
+    lonely.env.insert("SYNOD_CLUSTER".into(), "1=db1:7001,2=db2:7001".into());
     let mut lonely = Container::start(&host, lonely);
     wait_until("a node without peers is healthy", || {
         check_health(&image.config["Healthcheck"]["Test"], &lonely).0 == 0

@@ -52,9 +52,7 @@ fn dns_names(pod: &Value) -> Option<String> {
 
 /// A shell script that runs `command`, with the script's own arguments appended.
 fn script_of(command: &Command) -> String {
-    let variables = command
-        .get_envs()
-        .map(|(name, value)| format!("{}={}", name.display(), value.unwrap().display()));
+    let variables = command.get_envs().map(|(name, value)| format!("{}={}", name.display(), value.unwrap().display()));
     let words = [command.get_program()].into_iter().chain(command.get_args());
     let words = variables.chain(words.map(|word| word.display().to_string()));
     let quoted: Vec<String> = words.map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
@@ -91,8 +89,7 @@ impl<'a> Kubelet<'a> {
             if claim["status"]["phase"] == "Pending" {
                 let name = text(&claim["metadata"]["name"]);
                 let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{name}/status");
-                self.plane
-                    .request("PATCH", &path, &json!({"status": {"phase": "Bound"}}));
+                self.plane.request("PATCH", &path, &json!({"status": {"phase": "Bound"}}));
             }
         }
         for object in items(&self.plane.get("api/v1", "pods")["items"]) {
@@ -117,10 +114,7 @@ impl<'a> Kubelet<'a> {
         for (name, pod) in &mut self.pods {
             let is_ready = pod.probe(&self.plane.host);
             if std::mem::replace(&mut pod.is_ready, is_ready) != is_ready {
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "the controller counts minReadySeconds from this"
-                )]
+                #[expect(clippy::disallowed_methods, reason = "the controller counts minReadySeconds from this")]
                 let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
                 let status = if is_ready { "True" } else { "False" };
                 let conditions = json!([{"type": "Ready", "status": status, "lastTransitionTime": now}]);
@@ -142,9 +136,7 @@ impl<'a> Kubelet<'a> {
     pub(crate) fn directory_of(&self, claim: &str) -> Option<PathBuf> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{claim}");
         let metadata = &self.plane.request("GET", &path, &Value::Null).1["metadata"];
-        let id = metadata["uid"]
-            .as_str()
-            .filter(|_| metadata["deletionTimestamp"].is_null())?;
+        let id = metadata["uid"].as_str().filter(|_| metadata["deletionTimestamp"].is_null())?;
         Some(self.plane.directory().join("claims").join(id))
     }
 
@@ -194,9 +186,7 @@ impl<'a> Kubelet<'a> {
     fn value_of(&self, variable: &Value, pod: &str, earlier: &BTreeMap<String, String>) -> String {
         let source = &variable["valueFrom"];
         if let Some(reference) = source.get("configMapKeyRef") {
-            let map = self
-                .plane
-                .get("api/v1", &format!("configmaps/{}", text(&reference["name"])));
+            let map = self.plane.get("api/v1", &format!("configmaps/{}", text(&reference["name"])));
             return text(&map["data"][text(&reference["key"])]).into();
         }
         if let Some(reference) = source.get("fieldRef") {
@@ -281,12 +271,7 @@ impl Pod {
             let port = &port.unwrap()["containerPort"];
             let url = format!("http://{}:{port}{}", self.host.ip(), text(&request["path"]));
             let timeout = probe["timeoutSeconds"].to_string();
-            attempt(
-                kubelet
-                    .command("curl")
-                    .args(["-sf", "--noproxy", "*", "-m", &timeout, &url]),
-            )
-            .0 == 0
+            attempt(kubelet.command("curl").args(["-sf", "--noproxy", "*", "-m", &timeout, &url])).0 == 0
         };
         self.has_started = self.has_started || passes("startupProbe");
         if !self.has_started {
@@ -296,10 +281,7 @@ impl Pod {
             self.failed_liveness_probes = 0;
         } else {
             self.failed_liveness_probes += 1;
-            assert_ne!(
-                container["livenessProbe"]["failureThreshold"],
-                self.failed_liveness_probes
-            );
+            assert_ne!(container["livenessProbe"]["failureThreshold"], self.failed_liveness_probes);
         }
         passes("readinessProbe")
     }

@@ -33,10 +33,7 @@ impl Machine {
 
     pub(crate) fn dpkg(&self, action: &str, package: &Path) -> String {
         let mut dpkg = Command::new("dpkg");
-        dpkg.arg("--root")
-            .arg(&self.root)
-            .arg("--log")
-            .arg(self.root.join("dpkg.log"));
+        dpkg.arg("--root").arg(&self.root).arg("--log").arg(self.root.join("dpkg.log"));
         // The configuration of this machine's dpkg may exclude manual pages.
         run(dpkg.args(["--path-include=*", action]).arg(package))
     }
@@ -53,10 +50,7 @@ impl Machine {
     /// Installs a file of the package as a drop-in of a unit file.
     pub(crate) fn add_drop_in(&self, unit_file: &str, name: &str) {
         let contents = fs::read(self.root.join("usr/share/synod").join(name)).unwrap();
-        write(
-            &self.root.join(format!("etc/systemd/system/{unit_file}.d/tls.conf")),
-            contents,
-        );
+        write(&self.root.join(format!("etc/systemd/system/{unit_file}.d/tls.conf")), contents);
     }
 
     /// The values of a setting in a unit and its drop-in.
@@ -67,24 +61,14 @@ impl Machine {
         let all = read(format!("usr/lib/systemd/system/{file}")).unwrap()
             + &read(format!("etc/systemd/system/{file}.d/tls.conf")).unwrap_or_default();
         let values = all.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        let expanded = values.map(|value| {
-            value
-                .replace("%i", instance)
-                .replace("%n", unit)
-                .replace("%S", "/var/lib")
-        });
+        let expanded = values.map(|value| value.replace("%i", instance).replace("%n", unit).replace("%S", "/var/lib"));
         let is_known = |value: &String| assert!(!value.contains('%'), "older systemd may not know: {value}");
         expanded.inspect(is_known).collect()
     }
 
     /// Does what `systemctl start` would, apart from the sandbox.
     pub(crate) fn start(&self, unit: &str) -> Container {
-        let mut spec = Spec {
-            root: self.root.clone(),
-            host_name: "db1".into(),
-            user: USER,
-            ..Spec::default()
-        };
+        let mut spec = Spec { root: self.root.clone(), host_name: "db1".into(), user: USER, ..Spec::default() };
         let mut variables = format!("PATH={PATH} {}", self.settings(unit, "Environment").join(" ")).replace(' ', "\n");
         for file in self.settings(unit, "EnvironmentFile") {
             let contents = fs::read_to_string(self.root.join(file.trim_start_matches(['-', '/'])));
@@ -123,9 +107,7 @@ impl Machine {
 
     pub(crate) fn backups(&self) -> Vec<String> {
         let entries = fs::read_dir(self.root.join("var/lib/private/synod-backup")).unwrap();
-        let mut names: Vec<String> = entries
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect();
+        let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
         names
     }
@@ -133,9 +115,7 @@ impl Machine {
     /// `systemd-analyze verify` reports most mistakes as warnings, so it must print nothing.
     pub(crate) fn verify_units(&self) {
         let mut verify = Command::new("systemd-analyze");
-        verify
-            .args(["verify", "--man=no", "--recursive-errors=no", "--root"])
-            .arg(&self.root);
+        verify.args(["verify", "--man=no", "--recursive-errors=no", "--root"]).arg(&self.root);
         verify.args([NODE, BACKUP, "synod-backup.timer"]);
         assert_eq!(attempt(&mut verify), (0, String::new()));
     }
@@ -155,8 +135,5 @@ pub(crate) fn build_package(repository: &Path, directory: &Path) -> PathBuf {
     make.arg(format!("BUILT={}", programs().display()));
     run(make.arg(format!("DEB_DIR={}", directory.display())));
     let architecture = run(Command::new("dpkg").arg("--print-architecture"));
-    directory.join(format!(
-        "synod_{}_{architecture}.deb",
-        env!("CARGO_PKG_VERSION").replace('-', "~")
-    ))
+    directory.join(format!("synod_{}_{architecture}.deb", env!("CARGO_PKG_VERSION").replace('-', "~")))
 }

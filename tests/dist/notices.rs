@@ -23,11 +23,7 @@ fn cargo(arguments: &str) -> String {
 
 /// `NAME vVERSION` of each crate that is linked, or that supplies C or C++ sources to a build script.
 fn compiled_in() -> BTreeSet<String> {
-    let tree = |edges: &str| {
-        cargo(&format!(
-            "tree --locked -p synod --prefix none --target {TARGET} -e {edges}"
-        ))
-    };
+    let tree = |edges: &str| cargo(&format!("tree --locked -p synod --prefix none --target {TARGET} -e {edges}"));
     let (linked, all) = (tree("normal,no-proc-macro"), tree("normal,build"));
     let lines = linked.lines().chain(all.lines().filter(|line| line.contains("-src v")));
     lines.map(|line| line.trim_end_matches(" (*)").into()).collect()
@@ -53,9 +49,7 @@ fn licences(package: &Value) -> Vec<String> {
 }
 
 fn notices() -> String {
-    let metadata = cargo(&format!(
-        "metadata --locked --format-version 1 --filter-platform {TARGET}"
-    ));
+    let metadata = cargo(&format!("metadata --locked --format-version 1 --filter-platform {TARGET}"));
     let (metadata, compiled_in): (Value, _) = (serde_json::from_str(&metadata).unwrap(), compiled_in());
     let packages = || items(&metadata["packages"]).filter(|package| !package["source"].is_null());
     let mut crates_by_licence: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
@@ -87,8 +81,5 @@ fn the_notices_match_the_dependencies() {
         fs::write(&file, &notices).unwrap();
     }
     let is_current = fs::read_to_string(file).unwrap() == notices;
-    assert!(
-        is_current,
-        "run `RECORD=1 make test-dist FILTER=notices`, and review the diff"
-    );
+    assert!(is_current, "run `RECORD=1 make test-dist FILTER=notices`, and review the diff");
 }

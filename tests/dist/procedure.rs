@@ -38,12 +38,7 @@ impl Procedure {
     /// `shell` takes the script as its last argument, and sees `root` as `/`.
     pub(crate) fn start(mut shell: Command, root: &Path, stand_ins: &[&str], script: &str) -> Procedure {
         let is_chroot = root != Path::new("/");
-        let directory = if is_chroot {
-            tempfile::tempdir_in(root)
-        } else {
-            tempfile::tempdir()
-        }
-        .unwrap();
+        let directory = if is_chroot { tempfile::tempdir_in(root) } else { tempfile::tempdir() }.unwrap();
         for name in stand_ins {
             let file = directory.path().join(name);
             write(&file, STAND_IN);

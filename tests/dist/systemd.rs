@@ -34,20 +34,11 @@ impl Site {
             let machine = Machine::new(directory.join(format!("db{id}")), network.add_host(id));
             machine.dpkg("--install", &package);
             let (node, starts) = (None, 0);
-            Server {
-                id,
-                machine,
-                node,
-                starts,
-            }
+            Server { id, machine, node, starts }
         };
         let servers = (1..=machines).map(server).collect();
         let settings = format!("export SYNOD_TIMEOUT=60s\n{}", documented("the nodes, for synod"));
-        Site {
-            servers,
-            package,
-            settings,
-        }
+        Site { servers, package, settings }
     }
 
     fn server(&mut self, id: u8) -> &mut Server {
@@ -122,27 +113,18 @@ impl Server {
     }
 
     fn is_ready(&self) -> bool {
-        self.node
-            .as_ref()
-            .is_some_and(|node| attempt(&mut node.synod("ready")).0 == 0)
+        self.node.as_ref().is_some_and(|node| attempt(&mut node.synod("ready")).0 == 0)
     }
 }
 
 /// Gives every machine the certificates and the users file.
 fn distribute_certificates(site: &Site, directory: &Path) {
-    let synod = |words: &str| {
-        run(Command::new(programs().join("synod"))
-            .current_dir(directory)
-            .args(words.split(' ')))
-    };
+    let synod = |words: &str| run(Command::new(programs().join("synod")).current_dir(directory).args(words.split(' ')));
     synod(&format!("certs init certs --nodes {MEMBERS},4=10.0.0.4:7001"));
     synod("user add admin admin --no-secret --users users");
     for server in &site.servers {
         let mut copy = Command::new("cp");
-        run(copy
-            .current_dir(directory)
-            .args(["-r", "certs", "users"])
-            .arg(&server.machine.root));
+        run(copy.current_dir(directory).args(["-r", "certs", "users"]).arg(&server.machine.root));
     }
 }
 
@@ -194,29 +176,19 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     let Some(network) = Network::create() else { return };
     let Some(released) = released_files() else { return };
     let directory = tempfile::tempdir().unwrap();
-    let mut site = Site::new(
-        &network,
-        directory.path(),
-        3,
-        build_package(released.path(), released.path()),
-    );
+    let mut site = Site::new(&network, directory.path(), 3, build_package(released.path(), released.path()));
     site.run_on_three(&format!(
         "echo SYNOD_CLUSTER={MEMBERS} >>/etc/synod/synodd.env; systemctl enable --now synodd@$id"
     ));
     succeeds(site.run(1, "synod put color blue"));
     // If a node was late for the first write, the cluster has protocol version 1, which has no locks.
-    wait_until("the newest protocol version is in use", || {
-        site.run(1, "synod finish-upgrade").0 == 0
-    });
+    wait_until("the newest protocol version is in use", || site.run(1, "synod finish-upgrade").0 == 0);
     site.package = build_package(Path::new(REPOSITORY), directory.path());
     let upgrade = documented("upgrade a node, on every machine");
 
     site.server(3).stop();
     fails(site.run(1, &format!("export WAIT=1s\n{upgrade}")), "not ready: node ");
-    fails(
-        site.run(1, "/usr/share/synod/restart-node 2"),
-        "does not run on this machine",
-    );
+    fails(site.run(1, "/usr/share/synod/restart-node 2"), "does not run on this machine");
     site.server(3).start();
     assert_eq!(site.starts(), [1, 1, 2]);
 

@@ -45,11 +45,7 @@ pub(crate) fn attempt(command: &mut Command) -> (i32, String) {
 pub(crate) fn run(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let [text, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    assert!(
-        output.status.success(),
-        "{command:?}: {}\n{text}{errors}",
-        output.status
-    );
+    assert!(output.status.success(), "{command:?}: {}\n{text}{errors}", output.status);
     text.trim_end().to_owned()
 }
 

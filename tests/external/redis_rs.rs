@@ -30,13 +30,7 @@ fn the_client_for_rust_reads_writes_and_runs_transactions() {
     assert_eq!(client.get::<_, Option<String>>("absent"), Ok(None));
     let () = client.mset(&[("a", 1), ("b", 2)]).unwrap();
     assert_eq!(client.mget::<_, (i32, i32)>(&["a", "b"][..]), Ok((1, 2)));
-    let sums = pipe()
-        .atomic()
-        .incr("a", 5)
-        .set("b", "x")
-        .ignore()
-        .get("b")
-        .query(&mut client);
+    let sums = pipe().atomic().incr("a", 5).set("b", "x").ignore().get("b").query(&mut client);
     assert_eq!(sums, Ok((6, "x".to_string())));
     let doubled = redis::transaction(&mut client, &["a"], |client, pipe| {
         let a: i64 = client.get("a")?;
@@ -84,10 +78,7 @@ fn every_increment_counts_once_while_all_nodes_are_killed_in_turn() {
         is_over.store(true, Ordering::Relaxed);
         counting.join().unwrap()
     });
-    assert!(
-        sum > INCREMENTS_MIN.into() && breaks > 0,
-        "{sum} increments, {breaks} broken connections"
-    );
+    assert!(sum > INCREMENTS_MIN.into() && breaks > 0, "{sum} increments, {breaks} broken connections");
     for id in cluster.ids() {
         assert_eq!(connect(&cluster, id).get::<_, i64>("n"), Ok(sum), "node {id}");
     }

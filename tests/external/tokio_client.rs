@@ -20,11 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(40);
 const TTL: Duration = Duration::from_secs(6);
 
 fn runtime() -> Runtime {
-    Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_time()
-        .build()
-        .unwrap()
+    Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap()
 }
 
 fn finish<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
@@ -38,11 +34,7 @@ fn connect(cluster: &TestCluster) -> Client {
 }
 
 fn waiting(wait: Duration) -> LockOptions {
-    LockOptions {
-        ttl: TTL,
-        wait,
-        ..LockOptions::default()
-    }
+    LockOptions { ttl: TTL, wait, ..LockOptions::default() }
 }
 
 async fn await_count(client: &Client, prefix: &'static str, count: u64) {
@@ -59,20 +51,12 @@ fn the_example_runs_leaves_nothing_and_is_shown_as_it_is() {
     assert_eq!(client(&endpoints, PATIENCE).count(Range::default()).unwrap(), 0);
 
     let source = include_str!("../../examples/tokio/service.rs");
-    let blocks: Vec<&str> = include_str!("../../docs/rust.md")
-        .split("```rust tokio=")
-        .skip(1)
-        .collect();
+    let blocks: Vec<&str> = include_str!("../../docs/rust.md").split("```rust tokio=").skip(1).collect();
     assert_eq!(blocks.len(), 4);
     for block in blocks {
         let (name, rest) = block.split_once('\n').unwrap();
         let (_, function) = source.split_once(&format!("\nasync fn {name}(")).unwrap();
-        let (body, _) = function
-            .split_once("{\n")
-            .unwrap()
-            .1
-            .split_once("\n    Ok(())\n}")
-            .unwrap();
+        let (body, _) = function.split_once("{\n").unwrap().1.split_once("\n    Ok(())\n}").unwrap();
         let body: Vec<&str> = body.lines().map(|line| line.get(4..).unwrap_or(line)).collect();
         assert_eq!(rest.split_once("\n```").unwrap().0, body.join("\n"), "{name}");
     }
@@ -166,10 +150,7 @@ fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
     let cluster = start_default_cluster(1, &[]);
     let client = connect(&cluster);
     // Nothing in this test may wait for a TTL.
-    let options = LockOptions {
-        ttl: 10 * PATIENCE,
-        ..waiting(Duration::MAX)
-    };
+    let options = LockOptions { ttl: 10 * PATIENCE, ..waiting(Duration::MAX) };
     finish(&runtime(), async {
         let first = client.lock("job", &options).await.unwrap().unwrap();
         assert!(client.lock("job", &waiting(Duration::ZERO)).await.unwrap().is_none());

@@ -25,13 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The limits of the integer types, of the formats and of the store, with their neighbours.
 fn boundaries() -> Vec<i128> {
     let powers = [31, 32, 53, 62, 63, 64].map(|bits| 1_i128 << bits);
-    let limits = [
-        0,
-        -(1 << 63),
-        TTL_MS_MAX.into(),
-        UNIX_MS.into(),
-        VALUE_BYTES_MAX as i128,
-    ];
+    let limits = [0, -(1 << 63), TTL_MS_MAX.into(), UNIX_MS.into(), VALUE_BYTES_MAX as i128];
     // Seconds that become the highest milliseconds.
     let seconds = [(1 << 62) / 1000, i128::from(i64::MAX) / 1000];
     let all = powers.into_iter().chain(limits).chain(seconds);
@@ -90,20 +84,14 @@ fn redis_lines() -> Vec<String> {
 #[ignore = "part of `make test-slow`"]
 fn boundary_values_of_the_redis_port_are_applied_or_refused() {
     // What follows reads the result, and stores it again under another key.
-    let (before, after) = (
-        "MSET k 10 n 10 e 10 s hello\nEXPIRE e 100",
-        "PEXPIRETIME k\nCOPY k copy\nPING",
-    );
+    let (before, after) = ("MSET k 10 n 10 e 10 s hello\nEXPIRE e 100", "PEXPIRETIME k\nCOPY k copy\nPING");
     for line in redis_lines().iter().flat_map(|line| variants(line)) {
         let alone = format!("{before}\n{line}\n{after}\n");
         let mut cases = vec![(alone.clone(), 3)];
         // Before the upgrade, a command is a native write, and in a transaction the node computes its result itself.
         let words = line.split(' ').map(|word| word.to_string().into()).collect();
         if matches!(table::parse(words), Ok(table::Request::Data(command)) if run::is_supported(&command)) {
-            cases.extend([
-                (alone, 2),
-                (format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"), 2),
-            ]);
+            cases.extend([(alone, 2), (format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"), 2)]);
         }
         for (input, version) in cases {
             run_case((&input, version), || {
@@ -164,10 +152,7 @@ fn boundary_values_of_the_binary_port_are_applied_or_refused() {
             _ => None,
         };
         let original = decode(body.clone()).expect("the example decodes");
-        for (width, value) in [4, 8]
-            .into_iter()
-            .flat_map(|width| boundaries().into_iter().map(move |v| (width, v)))
-        {
+        for (width, value) in [4, 8].into_iter().flat_map(|width| boundaries().into_iter().map(move |v| (width, v))) {
             for at in 0..=body.len() - width {
                 let mut changed = body.to_vec();
                 changed[at..at + width].copy_from_slice(&value.to_be_bytes()[16 - width..]);

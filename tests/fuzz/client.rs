@@ -48,11 +48,7 @@ impl Scene {
             match effect {
                 Effect::Connect { endpoint } => self.open.push(endpoint),
                 Effect::Close { endpoint } => self.open.retain(|open| *open != endpoint),
-                Effect::Send {
-                    endpoint,
-                    request_id,
-                    frame,
-                } => {
+                Effect::Send { endpoint, request_id, frame } => {
                     assert!(self.open.contains(&endpoint), "a frame for a connection that is closed");
                     if matches!(frame, Frame::Request(_)) {
                         self.asked.push((endpoint, request_id));
@@ -81,23 +77,11 @@ impl Scene {
         let Some(endpoint) = self.open.get(number % self.open.len().max(1)).copied() else {
             return;
         };
-        let asked: Vec<u64> = self
-            .asked
-            .iter()
-            .filter(|(of, _)| *of == endpoint)
-            .map(|(_, request_id)| *request_id)
-            .collect();
+        let asked: Vec<u64> =
+            self.asked.iter().filter(|(of, _)| *of == endpoint).map(|(_, request_id)| *request_id).collect();
         let fitting = asked.get(request_id as usize % asked.len().max(1)).copied();
-        let request_id = if request_id < 1000 {
-            fitting.unwrap_or(request_id)
-        } else {
-            request_id
-        };
-        self.step(Input::Frame {
-            endpoint,
-            request_id,
-            frame,
-        });
+        let request_id = if request_id < 1000 { fitting.unwrap_or(request_id) } else { request_id };
+        self.step(Input::Frame { endpoint, request_id, frame });
     }
 }
 
@@ -108,10 +92,7 @@ fn operation(token: u64) -> RequestOp {
         1 => RequestOp::Status,
         2 => RequestOp::Query(Query::Range(Range::default())),
         3 => RequestOp::Write(Op::Txn(Box::new(Txn::of(Action::Add { key, by: 1 })))),
-        _ => RequestOp::Write(Op::Del {
-            key,
-            want_previous: true,
-        }),
+        _ => RequestOp::Write(Op::Del { key, want_previous: true }),
     }
 }
 
@@ -127,19 +108,12 @@ fn client_operations_end_with_fuzzed_replies() {
         seeds.extend(of_type(0x31).map(|reply| [&hello[..], reply, &hello[..], reply, reply].concat()));
         seeds.push([&hello[..], &frames.concat()].concat());
     }
-    let target = Target {
-        mend: repair_frames,
-        ..Target::new("client", seeds, 10_000)
-    };
+    let target = Target { mend: repair_frames, ..Target::new("client", seeds, 10_000) };
     fuzz(&target, |stream| {
         let mut scene = Scene::new();
         let deadline = scene.now + DEADLINE;
         for token in 0..OPERATIONS {
-            scene.step(Input::Submit {
-                token,
-                op: operation(token),
-                deadline,
-            });
+            scene.step(Input::Submit { token, op: operation(token), deadline });
         }
         for endpoint in scene.open.clone() {
             scene.step(Input::Connected { endpoint });
@@ -147,9 +121,7 @@ fn client_operations_end_with_fuzzed_replies() {
         play(&mut scene, stream, deadline);
         while scene.wait(deadline + Duration::from_secs(1)) {}
         assert_eq!(scene.ends.len() as u64, OPERATIONS, "operations that never ended");
-        scene.step(Input::Close {
-            deadline: scene.now + DEADLINE,
-        });
+        scene.step(Input::Close { deadline: scene.now + DEADLINE });
         while !scene.is_closed && scene.wait(scene.now + DEADLINE * 2) {}
         assert!(scene.is_closed, "the client never closes");
         scene.ends.values().map(|end| format!("{end:?} ")).collect()
@@ -167,22 +139,16 @@ fn play(scene: &mut Scene, stream: &[u8], deadline: Time) {
                 Ok(frame) => scene.arrive(number, header.request_id, frame),
                 Err(error) => {
                     let detail = error.to_string();
-                    endpoint.into_iter().for_each(|endpoint| {
-                        scene.step(Input::Garbled {
-                            endpoint,
-                            detail: detail.clone(),
-                        })
-                    });
+                    endpoint
+                        .into_iter()
+                        .for_each(|endpoint| scene.step(Input::Garbled { endpoint, detail: detail.clone() }));
                 }
             },
             Err(error) => {
                 let detail = error.to_string();
-                return endpoint.into_iter().for_each(|endpoint| {
-                    scene.step(Input::Lost {
-                        endpoint,
-                        detail: detail.clone(),
-                    })
-                });
+                return endpoint
+                    .into_iter()
+                    .for_each(|endpoint| scene.step(Input::Lost { endpoint, detail: detail.clone() }));
             }
         }
         let before = scene.open.clone();

@@ -22,10 +22,7 @@ use synod::wire::record::{RecordKind, body_of_head};
 const SEGMENT_BYTES: u32 = 8 << 10;
 
 fn open(disk: &SimDisk) -> Result<Vec<Record>, OpenError> {
-    let options = Options {
-        segment_bytes: SEGMENT_BYTES,
-        ..Options::new(NodeId(1), "test", 5)
-    };
+    let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::new(NodeId(1), "test", 5) };
     let (mut storage, _) = Storage::open(disk.clone(), &options)?;
     let mut records = Vec::new();
     storage.recover(|record| records.push(record))?;
@@ -35,10 +32,7 @@ fn open(disk: &SimDisk) -> Result<Vec<Record>, OpenError> {
 /// A disk with a log of several units, as it is after the process has ended.
 fn disk() -> SimDisk {
     let disk = SimDisk::new(1);
-    let options = Options {
-        segment_bytes: SEGMENT_BYTES,
-        ..Options::new(NodeId(1), "test", 5)
-    };
+    let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::new(NodeId(1), "test", 5) };
     let (mut storage, _) = Storage::open(disk.clone(), &options).expect("an empty disk");
     storage.recover(|_| {}).expect("an empty log");
     for unit in records().chunks(5) {
@@ -90,11 +84,7 @@ fn fuzzed_logs_are_read_or_refused() {
     let whole = trimmed(disk.contents(&name).expect("there is a first segment"));
     let target = Target {
         mend: repair_segment,
-        ..Target::new(
-            "log",
-            vec![[&whole[..SEGMENT_HEADER_BYTES], &whole[page..]].concat()],
-            4_000,
-        )
+        ..Target::new("log", vec![[&whole[..SEGMENT_HEADER_BYTES], &whole[page..]].concat()], 4_000)
     };
     fuzz(&target, |input| {
         let (header, units) = input.split_at(SEGMENT_HEADER_BYTES.min(input.len()));
@@ -176,26 +166,17 @@ fn fuzzed_identities_are_read_or_refused() {
 fn fuzzed_snapshots_are_loaded_or_refused() {
     let disk = SimDisk::new(1);
     let name = write_snapshot(&disk);
-    let documented = examples()
-        .into_iter()
-        .filter(|(name, _)| name.starts_with("disk-snapshot"));
+    let documented = examples().into_iter().filter(|(name, _)| name.starts_with("disk-snapshot"));
     let mut seeds: Vec<Vec<u8>> = documented.map(|(_, example)| example.bytes).collect();
     seeds.push(disk.contents(&name).expect("it was written"));
-    let target = Target {
-        mend: repair_snapshot,
-        ..Target::new("snapshot", seeds, 8_000)
-    };
+    let target = Target { mend: repair_snapshot, ..Target::new("snapshot", seeds, 8_000) };
     fuzz(&target, |input| {
         let disk = SimDisk::new(1);
         replace(&disk, &name, input);
         let loaded = Loading::begin(&disk, &name, State::new()).and_then(Loading::finish);
         match loaded {
             Ok((header, mut state)) => {
-                assert_eq!(
-                    state.begin_snapshot(),
-                    header.summary,
-                    "the state is not what its header says"
-                );
+                assert_eq!(state.begin_snapshot(), header.summary, "the state is not what its header says");
                 format!("{} keys", state.keys())
             }
             Err(error) => format!("refused: {error}"),
@@ -219,17 +200,7 @@ fn write_snapshot(disk: &SimDisk) -> String {
         };
         let session = SessionRef { id: 7, opened };
         let low = number.min(1);
-        state.apply(
-            Slot(number + 1),
-            LogTime(5),
-            &[Command {
-                writer: session.into(),
-                number,
-                low,
-                op,
-            }],
-            &mut applied,
-        );
+        state.apply(Slot(number + 1), LogTime(5), &[Command { writer: session.into(), number, low, op }], &mut applied);
         opened = Slot(1);
     }
     assert_eq!((state.keys(), state.sessions()), (3, 1));
@@ -241,10 +212,7 @@ fn write_snapshot(disk: &SimDisk) -> String {
         taken_unix_ms: 0,
     };
     let mut writer = SnapshotWriter::begin(disk, &header).expect("no faults");
-    while state
-        .next_of_snapshot(writer.room(), &mut |item| writer.add(item))
-        .expect("the content is what it was")
-    {}
+    while state.next_of_snapshot(writer.room(), &mut |item| writer.add(item)).expect("the content is what it was") {}
     writer.finish().and_then(|()| writer.sync()).expect("no faults");
     publish(disk, header.summary.slot).expect("no faults");
     snapshot_name(header.summary.slot)

@@ -50,13 +50,7 @@ pub(crate) struct Target {
 impl Target {
     /// A target whose inputs need no repair.
     pub(crate) fn new(name: &'static str, seeds: Vec<Vec<u8>>, cases: u64) -> Target {
-        Target {
-            name,
-            seeds,
-            words: &[],
-            mend: |_| {},
-            cases,
-        }
+        Target { name, seeds, words: &[], mend: |_| {}, cases }
     }
 }
 
@@ -73,9 +67,7 @@ pub(crate) fn fuzz(target: &Target, case: impl FnMut(&[u8]) -> String) {
         let answer = run.try_case(&input);
         return eprintln!("{}: {answer}", target.name);
     }
-    let kept = corpus(target.name)
-        .into_iter()
-        .map(|file| fs::read(file).expect("the corpus can be read"));
+    let kept = corpus(target.name).into_iter().map(|file| fs::read(file).expect("the corpus can be read"));
     for input in target.seeds.iter().cloned().chain(kept) {
         let answer = run.try_case(&input);
         run.answers.insert(novelty_key(&answer));
@@ -88,10 +80,7 @@ pub(crate) fn fuzz(target: &Target, case: impl FnMut(&[u8]) -> String) {
         run.mutated_case();
     }
     let (cases, answers, seconds) = (run.cases, run.answers.len(), begun.elapsed().as_secs_f64());
-    eprintln!(
-        "{:>12}: {cases} cases, {answers} different answers, {seconds:.1} s, seed {}",
-        target.name, run.seed
-    );
+    eprintln!("{:>12}: {cases} cases, {answers} different answers, {seconds:.1} s, seed {}", target.name, run.seed);
 }
 
 /// The value of an environment variable, unless it is unset or empty.
@@ -161,10 +150,7 @@ impl<'a, F: FnMut(&[u8]) -> String> Run<'a, F> {
         self.cases += 1;
         let is_large = self.cases.is_multiple_of(256) && address_space() > self.space_before + GROWTH_MAX_BYTES;
         match answer {
-            Ok(_) if is_large => panic!(
-                "{}",
-                failed(self.target.name, input, "the process has grown by a gigabyte")
-            ),
+            Ok(_) if is_large => panic!("{}", failed(self.target.name, input, "the process has grown by a gigabyte")),
             Ok(answer) => answer,
             Err(_) => panic!("{}", failed(self.target.name, input, "the case above failed")),
         }
@@ -202,10 +188,7 @@ fn failed(name: &str, input: &[u8], what: &str) -> String {
     let file = directory.join(file_name_of(input));
     let written = fs::create_dir_all(&directory).and_then(|()| fs::write(&file, input));
     let place = written.map_or_else(|error| format!("nowhere ({error})"), |()| file.display().to_string());
-    format!(
-        "{name}: {what}; {} bytes of input are in {place}: make fuzz TARGET={name} INPUT={place}",
-        input.len()
-    )
+    format!("{name}: {what}; {} bytes of input are in {place}: make fuzz TARGET={name} INPUT={place}", input.len())
 }
 
 fn file_name_of(input: &[u8]) -> String {
@@ -223,9 +206,7 @@ fn corpus(name: &str) -> Vec<PathBuf> {
     let Ok(files) = fs::read_dir(corpus_of(name)) else {
         return Vec::new();
     };
-    let mut files: Vec<PathBuf> = files
-        .map(|file| file.expect("the corpus can be listed").path())
-        .collect();
+    let mut files: Vec<PathBuf> = files.map(|file| file.expect("the corpus can be listed").path()).collect();
     files.sort_unstable();
     files
 }
@@ -234,18 +215,10 @@ fn corpus(name: &str) -> Vec<PathBuf> {
 /// digits replaced. A different length, checksum or name does not mean a different path through the code.
 fn novelty_key(answer: &str) -> String {
     let unquoted: String = answer.split(['"', '`']).step_by(2).collect();
-    let words = unquoted
-        .split(|c: char| !c.is_alphanumeric())
-        .filter(|word| !word.is_empty());
+    let words = unquoted.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     words
         .take(30)
-        .map(|word| {
-            if word.contains(|c: char| c.is_ascii_digit()) {
-                "#"
-            } else {
-                word
-            }
-        })
+        .map(|word| if word.contains(|c: char| c.is_ascii_digit()) { "#" } else { word })
         .collect::<Vec<_>>()
         .join(" ")
 }

@@ -5,22 +5,8 @@ use fastrand::Rng;
 /// Longest input: sufficient for every structure, and short enough for many cases.
 const INPUT_BYTES_MAX: usize = 16 << 10;
 /// Boundary values of lengths, counts and signs.
-const NUMBERS: [u64; 14] = [
-    0,
-    1,
-    2,
-    0x7f,
-    0x80,
-    0xff,
-    0x100,
-    0x7fff,
-    0xffff,
-    0x1_0000,
-    0x7fff_ffff,
-    0xffff_ffff,
-    1 << 62,
-    u64::MAX,
-];
+const NUMBERS: [u64; 14] =
+    [0, 1, 2, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0xffff, 0x1_0000, 0x7fff_ffff, 0xffff_ffff, 1 << 62, u64::MAX];
 
 /// Applies one to eight mutations to `input`. `other`: an input from which pieces are copied. `words`: tokens of the
 /// format.
@@ -69,10 +55,6 @@ fn put_number(input: &mut [u8], at: usize, rng: &mut Rng) {
         return;
     }
     let near = (input.len() as u64).wrapping_add(rng.u64(0..5)).wrapping_sub(2);
-    let number = if rng.bool() {
-        NUMBERS[rng.usize(0..NUMBERS.len())]
-    } else {
-        near
-    };
+    let number = if rng.bool() { NUMBERS[rng.usize(0..NUMBERS.len())] } else { near };
     input[at..at + width].copy_from_slice(&number.to_be_bytes()[8 - width..]);
 }

@@ -86,20 +86,8 @@ impl Fixture {
             }
         });
         let (address, debug) = addresses.recv().expect("the node starts");
-        let fixture = Fixture {
-            address,
-            debug,
-            is_over,
-            thread: Some(thread),
-            _directory: directory,
-            _down: down,
-        };
-        while nodes == 1
-            && fixture
-                .send_bytes(debug, b"ready\nquit\n", false)
-                .windows(4)
-                .any(|word| word == b"ERR ")
-        {
+        let fixture = Fixture { address, debug, is_over, thread: Some(thread), _directory: directory, _down: down };
+        while nodes == 1 && fixture.send_bytes(debug, b"ready\nquit\n", false).windows(4).any(|word| word == b"ERR ") {
             std::thread::sleep(Duration::from_millis(20));
         }
         fixture
@@ -131,10 +119,7 @@ impl Fixture {
             }
             assert!(answer.len() < ANSWER_BYTES_MAX, "the answer has no end");
         }
-        assert!(
-            self.thread.as_ref().is_some_and(|thread| !thread.is_finished()),
-            "the node's thread has ended"
-        );
+        assert!(self.thread.as_ref().is_some_and(|thread| !thread.is_finished()), "the node's thread has ended");
         answer
     }
 
@@ -188,10 +173,7 @@ fn peer() -> HelloKind {
         config: None,
         receiver: None,
         node: NodeId(2),
-        incarnation: Incarnation {
-            generation: 1,
-            token: 2,
-        },
+        incarnation: Incarnation { generation: 1, token: 2 },
         start: Start { counter: 1, token: 3 },
         remembered: None,
         founded: false,
@@ -248,10 +230,7 @@ fn fuzz_streams(
     node: &Fixture,
     say: impl Fn(&[u8]) -> Vec<u8>,
 ) {
-    let target = Target {
-        mend: repair_frames,
-        ..Target::new(name, streams, cases)
-    };
+    let target = Target { mend: repair_frames, ..Target::new(name, streams, cases) };
     let mut cases = 0_u32;
     fuzz(&target, |stream| {
         cases += 1;
@@ -266,21 +245,14 @@ fn fuzz_streams(
 
 #[test]
 fn a_node_answers_or_closes_on_fuzzed_client_input() {
-    fuzz_frames(
-        "node-client",
-        1,
-        &hello(HelloKind::Client { secret: None }),
-        FrameType::allowed_from_client,
-    );
+    fuzz_frames("node-client", 1, &hello(HelloKind::Client { secret: None }), FrameType::allowed_from_client);
 }
 
 #[test]
 fn a_node_answers_or_closes_on_fuzzed_peer_input() {
     // The cluster is not founded, so a peer cannot make the node vote. Malicious peers in a founded cluster are out of
     // scope.
-    fuzz_frames("node-peer", 3, &hello(peer()), |frame| {
-        frame.allowed_from_node() && frame != FrameType::Chosen
-    });
+    fuzz_frames("node-peer", 3, &hello(peer()), |frame| frame.allowed_from_node() && frame != FrameType::Chosen);
 }
 
 #[test]
@@ -292,12 +264,9 @@ fn a_node_closes_on_fuzzed_input_from_a_dialled_peer() {
         let always = matches!(frame, FrameType::Ping | FrameType::Pong | FrameType::Error);
         always || frame.is_short_answer()
     };
-    fuzz_streams(
-        ("node-dialled", 1_000),
-        streams(&hello(peer()), answers),
-        &node,
-        |stream| node.send_when_dialled(&two, stream),
-    );
+    fuzz_streams(("node-dialled", 1_000), streams(&hello(peer()), answers), &node, |stream| {
+        node.send_when_dialled(&two, stream)
+    });
 }
 
 #[test]
@@ -307,24 +276,14 @@ fn the_debug_port_answers_fuzzed_lines() {
         json status\njson slots\nput k v --prev\nget k\nget k --stale --at-least 3\ncas k --old v w\ndel k\nfault clear\nquit\n";
     let mut seeds: Vec<Vec<u8>> = lines.lines().map(|line| format!("{line}\n").into_bytes()).collect();
     seeds.push(lines.as_bytes().to_vec());
-    let target = Target {
-        words: &COMMAND_WORDS,
-        ..Target::new("debug", seeds, 2_000)
-    };
+    let target = Target { words: &COMMAND_WORDS, ..Target::new("debug", seeds, 2_000) };
     fuzz(&target, |typed| {
         let answer = String::from_utf8(node.send_bytes(node.debug, typed, false)).expect("answers are text");
         let last = answer.lines().last().unwrap_or("OK");
         // A line without its end is not a command, and `tail -f` continues until the client leaves.
         let is_ended = last.starts_with("OK") || last.starts_with("ERR") || answer.contains("OK follow");
-        assert!(
-            is_ended || typed.windows(7).any(|word| word == b"tail -f"),
-            "{answer:?}"
-        );
-        answer
-            .lines()
-            .filter(|line| line.starts_with("OK") || line.starts_with("ERR"))
-            .take(4)
-            .collect()
+        assert!(is_ended || typed.windows(7).any(|word| word == b"tail -f"), "{answer:?}");
+        answer.lines().filter(|line| line.starts_with("OK") || line.starts_with("ERR")).take(4).collect()
     });
     node.assert_serves();
 }

@@ -26,10 +26,7 @@ impl Node for Store {
     }
 
     fn facts(&self) -> Facts {
-        Facts {
-            has_had_leader: true,
-            ..Facts::default()
-        }
+        Facts { has_had_leader: true, ..Facts::default() }
     }
 
     fn other_clients(&self) -> Vec<(u64, String)> {
@@ -178,10 +175,8 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
         "XADD k * f vv\nGET k\nMGET k n\nGET n\nGET k\nSET k v\nGET k\n",
         "LPUSH k aa\nGET k\nAPPEND k w\nSADD n m\nGETSET n v\nSET n v\nLPOP k\n",
     ];
-    let target = Target {
-        words: &WORDS,
-        ..Target::new("redis", seeds.map(|seed| seed.as_bytes().to_vec()).into(), 5_000)
-    };
+    let target =
+        Target { words: &WORDS, ..Target::new("redis", seeds.map(|seed| seed.as_bytes().to_vec()).into(), 5_000) };
     fuzz(&target, |input| {
         let version = 2 + (input.len() % 2) as u16;
         let whole = replies(input, input.len(), version);

@@ -55,10 +55,7 @@ fn fuzzed_bytes_are_the_same_requests_however_they_arrive() {
         b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n",
         b"GET / HTTP/1.1\r\nHost: a\r\n\r\n",
     ];
-    let target = Target {
-        words: &WORDS,
-        ..Target::new("resp", seeds.map(<[u8]>::to_vec).into(), 5_000)
-    };
+    let target = Target { words: &WORDS, ..Target::new("resp", seeds.map(<[u8]>::to_vec).into(), 5_000) };
     fuzz(&target, |input| {
         let whole = requests(input, input.len(), false);
         for piece in [1, 3, 16] {
@@ -91,26 +88,15 @@ fn command(line: &[u8]) -> String {
         }
         Ok(table::Request::Data(command)) => {
             let keys = command.spec.keys(&words);
-            assert!(
-                keys.iter().all(|named| words[1..].contains(named.key)),
-                "a key is one of the arguments"
-            );
-            format!(
-                "{} {} keys {:?}",
-                command.spec.name,
-                keys.len().min(2),
-                command.spec.timeout(&words).is_some()
-            )
+            assert!(keys.iter().all(|named| words[1..].contains(named.key)), "a key is one of the arguments");
+            format!("{} {} keys {:?}", command.spec.name, keys.len().min(2), command.spec.timeout(&words).is_some())
         }
     }
 }
 
 #[test]
 fn fuzzed_lines_are_commands_or_errors() {
-    let words: Vec<&str> = table::descriptions()
-        .iter()
-        .flat_map(|command| command.name.split('|'))
-        .collect();
+    let words: Vec<&str> = table::descriptions().iter().flat_map(|command| command.name.split('|')).collect();
     let options = [
         " ",
         " a",
@@ -158,9 +144,6 @@ fn fuzzed_lines_are_commands_or_errors() {
     });
     let release = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
     let seeds = seeds.chain([release.into(), format!("eval \"{release}\" 1 a b").into_bytes()]);
-    let target = Target {
-        words: words.leak(),
-        ..Target::new("redis-command", seeds.collect(), 10_000)
-    };
+    let target = Target { words: words.leak(), ..Target::new("redis-command", seeds.collect(), 10_000) };
     fuzz(&target, command);
 }

@@ -45,17 +45,11 @@ impl Store {
     /// Runs a program as a leader does, and logs its effects.
     fn run(&mut self, program: &Bytes) -> Outcome {
         let mut view = self.view();
-        let reply = Shared::default()
-            .executor(None)
-            .run(program, &mut view)
-            .expect("no write is open");
+        let reply = Shared::default().executor(None).run(program, &mut view).expect("no write is open");
         let effects = view.finish().effects(self.state.applied(), Some(reply.into()));
         self.writes += 1;
         self.write(&Command {
-            writer: Writer::Client {
-                id: 7,
-                valid_until: LogTime(5_000),
-            },
+            writer: Writer::Client { id: 7, valid_until: LogTime(5_000) },
             number: self.writes,
             low: self.writes,
             op: Op::Effects(effects),
@@ -74,10 +68,7 @@ impl Store {
         let valid_until = LogTime(5_000);
         self.request(Request {
             deadline_ms: 0,
-            session: SessionRef {
-                id: 7,
-                opened: Slot::ZERO,
-            },
+            session: SessionRef { id: 7, opened: Slot::ZERO },
             number: self.writes,
             low: self.writes,
             op: RequestOp::WriteOnce { valid_until, op },
@@ -142,18 +133,13 @@ impl Store {
 }
 
 fn refusal(code: Code, detail: String) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail,
-    }
+    Outcome::NotDone { code, retry_after_ms: 0, detail }
 }
 
 /// Checks that a receiver decodes `sent` unchanged.
 fn transmit(sent: &Frame) {
     let mut bytes = BytesMut::from(frame::encode_to_bytes(sent, 1));
-    let (header, body) = frame::next_frame(&mut bytes, FRAME_BYTES_MAX)
-        .expect("the frame is valid")
-        .expect("the frame is complete");
+    let (header, body) =
+        frame::next_frame(&mut bytes, FRAME_BYTES_MAX).expect("the frame is valid").expect("the frame is complete");
     assert_eq!(frame::decode(header, body).as_ref(), Ok(sent));
 }

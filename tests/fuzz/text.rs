@@ -72,10 +72,7 @@ fn fuzzed_commands_and_flags_are_parsed_or_refused() {
         "64MiB",
         "1h 30m",
     ]);
-    let target = Target {
-        words: &COMMAND_WORDS,
-        ..Target::new("command", seeds, 10_000)
-    };
+    let target = Target { words: &COMMAND_WORDS, ..Target::new("command", seeds, 10_000) };
     fuzz(&target, |line| {
         let split = match command::split_line(line) {
             Ok(split) => split,
@@ -94,11 +91,7 @@ fn fuzzed_commands_and_flags_are_parsed_or_refused() {
         if let (Ok(list), Some(_)) = (text.parse::<ClusterList>(), text.find('=')) {
             assert!(!list.members().is_empty());
         }
-        let _ = (
-            units::parse_size(&text),
-            units::parse_duration(&text),
-            units::parse_positive_duration(&text),
-        );
+        let _ = (units::parse_size(&text), units::parse_duration(&text), units::parse_positive_duration(&text));
         format!("{data} | {fault}")
     });
 }
@@ -143,15 +136,9 @@ fn fuzzed_http_requests_get_one_response_however_their_bytes_arrive() {
         "POST /livez HTTP/1.1\r\nHost: [::1]:7101\r\nContent-Length: 9\r\n\r\nput a b\r\n",
         "POST /do HTTP/1.1\r\nHost: localhost\r\nX-Synod: page\r\nContent-Length: 7\r\n\r\n2 get k",
     ]);
-    let target = Target {
-        words: &WORDS,
-        ..Target::new("http", seeds, 10_000)
-    };
+    let target = Target { words: &WORDS, ..Target::new("http", seeds, 10_000) };
     let hosts = Hosts::new(["db.example"]);
-    let site = Site {
-        hosts: &hosts,
-        is_public: false,
-    };
+    let site = Site { hosts: &hosts, is_public: false };
     let answer = |input: &[u8]| {
         Some(match http::parse(input, false, site)? {
             Ok(asked) => Response::ok(&format!("{:?}", asked.page)).encode(asked.is_head),
@@ -162,10 +149,7 @@ fn fuzzed_http_requests_get_one_response_however_their_bytes_arrive() {
         let whole = answer(input);
         for end in [input.len() / 3, input.len() / 2, input.len().saturating_sub(1)] {
             let early = answer(&input[..end]);
-            assert!(
-                early.is_none() || early == whole,
-                "after {end} bytes {early:?}, at last {whole:?}"
-            );
+            assert!(early.is_none() || early == whole, "after {end} bytes {early:?}, at last {whole:?}");
         }
         let Some(response) = whole else {
             return "incomplete".into();
@@ -208,27 +192,17 @@ fn fuzzed_api_requests_are_accepted_or_refused_the_same_however_they_arrive() {
         "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\nab\r\n1\r\nc\r\n0\r\nT: t\r\n\r\n",
         &post,
     ]);
-    let target = Target {
-        words: &WORDS,
-        ..Target::new("api", seeds, 10_000)
-    };
+    let target = Target { words: &WORDS, ..Target::new("api", seeds, 10_000) };
     fuzz(&target, |input| {
         let whole = check_api_request(input);
         for end in [input.len() / 3, input.len() / 2, input.len().saturating_sub(1)] {
             let early = check_api_request(&input[..end]);
-            assert!(
-                early == Ok(None) || early == whole,
-                "after {end} bytes {early:?}, at last {whole:?}"
-            );
+            assert!(early == Ok(None) || early == whole, "after {end} bytes {early:?}, at last {whole:?}");
         }
         let refusal = match whole {
             Ok(None) => return "incomplete".into(),
             Ok(Some(bytes)) => {
-                assert_eq!(
-                    check_api_request(&input[..bytes]),
-                    whole,
-                    "the request ends where it says"
-                );
+                assert_eq!(check_api_request(&input[..bytes]), whole, "the request ends where it says");
                 return "accepted".into();
             }
             Err(refusal) => String::from_utf8(refusal.into()).expect("a refusal is text"),
@@ -291,22 +265,14 @@ fn fuzzed_scripts_run_or_are_refused_with_a_line_number() {
             std::fs::read(format!("{}/workloads/{name}.workload", env!("CARGO_MANIFEST_DIR"))).expect("a script")
         })
         .collect();
-    seeds.extend(words_of(&[
-        "let x = 1\nrepeat 3\nput k$x $x\nlet x = $x + 1\nend\nget k1\nexpect value = 1\n",
-    ]));
-    let target = Target {
-        words: &WORDS,
-        ..Target::new("workload", seeds, 6_000)
-    };
+    seeds.extend(words_of(&["let x = 1\nrepeat 3\nput k$x $x\nlet x = $x + 1\nend\nget k1\nexpect value = 1\n"]));
+    let target = Target { words: &WORDS, ..Target::new("workload", seeds, 6_000) };
     fuzz(&target, |text| {
         let program = match script::parse(text, &BTreeMap::new()) {
             Ok(program) => program,
             Err(error) => return error.to_string(),
         };
-        let _ = (
-            program.check_for_history().is_ok(),
-            program.check_without_cluster().is_ok(),
-        );
+        let _ = (program.check_for_history().is_ok(), program.check_without_cluster().is_ok());
         let (clients, is_judged) = (program.clients(), program.expects_results());
         if clients > 1000 {
             return "many clients".into();
@@ -390,12 +356,7 @@ fn fuzzed_histories_are_read_equally_in_both_formats_or_refused() {
         words: &WORDS,
         ..Target::new(
             "history",
-            vec![
-                json.as_bytes().to_vec(),
-                placed.as_bytes().to_vec(),
-                as_edn,
-                jepsen.to_vec(),
-            ],
+            vec![json.as_bytes().to_vec(), placed.as_bytes().to_vec(), as_edn, jepsen.to_vec()],
             8_000,
         )
     };
@@ -406,18 +367,10 @@ fn fuzzed_histories_are_read_equally_in_both_formats_or_refused() {
         };
         let mut other = Vec::new();
         edn::to_edn(text, &mut other).expect("what was read can be written");
-        assert_eq!(
-            edn::read_either(&other[..]).expect("it was just written"),
-            read,
-            "as EDN it is another history"
-        );
+        assert_eq!(edn::read_either(&other[..]).expect("it was just written"), read, "as EDN it is another history");
         other.clear();
         edn::to_jsonl(text, &mut other).expect("what was read can be written");
-        assert_eq!(
-            history::read(&other[..]).expect("it was just written"),
-            read,
-            "as JSON it is another history"
-        );
+        assert_eq!(history::read(&other[..]).expect("it was just written"), read, "as JSON it is another history");
         verdict(&read)
     });
 }

@@ -21,11 +21,7 @@ pub(crate) fn frames() -> Vec<Vec<u8>> {
         let mut buffer = BytesMut::from(&bytes[..]);
         matches!(frame::next_frame(&mut buffer, FRAME_BYTES_MAX), Ok(Some(_))) && buffer.is_empty()
     };
-    let frames: Vec<Vec<u8>> = examples()
-        .into_values()
-        .map(|example| example.bytes)
-        .filter(is_frame)
-        .collect();
+    let frames: Vec<Vec<u8>> = examples().into_values().map(|example| example.bytes).filter(is_frame).collect();
     assert!(frames.len() >= FrameType::ALL.len(), "protocol.md shows every type");
     frames
 }
@@ -36,11 +32,7 @@ pub(crate) fn repair_frames(stream: &mut [u8]) {
     while stream.len() - at >= HEADER_BYTES {
         let rest = stream.len() - at - PREFIX_BYTES;
         let stated = BigEndian::read_u32(&stream[at..at + 4]) as usize;
-        let length = if (HEADER_BYTES - PREFIX_BYTES..=rest).contains(&stated) {
-            stated
-        } else {
-            rest
-        };
+        let length = if (HEADER_BYTES - PREFIX_BYTES..=rest).contains(&stated) { stated } else { rest };
         let (prefix, content) = stream[at..at + PREFIX_BYTES + length].split_at_mut(PREFIX_BYTES);
         BigEndian::write_u32(&mut prefix[..4], length as u32);
         let mut crc = crc32fast::Hasher::new();
@@ -61,10 +53,7 @@ fn receive(pieces: &[&[u8]]) -> Vec<String> {
             let before = buffer.clone();
             match frame::next_frame(&mut buffer, limit) {
                 Ok(None) => {
-                    assert!(
-                        frame::bytes_missing(&buffer) <= limit + PREFIX_BYTES,
-                        "more is waited for than may come"
-                    );
+                    assert!(frame::bytes_missing(&buffer) <= limit + PREFIX_BYTES, "more is waited for than may come");
                     break;
                 }
                 Ok(Some((header, body))) => {
@@ -114,10 +103,9 @@ fn may_have_more(decoded: &Frame) -> bool {
     match decoded {
         Frame::Hello(hello) => hello.version_max > 1,
         Frame::Request(request) | Frame::Forward { request, .. } => has_latest_date(request),
-        Frame::Reply(reply) | Frame::ForwardReply(reply) => matches!(
-            reply.outcome,
-            Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. }
-        ),
+        Frame::Reply(reply) | Frame::ForwardReply(reply) => {
+            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })
+        }
         _ => false,
     }
 }
@@ -131,10 +119,7 @@ fn is_same(decoded: &Frame, bytes: &[u8]) -> bool {
 
 #[test]
 fn fuzzed_frames_are_decoded_or_refused() {
-    let target = Target {
-        mend: repair_frames,
-        ..Target::new("frame", frames(), 20_000)
-    };
+    let target = Target { mend: repair_frames, ..Target::new("frame", frames(), 20_000) };
     fuzz(&target, |stream| {
         let whole = receive(&[stream]);
         // The position of the cut depends on the input, so that a replayed case is the same.
@@ -149,20 +134,15 @@ fn fuzzed_frames_are_decoded_or_refused() {
 
 #[test]
 fn fuzzed_bodies_are_decoded_or_refused() {
-    let seeds = frames()
-        .into_iter()
-        .map(|frame| [&frame[PREFIX_BYTES..=PREFIX_BYTES], &frame[HEADER_BYTES..]].concat());
+    let seeds =
+        frames().into_iter().map(|frame| [&frame[PREFIX_BYTES..=PREFIX_BYTES], &frame[HEADER_BYTES..]].concat());
     fuzz(&Target::new("message", seeds.collect(), 40_000), |input| {
         let Some((byte, body)) = input.split_first() else {
             return String::new();
         };
         let frame_type = FrameType::ALL[usize::from(*byte) % FrameType::ALL.len()];
         let frame_type = FrameType::from_byte(*byte).unwrap_or(frame_type);
-        let header = Header {
-            frame_type,
-            more: false,
-            request_id: 7,
-        };
+        let header = Header { frame_type, more: false, request_id: 7 };
         let mut taken = Vec::new();
         if body.len() <= FRAME_BYTES_MAX - HEADER_BYTES {
             taken = vec![0; HEADER_BYTES];
@@ -219,43 +199,19 @@ fn describe_record(kind: RecordKind, head: &[u8], body: &[u8]) -> String {
 
 /// A record of every kind.
 pub(crate) fn records() -> Vec<Record> {
-    let (ballot, node, slot) = (
-        Ballot {
-            round: 7,
-            node: NodeId(2),
-        },
-        NodeId(3),
-        Slot(9),
-    );
-    let incarnation = Incarnation {
-        generation: 1,
-        token: 0x1111,
-    };
+    let (ballot, node, slot) = (Ballot { round: 7, node: NodeId(2) }, NodeId(3), Slot(9));
+    let incarnation = Incarnation { generation: 1, token: 0x1111 };
     let mut records = vec![
         Record::Promised(ballot),
         Record::Used(ballot),
         Record::ChosenUpto(slot),
         Record::Founded,
         Record::Lease(500),
-        Record::Peer {
-            node,
-            incarnation,
-            start: Start {
-                counter: 5,
-                token: 0x5555,
-            },
-        },
-        Record::Roster(vec![RosterEntry {
-            node,
-            incarnation,
-            base: Base::default(),
-        }]),
+        Record::Peer { node, incarnation, start: Start { counter: 5, token: 0x5555 } },
+        Record::Roster(vec![RosterEntry { node, incarnation, base: Base::default() }]),
     ];
     for entry in entries() {
-        records.push(Record::Learned {
-            slot,
-            entry: entry.clone(),
-        });
+        records.push(Record::Learned { slot, entry: entry.clone() });
         records.push(Record::Accepted { slot, ballot, entry });
     }
     records
@@ -316,10 +272,7 @@ fn describe_entry(bytes: &[u8]) -> String {
             let is_batch = entry.kind == EntryKind::Batch;
             let mut again = body::Batch::new(stamp, unix_ms, 0);
             commands.iter().for_each(|command| again.push(command));
-            assert!(
-                !is_batch || is_same_but_clamped(&again.seal().body, bytes),
-                "{commands:?} say other bytes"
-            );
+            assert!(!is_batch || is_same_but_clamped(&again.seal().body, bytes), "{commands:?} say other bytes");
             format!("{:?} of {}", entry.kind, commands.len())
         }
         Err(error) => format!("{:?}: {error}", entry.kind),

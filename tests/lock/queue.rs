@@ -23,11 +23,7 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
     let directory = tempfile::tempdir().expect("a directory");
     let log = directory.path().join("log");
     let note = |line: &str| {
-        let mut file = fs::File::options()
-            .create(true)
-            .append(true)
-            .open(&log)
-            .expect("a file");
+        let mut file = fs::File::options().create(true).append(true).open(&log).expect("a file");
         file.write_all(line.as_bytes()).expect("written");
     };
     let redis = TcpStream::connect(cluster.redis_address(1)).expect("it listens");
@@ -62,9 +58,7 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
             note("redis\n");
             assert_eq!(ask("DELIFEQ lock/job redis"), ":1\r\n");
         }
-        children
-            .iter_mut()
-            .all(|child| child.try_wait().expect("a child").is_some())
+        children.iter_mut().all(|child| child.try_wait().expect("a child").is_some())
     });
     for child in children {
         assert_eq!(end(child), (Some(0), String::new(), String::new()));
@@ -128,10 +122,7 @@ fn a_scheduled_job_runs_until_it_has_succeeded_once() {
     assert_eq!(ends[1], (Some(0), "done\n".into(), String::new()));
     for (code, stdout, stderr) in &ends[2..] {
         assert_eq!((*code, stdout.as_str()), (Some(0), ""), "{stderr}");
-        assert!(
-            stderr.contains("has done the work; the command did not run"),
-            "{stderr}"
-        );
+        assert!(stderr.contains("has done the work; the command did not run"), "{stderr}");
     }
     assert_eq!(waiters(&mut client, "nightly"), 0);
     let kept = client.entries(Range::of_key("lock/nightly")).next().expect("the key");
@@ -144,27 +135,17 @@ fn a_scheduled_job_runs_until_it_has_succeeded_once() {
 fn an_interrupted_job_is_not_done(cluster: &TestCluster) {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("pid");
-    let script = format!(
-        "trap 'exit 0' TERM; echo $$ > {}; while :; do sleep 0.05; done",
-        file.display()
-    );
+    let script = format!("trap 'exit 0' TERM; echo $$ > {}; while :; do sleep 0.05; done", file.display());
     let first = start(cluster, "lock weekly --keep 1h --", &script);
     pid_in(&file);
     kill_process(Pid::from_child(&first), Signal::TERM).expect("it runs");
     let (code, _, stderr) = end(first);
     assert!(code == Some(0) && stderr.contains("the lock is not kept"), "{stderr}");
-    assert_eq!(
-        end(start(cluster, "lock weekly --keep 1h --", "echo again")).1,
-        "again\n"
-    );
+    assert_eq!(end(start(cluster, "lock weekly --keep 1h --", "echo again")).1, "again\n");
 }
 
 fn wrong_flags_are_refused(cluster: &TestCluster) {
-    for (flag, cause) in [
-        ("--keep=0s", "longer than"),
-        ("--wait=never", "`forever`"),
-        ("--holder=", "empty"),
-    ] {
+    for (flag, cause) in [("--keep=0s", "longer than"), ("--wait=never", "`forever`"), ("--holder=", "empty")] {
         let (code, _, stderr) = end(start(cluster, &format!("lock job {flag} --"), "true"));
         assert!(code == Some(2) && stderr.contains(cause), "{flag}: {stderr}");
     }

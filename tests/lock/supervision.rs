@@ -55,9 +55,7 @@ impl Scene {
         let built = PathBuf::from(env!("CARGO_BIN_EXE_synod")).with_file_name("");
         let path = format!("{}:{}", built.display(), env::var("PATH").unwrap_or_default());
         let mut command = Command::new(program);
-        command
-            .env("PATH", path)
-            .env("SYNOD_ENDPOINTS", self.cluster.endpoints());
+        command.env("PATH", path).env("SYNOD_ENDPOINTS", self.cluster.endpoints());
         command.current_dir(self.directory.path()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command
@@ -93,9 +91,7 @@ impl Scene {
     }
 
     fn remove_lock(&self) {
-        client(&self.cluster.addresses(), PATIENCE)
-            .del("lock/job")
-            .expect("del");
+        client(&self.cluster.addresses(), PATIENCE).del("lock/job").expect("del");
     }
 }
 
@@ -241,9 +237,7 @@ fn a_job_ends_before_the_next_holder_begins_although_synod_is_stopped() {
     let mut synod = Running::start(&mut scene.job("synod lock job --ttl 10s --", &format!("trap '' TERM; {FAMILY}")));
     let family = scene.family();
     synod.signal(Signal::STOP);
-    let alive = family[1..]
-        .iter()
-        .map(|pid| format!("kill -0 {} && exit 9;", pid.as_raw_nonzero()));
+    let alive = family[1..].iter().map(|pid| format!("kill -0 {} && exit 9;", pid.as_raw_nonzero()));
     let mut next = Running::start(&mut scene.job(LOCK, &(alive.collect::<String>() + "exit 0")));
     assert_eq!(next.status().code(), Some(0));
     synod.signal(Signal::CONT);
@@ -298,14 +292,8 @@ fn a_command_inherits_what_it_would_without_a_supervisor() {
     let scene = Scene::new();
     let status = |words: &str, script| Running::start(&mut scene.job(words, script)).status();
     for words in [LOCK, WATCH] {
-        assert_eq!(
-            status(&format!("env --ignore-signal=CHLD {words}"), "exit 9").code(),
-            Some(9)
-        );
-        assert_eq!(
-            status(&format!("nohup {words}"), "kill -HUP $$; exit 9").code(),
-            Some(9)
-        );
+        assert_eq!(status(&format!("env --ignore-signal=CHLD {words}"), "exit 9").code(), Some(9));
+        assert_eq!(status(&format!("nohup {words}"), "kill -HUP $$; exit 9").code(), Some(9));
         assert_eq!(status(&format!("{words} /"), "").code(), Some(126));
         assert_eq!(status(words, "ls -l /proc/$$/fd >files; exit 9").code(), Some(9));
         assert!(!scene.read("files").contains("socket:"), "{}", scene.read("files"));
@@ -315,11 +303,7 @@ fn a_command_inherits_what_it_would_without_a_supervisor() {
     let flags = format!("env -u SYNOD_ENDPOINTS synod --endpoints {}", scene.cluster.endpoints());
     let script = r#"test "$(cat) $(synod get key)" = "value value" && kill $PPID"#;
     let ended = status(&format!("{flags} watch key --initial --"), script);
-    assert_eq!(
-        ended.signal(),
-        Some(Signal::TERM.as_raw()),
-        "a command can end its watch"
-    );
+    assert_eq!(ended.signal(), Some(Signal::TERM.as_raw()), "a command can end its watch");
 }
 
 #[test]

@@ -35,10 +35,7 @@ impl Clients {
             is_over: Arc::default(),
             _directory: directory,
         };
-        let options = Options {
-            timeout: PATIENCE,
-            ..Options::random().expect("randomness")
-        };
+        let options = Options { timeout: PATIENCE, ..Options::random().expect("randomness") };
         let security = cluster.security().expect("the certificates are there");
         let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
         let watch = client.watch(Range::of_key(COUNTER), None).expect("a watch");
@@ -47,13 +44,7 @@ impl Clients {
         clients.repeat(holder(lock.expect("nobody else holds it")));
         clients.repeat(counter(client));
         if has_redis {
-            clients.repeat(redis(
-                cluster
-                    .ids()
-                    .into_iter()
-                    .map(|id| cluster.sentinel_address(id))
-                    .collect(),
-            ));
+            clients.repeat(redis(cluster.ids().into_iter().map(|id| cluster.sentinel_address(id)).collect()));
         }
         clients
     }
@@ -149,10 +140,7 @@ fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
             in_doubt += u64::from(is_in_doubt);
             return false;
         };
-        assert!(
-            (last + 1..=last + 1 + in_doubt).contains(&value),
-            "{value} follows {last}"
-        );
+        assert!((last + 1..=last + 1 + in_doubt).contains(&value), "{value} follows {last}");
         (connection, in_doubt, last) = (Some(open), in_doubt - (value - last - 1), value);
         true
     }
@@ -160,12 +148,7 @@ fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
 
 /// The address that a Sentinel port names.
 pub(super) fn master(sentinel: SocketAddr) -> Option<SocketAddr> {
-    let reply = ask(
-        &mut open(sentinel).ok()?,
-        "SENTINEL get-master-addr-by-name synod\r\nQUIT",
-        5,
-    )
-    .ok()?;
+    let reply = ask(&mut open(sentinel).ok()?, "SENTINEL get-master-addr-by-name synod\r\nQUIT", 5).ok()?;
     format!("{}:{}", reply[2], reply[4]).parse().ok()
 }
 

@@ -35,9 +35,7 @@ fn a_less_secure_node_is_not_added_and_gets_no_data() {
         let flags = support::SMALL.iter().chain(flags);
         operator.cluster.set_flags(flags.map(|flag| (*flag).into()).collect());
         operator.launch(&[2], &[1, 2]);
-        operator
-            .cluster
-            .wait_for("n2 runs", |nodes| nodes.ask(2, "ping").is_ok());
+        operator.cluster.wait_for("n2 runs", |nodes| nodes.ask(2, "ping").is_ok());
     };
 
     let plain = support::start_cluster(1, &[]);

@@ -43,36 +43,19 @@ fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
     kill_process(pid.expect("it has a process"), Signal::INT).expect("it is waiting");
     let (status, shown) = operator.wait(waiting);
     assert_eq!(status.signal(), Some(Signal::INT.as_raw()), "{shown}");
-    assert!(
-        shown.contains("unknown") && shown.contains("repeat the command"),
-        "{shown}"
-    );
+    assert!(shown.contains("unknown") && shown.contains("repeat the command"), "{shown}");
     let (code, shown) = operator.try_run("synod --timeout 3s members add 2=db2:7001");
     assert!(code == Some(4) && shown.contains("unknown"), "{code:?} {shown}");
     let (code, shown) = operator.try_run("synod members add --replica 3=db3:7001");
-    assert!(
-        code == Some(3) && shown.contains("a change is in progress"),
-        "{code:?} {shown}"
-    );
+    assert!(code == Some(3) && shown.contains("a change is in progress"), "{code:?} {shown}");
 
     // Whoever waits for a change learns that it was cancelled.
     let mut waiting = operator.spawn("synod members add 2=db2:7001");
     operator::read_until(&mut waiting, "waiting: n2 is not connected");
-    assert!(
-        operator
-            .run("synod members cancel")
-            .contains("voters n1; 0 may fail. You can stop n2")
-    );
+    assert!(operator.run("synod members cancel").contains("voters n1; 0 may fail. You can stop n2"));
     let (status, shown) = operator.wait(waiting);
-    assert!(
-        status.code() == Some(3) && shown.contains("was cancelled"),
-        "{status} {shown}"
-    );
-    assert!(
-        operator
-            .run("synod members cancel")
-            .contains("no change was in progress")
-    );
+    assert!(status.code() == Some(3) && shown.contains("was cancelled"), "{status} {shown}");
+    assert!(operator.run("synod members cancel").contains("no change was in progress"));
 }
 
 #[test]
@@ -121,16 +104,8 @@ fn a_removed_node_says_that_it_is_not_a_member() {
     let ended = lines.next().expect("the end of the watch");
     assert!(ended.contains("this node is not a member"), "{ended}");
     let (cause, detail) = (Cause::Code(Code::ShuttingDown), "this node is not a member".into());
-    let failure = Failure {
-        cause,
-        detail,
-        tries: 1,
-    };
-    assert!(
-        failure
-            .to_string()
-            .starts_with("shutting_down: this node is not a member")
-    );
+    let failure = Failure { cause, detail, tries: 1 };
+    assert!(failure.to_string().starts_with("shutting_down: this node is not a member"));
 }
 
 #[test]
@@ -178,16 +153,12 @@ fn a_change_survives_the_death_of_all_nodes_at_each_step() {
     crash(&mut operator, &all);
     // As soon as any node knows of the promotion.
     let is_promoted = operator.cluster.wait_until(PATIENCE, |nodes| {
-        all.iter()
-            .any(|id| nodes.status(*id).is_some_and(|status| status["config"] == 3))
+        all.iter().any(|id| nodes.status(*id).is_some_and(|status| status["config"] == 3))
     });
     assert!(is_promoted, "the learners are not promoted");
     crash(&mut operator, &all);
     let (status, shown) = operator.wait(waiting);
-    assert!(
-        status.success() && shown.contains("voters n3 n4 n5"),
-        "{status} {shown}"
-    );
+    assert!(status.success() && shown.contains("voters n3 n4 n5"), "{status} {shown}");
     crash(&mut operator, &[3, 4, 5]);
     operator.check_voters(&[3, 4, 5]);
     assert_eq!(operator.run("synod get precious"), "value\n");
@@ -203,9 +174,7 @@ fn a_rolling_restart_that_waits_for_readyz_keeps_the_majority_although_a_node_is
     let mut operator = Operator::start(3, 3, &[]);
     let mut client = support::client(&operator.cluster.addresses(), PATIENCE);
     for key in 0..40 {
-        client
-            .put(format!("large/{key}"), vec![b'x'; 500_000])
-            .expect("writes are served");
+        client.put(format!("large/{key}"), vec![b'x'; 500_000]).expect("writes are served");
     }
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let load = operator::load(&operator.cluster, directory.path());
@@ -214,9 +183,7 @@ fn a_rolling_restart_that_waits_for_readyz_keeps_the_majority_although_a_node_is
     // If node 1 were ready before it votes, stopping node 2 would leave it without witnesses.
     operator.restart(&[1], &[1, 2, 3]);
     operator.stop(2);
-    client
-        .put("while", "node 2 is down")
-        .expect("nodes 1 and 3 are a majority");
+    client.put("while", "node 2 is down").expect("nodes 1 and 3 are a majority");
     operator.restart(&[2, 3], &[1, 2, 3]);
     operator.check_voters(&[1, 2, 3]);
     load.finish();
@@ -228,21 +195,12 @@ fn a_read_replica_serves_but_never_leads_and_a_preferred_voter_takes_over() {
     let mut operator = Operator::start(3, 4, &REDIS_FLAGS);
     let clients = Clients::start(&operator.cluster, true);
     operator.launch(&[4], &[1, 2, 3, 4]);
-    assert!(
-        operator
-            .run("synod members add --replica 4=db4:7001")
-            .contains("read replicas n4")
-    );
+    assert!(operator.run("synod members add --replica 4=db4:7001").contains("read replicas n4"));
     operator.wait_until_ready(4);
     let status = operator.cluster.status(4).expect("it answers");
     assert_eq!((&status["role"], &status["learners"]), (&json!("learner"), &json!([4])));
     let (_, metrics) = support::http_get(operator.cluster.debug_address(4), "/metrics", "localhost");
-    for line in [
-        "synod_configuration 2",
-        "synod_voters 3",
-        "synod_learners 1",
-        "synod_role{role=\"learner\"} 1",
-    ] {
+    for line in ["synod_configuration 2", "synod_voters 3", "synod_learners 1", "synod_role{role=\"learner\"} 1"] {
         assert!(metrics.contains(&format!("\n{line}\n")), "{line}");
     }
     let shown = operator.run("export SYNOD_ENDPOINTS=db4:7001; synod put k v; synod explain k; synod verify");
@@ -252,14 +210,11 @@ fn a_read_replica_serves_but_never_leads_and_a_preferred_voter_takes_over() {
     assert!(code == Some(3) && shown.contains("it is a learner"), "{code:?} {shown}");
 
     for leader in [2, 3, 1] {
-        assert_eq!(
-            operator.run(&format!("synod members leader {leader}")),
-            format!("OK n{leader} leads\n")
-        );
+        assert_eq!(operator.run(&format!("synod members leader {leader}")), format!("OK n{leader} leads\n"));
         let master = Some(operator.cluster.redis_address(leader));
-        let do_agree = operator.cluster.wait_until(PATIENCE, |nodes| {
-            (1..=4).all(|id| clients::master(nodes.sentinel_address(id)) == master)
-        });
+        let do_agree = operator
+            .cluster
+            .wait_until(PATIENCE, |nodes| (1..=4).all(|id| clients::master(nodes.sentinel_address(id)) == master));
         assert!(do_agree, "not all Sentinels name node {leader}");
     }
     operator.run("synod members prefer 2");

@@ -54,10 +54,7 @@ impl Operator {
         let mut command = Command::new("bash");
         command
             .args(["-ec", &format!("exec 2>&1\n{script}")])
-            .env(
-                "PATH",
-                format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()),
-            )
+            .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()))
             .env("SYNOD_TIMEOUT", "20s")
             .envs(self.cluster.variables())
             .stdout(Stdio::piped());
@@ -66,9 +63,7 @@ impl Operator {
 
     /// Waits for the end of a command, and returns its output.
     pub(super) fn wait(&mut self, mut child: Child) -> (ExitStatus, String) {
-        let has_ended = self
-            .cluster
-            .wait_until(PATIENCE, |_| child.try_wait().is_ok_and(|end| end.is_some()));
+        let has_ended = self.cluster.wait_until(PATIENCE, |_| child.try_wait().is_ok_and(|end| end.is_some()));
         assert!(has_ended || child.kill().is_err(), "the command does not end");
         let output = child.wait_with_output().expect("it has ended");
         (output.status, String::from_utf8_lossy(&output.stdout).into_owned())
@@ -125,10 +120,7 @@ impl Operator {
 
     pub(super) fn stop(&mut self, id: u16) {
         if self.cluster.signal(id, Signal::TERM) {
-            assert!(
-                self.cluster.wait_for_end(id).success(),
-                "node {id} does not end cleanly"
-            );
+            assert!(self.cluster.wait_for_end(id).success(), "node {id} does not end cleanly");
         }
     }
 
@@ -149,9 +141,7 @@ impl Operator {
         for id in voters {
             self.wait_until_ready(*id);
             let has_switched = self.cluster.wait_until(PATIENCE, |nodes| {
-                nodes
-                    .status(*id)
-                    .is_some_and(|status| status["voters"] == json!(voters))
+                nodes.status(*id).is_some_and(|status| status["voters"] == json!(voters))
             });
             assert!(has_switched, "node {id}: {:?}", self.cluster.status(*id));
         }

@@ -32,19 +32,13 @@ fn a_dead_machine_is_replaced() {
     operator.cluster.kill_node(3);
     launch(&mut operator, &start);
     let shown = operator.run(&replace);
-    assert!(
-        shown.contains("voters n1 n2 n4; 1 may fail. You can stop n3"),
-        "{shown}"
-    );
+    assert!(shown.contains("voters n1 n2 n4; 1 may fail. You can stop n3"), "{shown}");
     assert!(shown.contains("next: restart n1 and n2,"), "{shown}");
     assert!(operator.try_run("synod doctor").1.contains("its --cluster lacks"));
     operator.restart(&[1, 2], &[1, 2, 3]);
     operator.check_voters(&[1, 2, 4]);
     assert!(!operator.try_run("synod doctor").1.contains("--cluster"));
-    assert_eq!(
-        operator.run("synod --endpoints db4:7001 get --stale precious 2>/dev/null"),
-        "value\n"
-    );
+    assert_eq!(operator.run("synod --endpoints db4:7001 get --stale precious 2>/dev/null"), "value\n");
 }
 
 #[test]
@@ -58,11 +52,7 @@ fn a_cluster_grows_and_shrinks() {
     operator.check_voters(&[1, 2, 3, 4, 5]);
 
     let [remove] = blocks("Shrinking");
-    assert!(
-        operator
-            .run(&remove)
-            .contains("voters n1 n2 n3; 1 may fail. You can stop n4 and n5")
-    );
+    assert!(operator.run(&remove).contains("voters n1 n2 n3; 1 may fail. You can stop n4 and n5"));
     operator.stop_all_but(&[1, 2, 3]);
     operator.check_voters(&[1, 2, 3]);
     clients.finish(&mut operator.cluster);
@@ -75,11 +65,7 @@ fn all_nodes_move_to_another_site_under_running_clients() {
     let clients = Clients::start(&operator.cluster, true);
     launch(&mut operator, &start);
     operator.run(&copy);
-    assert!(
-        operator
-            .run(&switch)
-            .contains("voters n4 n5 n6; 1 may fail. You can stop n1, n2 and n3")
-    );
+    assert!(operator.run(&switch).contains("voters n4 n5 n6; 1 may fail. You can stop n1, n2 and n3"));
     clients.wait_for_progress(&mut operator.cluster);
     operator.stop_all_but(&[4, 5, 6]);
     operator.check_voters(&[4, 5, 6]);

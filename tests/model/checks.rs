@@ -28,14 +28,8 @@ pub(crate) enum Check {
 
 impl Check {
     /// All of them.
-    pub(crate) const ALL: [Check; 6] = [
-        Check::Agreement,
-        Check::Durability,
-        Check::Promise,
-        Check::OneEntry,
-        Check::Order,
-        Check::Assertion,
-    ];
+    pub(crate) const ALL: [Check; 6] =
+        [Check::Agreement, Check::Durability, Check::Promise, Check::OneEntry, Check::Order, Check::Assertion];
 }
 
 /// A violation as text.
@@ -50,10 +44,7 @@ impl Broken {
     pub(crate) fn assertion(panic: &(dyn Any + Send)) -> Broken {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        Broken {
-            check: Check::Assertion,
-            words: format!("the node stops itself: {}", text.unwrap_or("it panicked")),
-        }
+        Broken { check: Check::Assertion, words: format!("the node stops itself: {}", text.unwrap_or("it panicked")) }
     }
 }
 
@@ -72,10 +63,7 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
     };
     let (on_disk, promised) = (node.promised, node.replica.promised());
     if promised < on_disk {
-        is_broken(
-            Check::Promise,
-            format!("promises {promised} only; its disk says {on_disk}"),
-        );
+        is_broken(Check::Promise, format!("promises {promised} only; its disk says {on_disk}"));
     }
     if let Some(slot) = node.skipped {
         is_broken(Check::Order, format!("applied a later slot before slot {slot}"));
@@ -84,23 +72,13 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
     for Envelope { message, .. } in said.filter(|envelope| envelope.generation == node.generation()) {
         match message {
             Message::Promise(promise) if promise.ballot > on_disk => {
-                is_broken(
-                    Check::Promise,
-                    format!("sent its promise of {} before it was on disk", promise.ballot),
-                );
+                is_broken(Check::Promise, format!("sent its promise of {} before it was on disk", promise.ballot));
             }
             Message::Accepted { ballot, .. } if *ballot > on_disk => {
-                is_broken(
-                    Check::Promise,
-                    format!("sent its vote at {ballot} before it was on disk"),
-                );
+                is_broken(Check::Promise, format!("sent its vote at {ballot} before it was on disk"));
             }
-            Message::Accept {
-                ballot, slot, entry, ..
-            } => {
-                let before = proposed
-                    .insert((*ballot, *slot), entry)
-                    .filter(|before| *before != entry);
+            Message::Accept { ballot, slot, entry, .. } => {
+                let before = proposed.insert((*ballot, *slot), entry).filter(|before| *before != entry);
                 if let Some(before) = before {
                     let (one, other) = (name(before), name(entry));
                     is_broken(
@@ -155,11 +133,7 @@ impl Votes {
         let of_majority = |voters: &[u16]| {
             let votes = |place: usize| nodes[usize::from(voters[place % voters.len()]) - 1].votes;
             let [a, b, c] = [0, 1, 2].map(votes);
-            if voters.len() == 3 {
-                a & b | a & c | b & c
-            } else {
-                a & b
-            }
+            if voters.len() == 3 { a & b | a & c | b & c } else { a & b }
         };
         let by_quorum = match world.change {
             Some(change) => of_majority(change.from) & !self.after_change | of_majority(change.to) & self.after_change,
@@ -186,10 +160,7 @@ impl Votes {
     fn values_of(&self, votes: u64, coverage: &mut Coverage) -> u64 {
         let mut values = 0_u64;
         for (slot, ballot, entry) in of(&self.votes, votes) {
-            let value = self
-                .values
-                .iter()
-                .position(|value| value.0 == *slot && value.1 == *entry);
+            let value = self.values.iter().position(|value| value.0 == *slot && value.1 == *entry);
             let bit = 1 << value.expect("every vote's value is numbered");
             if values & bit != 0 {
                 coverage.insert(Event::ChosenTwice);
@@ -217,11 +188,7 @@ impl Votes {
 
     fn check_durability(&self, unproven: u64, nodes: [&Facts; 3]) -> Option<Broken> {
         let (slot, entry) = of(&self.values, unproven).next()?;
-        let words = format!(
-            "no quorum has {} for slot {slot} on disk: {}",
-            name(entry),
-            self.who(*slot, nodes)
-        );
+        let words = format!("no quorum has {} for slot {slot} on disk: {}", name(entry), self.who(*slot, nodes));
         let check = Check::Durability;
         Some(Broken { check, words })
     }
@@ -241,10 +208,7 @@ impl Votes {
 
 /// The items of a set of numbers.
 fn of<T>(list: &[T], set: u64) -> impl Iterator<Item = &T> {
-    list.iter()
-        .enumerate()
-        .filter(move |(number, _)| set & 1 << number != 0)
-        .map(|(_, item)| item)
+    list.iter().enumerate().filter(move |(number, _)| set & 1 << number != 0).map(|(_, item)| item)
 }
 
 /// The index of `item` in `list`. A new item is appended.

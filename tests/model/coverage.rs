@@ -113,12 +113,6 @@ fn event_of(before: &Node, message: &Message, after: &Node) -> Option<Event> {
 
 /// Whether `node` accepted a slot up to `upto` at another ballot.
 fn holds_older(node: &Node, ballot: Ballot, upto: Slot) -> bool {
-    let votes = node
-        .replica
-        .acceptor()
-        .into_iter()
-        .flat_map(|acceptor| acceptor.votes_from(Slot(1)));
-    votes
-        .into_iter()
-        .any(|(slot, vote)| slot <= upto && vote.ballot != ballot)
+    let votes = node.replica.acceptor().into_iter().flat_map(|acceptor| acceptor.votes_from(Slot(1)));
+    votes.into_iter().any(|(slot, vote)| slot <= upto && vote.ballot != ballot)
 }

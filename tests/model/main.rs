@@ -37,11 +37,7 @@ use world::World;
 fn visit(world: World) -> (usize, Coverage) {
     let begun = now();
     let (name, mut space) = (world.name, Space::new(world, &Check::ALL));
-    let Found {
-        states,
-        depth,
-        violation,
-    } = space.search();
+    let Found { states, depth, violation } = space.search();
     if let Some(violation) = violation {
         panic!("{name}:\n{}", trace::describe(&mut space, &violation));
     }
@@ -58,15 +54,9 @@ fn now() -> Instant {
 /// Worlds for `make test`: seconds.
 fn small_worlds() -> Vec<World> {
     vec![
-        World {
-            leads: true,
-            ..World::new("two slots, a leader from the beginning", 2)
-        },
+        World { leads: true, ..World::new("two slots, a leader from the beginning", 2) },
         World::new("a slot, a crash of each node", 1).with_crashes([1; 3], 3),
-        World {
-            catch_up: true,
-            ..World::new("a slot, missed entries are fetched", 1)
-        },
+        World { catch_up: true, ..World::new("a slot, missed entries are fetched", 1) },
         // The leader loses its own vote, which was not synced, after the vote of another node arrived.
         World {
             leads: true,
@@ -85,12 +75,7 @@ fn small_worlds() -> Vec<World> {
         World {
             erases: Some(2),
             ballots: [1, 0, 0],
-            ..World::of_change(
-                "n1 n2 become n2 n3, α is 1, n2 loses its disk, one proposer",
-                &[1, 2],
-                &[2, 3],
-                1,
-            )
+            ..World::of_change("n1 n2 become n2 n3, α is 1, n2 loses its disk, one proposer", &[1, 2], &[2, 3], 1)
         },
     ]
 }
@@ -106,9 +91,7 @@ fn no_state_of_a_small_world_breaks_a_rule() {
         }
         Ok(words) => {
             let all = worlds.into_iter().chain(larger_worlds());
-            return all
-                .filter(|world| world.name.contains(words))
-                .for_each(|world| drop(visit(world)));
+            return all.filter(|world| world.name.contains(words)).for_each(|world| drop(visit(world)));
         }
     }
     let (mut all, mut met) = (0, Coverage::new());
@@ -140,10 +123,7 @@ fn larger_worlds() -> Vec<World> {
             forgets: false,
             ..World::new("a slot, a leader that returns, all messages kept", 1)
         },
-        World {
-            leads: true,
-            ..World::new("two slots, a crash of each node", 2).with_crashes([1; 3], 3)
-        },
+        World { leads: true, ..World::new("two slots, a crash of each node", 2).with_crashes([1; 3], 3) },
         World {
             catch_up: true,
             ..World::new("a slot, missed entries are fetched, a crash of any node", 1).with_crashes([1; 3], 1)
@@ -205,35 +185,21 @@ fn lesson(rule: &'static str, steps: usize, states_max: usize, make: impl FnOnce
         rules: Rules::KEPT.without(rule).expect("there is such a rule"),
         ..World::new(rule, 1)
     };
-    Lesson {
-        world: make(world),
-        check: Check::Agreement,
-        steps,
-        states_max,
-    }
+    Lesson { world: make(world), check: Check::Agreement, steps, states_max }
 }
 
 #[test]
 fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
-    let comes_back = |world| World {
-        ballots: [2, 1, 0],
-        ..world
-    };
+    let comes_back = |world| World { ballots: [2, 1, 0], ..world };
     let acceptor_crashes = |world: World| world.with_crashes([0, 0, 1], 1);
     let leader_crashes = |world: World| world.with_crashes([1, 0, 0], 1);
     let lessons = [
         lesson("sync-before-promise", 8, 2_000, acceptor_crashes),
         lesson("promise-survives-restart", 9, 3_000, acceptor_crashes),
-        lesson("use-ballots-once", 8, 2_000, |world| World {
-            ballots: [2, 0, 0],
-            ..leader_crashes(world)
-        }),
+        lesson("use-ballots-once", 8, 2_000, |world| World { ballots: [2, 0, 0], ..leader_crashes(world) }),
         lesson("highest-ballot-wins", 11, 40_000, comes_back),
         // n1 receives the vote of n3 twice, and then loses its own, which was not synced.
-        lesson("count-votes-once", 10, 100_000, |world| World {
-            turn: 3,
-            ..leader_crashes(world)
-        }),
+        lesson("count-votes-once", 10, 100_000, |world| World { turn: 3, ..leader_crashes(world) }),
         lesson("majority", 3, 100, |world| world),
         lesson("compare-ballots", 9, 10_000, |world| world),
         lesson("alpha-window", 11, 5_000, |world| World {
@@ -241,18 +207,9 @@ fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
             ballots: [1, 0, 1],
             ..World::of_change(world.name, &[1, 2], &[3], 1)
         }),
-        Lesson {
-            check: Check::Order,
-            ..lesson("apply-without-holes", 4, 100, |world| World { slots: 2, ..world })
-        },
+        Lesson { check: Check::Order, ..lesson("apply-without-holes", 4, 100, |world| World { slots: 2, ..world }) },
     ];
-    for Lesson {
-        world,
-        check,
-        steps,
-        states_max,
-    } in lessons
-    {
+    for Lesson { world, check, steps, states_max } in lessons {
         let (rule, mut space) = (world.name, Space::new(world, &[check]));
         let found = space.search();
         let Some(violation) = found.violation else {

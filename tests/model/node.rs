@@ -161,24 +161,11 @@ impl Node {
             (Step::ProposeChange, is_open && leads && may_change),
             (Step::Sync, !self.pending.is_empty()),
             (Step::Crash, self.crashes < world.crashes[self.index()]),
-            (
-                Step::Propose,
-                is_open && leads && self.replica.first_open() <= Slot(world.slots),
-            ),
-            (
-                Step::Heartbeat,
-                is_open && leads && self.replica.learner().chosen_upto() > self.watermark_sent,
-            ),
-            (
-                Step::Campaign,
-                is_open && self.replica.votes() && self.ballots < world.ballots[self.index()],
-            ),
+            (Step::Propose, is_open && leads && self.replica.first_open() <= Slot(world.slots)),
+            (Step::Heartbeat, is_open && leads && self.replica.learner().chosen_upto() > self.watermark_sent),
+            (Step::Campaign, is_open && self.replica.votes() && self.ballots < world.ballots[self.index()]),
         ];
-        steps
-            .into_iter()
-            .filter(|(_, can)| *can)
-            .map(|(step, _)| step)
-            .collect()
+        steps.into_iter().filter(|(_, can)| *can).map(|(step, _)| step).collect()
     }
 
     /// Takes one step. `envelope`: the message of a [`Step::Deliver`]. Returns the messages that it sends.
@@ -228,18 +215,12 @@ impl Node {
             return;
         }
         match envelope.message {
-            Message::Recover {
-                nonce,
-                attempt,
-                from_slot,
-                ..
-            } if self.replica.accepts_message(from, &envelope.message) => {
-                self.replica
-                    .on_recover(from, (nonce, attempt), from_slot, &[], &mut self.out);
+            Message::Recover { nonce, attempt, from_slot, .. }
+                if self.replica.accepts_message(from, &envelope.message) =>
+            {
+                self.replica.on_recover(from, (nonce, attempt), from_slot, &[], &mut self.out);
             }
-            _ => self
-                .replica
-                .on_message(NOW, from, envelope.message.clone(), &mut self.out),
+            _ => self.replica.on_message(NOW, from, envelope.message.clone(), &mut self.out),
         }
     }
 
@@ -357,12 +338,7 @@ impl Node {
                         self.watermark_sent = self.watermark_sent.max(heartbeat.chosen_upto);
                     }
                     let (from, generation) = (self.id, self.generations[usize::from(self.id.0) - 1]);
-                    said.push(Envelope {
-                        from,
-                        to,
-                        generation,
-                        message,
-                    });
+                    said.push(Envelope { from, to, generation, message });
                 }
                 Output::Note(_) | Output::Refuse { .. } => {}
                 Output::ReadChosen { .. } | Output::Reread { .. } => {
@@ -446,9 +422,7 @@ fn replica(id: NodeId, world: &World) -> Replica {
         // A pre-vote changes nothing at other nodes. Without it a campaign is one step.
         rules: rules.without("pre-vote").expect("there is such a rule"),
     });
-    members
-        .into_iter()
-        .for_each(|node| replica.know(node, Incarnation::default()));
+    members.into_iter().for_each(|node| replica.know(node, Incarnation::default()));
     replica.set_may_vote(true);
     replica
 }

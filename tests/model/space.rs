@@ -127,11 +127,7 @@ impl Space {
 
     fn found(&self, depth: usize, violation: Option<Violation>) -> Found {
         let states = self.states.len();
-        Found {
-            states,
-            depth,
-            violation,
-        }
+        Found { states, depth, violation }
     }
 
     /// A state of a node.
@@ -143,9 +139,7 @@ impl Space {
     pub(crate) fn outcomes(&self) -> BTreeSet<String> {
         let who = |state: &State| {
             let facts = [0, 1, 2].map(|n| &self.locals[n][state[n] as usize].facts);
-            let slots: Vec<String> = (1..=self.world.slots)
-                .map(|slot| self.votes.who(Slot(slot), facts))
-                .collect();
+            let slots: Vec<String> = (1..=self.world.slots).map(|slot| self.votes.who(Slot(slot), facts)).collect();
             slots.join("; ")
         };
         self.states.iter().map(who).collect()
@@ -239,10 +233,7 @@ impl Space {
             let own = steps.map(|step| (step, self.take(n, at, step))).collect();
             self.locals[n][at as usize].own = Some(own);
         }
-        self.locals[n][at as usize]
-            .own
-            .as_deref()
-            .expect("it was just put there")
+        self.locals[n][at as usize].own.as_deref().expect("it was just put there")
     }
 
     fn announce(&mut self, n: usize, at: u32, step: Step) -> Next {
@@ -281,23 +272,11 @@ impl Space {
             Ok(said) => said,
             // A node that panicked takes no more steps, even if this check is not watched.
             Err(panic) => {
-                return self
-                    .break_with(vec![Broken::assertion(&*panic)])
-                    .unwrap_or(Next::To(at));
+                return self.break_with(vec![Broken::assertion(&*panic)]).unwrap_or(Next::To(at));
             }
         };
-        coverage::observe(
-            before,
-            step,
-            envelope.map(|envelope| &envelope.message),
-            &node,
-            &said,
-            &mut self.coverage,
-        );
-        for envelope in said
-            .into_iter()
-            .filter(|envelope| !self.world.loses(envelope.to, &envelope.message))
-        {
+        coverage::observe(before, step, envelope.map(|envelope| &envelope.message), &node, &said, &mut self.coverage);
+        for envelope in said.into_iter().filter(|envelope| !self.world.loses(envelope.to, &envelope.message)) {
             let number = number(&mut self.envelopes, envelope);
             node.sent.insert(number);
         }
@@ -345,10 +324,7 @@ impl Space {
         }
         let receivers = [0, 1, 2].map(|n| self.locals[n][state[n] as usize].receiver);
         for (sender, local) in state.iter_mut().enumerate() {
-            for receiver in (0..3)
-                .filter(|receiver| *receiver != sender)
-                .map(|receiver| receivers[receiver])
-            {
+            for receiver in (0..3).filter(|receiver| *receiver != sender).map(|receiver| receivers[receiver]) {
                 *local = self.clean_for(sender, *local, receiver);
             }
         }

@@ -15,10 +15,7 @@ const EMPTY: u32 = u32::MAX;
 
 impl Table {
     pub(crate) fn new() -> Table {
-        Table {
-            places: vec![EMPTY; 1 << 16],
-            used: 0,
-        }
+        Table { places: vec![EMPTY; 1 << 16], used: 0 }
     }
 
     /// True if `state` is new. The caller then appends it to `states`.

@@ -19,11 +19,7 @@ pub(crate) fn describe(space: &mut Space, violation: &Violation) -> String {
     let end = violation.path.last().expect("a path begins somewhere");
     steps.push((*end, violation.last.0, violation.last.1));
     for (number, (state, n, step)) in (1..).zip(steps) {
-        let _ = write!(
-            text,
-            "{number:>3}. {}",
-            describe_step(space, space.node(n, state[n]), step)
-        );
+        let _ = write!(text, "{number:>3}. {}", describe_step(space, space.node(n, state[n]), step));
     }
     let _ = writeln!(text, "     {}", violation.broken);
     text
@@ -83,9 +79,7 @@ fn text_of(message: &Message) -> String {
         Message::Chosen { entries, .. } => entries.iter().collect(),
         _ => Vec::new(),
     };
-    entries.iter().fold(message.to_string(), |text, entry| {
-        text.replace(&entry.to_string(), &name(entry))
-    })
+    entries.iter().fold(message.to_string(), |text, entry| text.replace(&entry.to_string(), &name(entry)))
 }
 
 fn records(writes: &[Write]) -> String {

@@ -58,26 +58,17 @@ impl World {
 
     /// n1 leads the voters `from`. The change can be chosen in slot 1, and the voters `to` then decide the last slot.
     pub(crate) fn of_change(name: &'static str, from: &'static [u16], to: &'static [u16], alpha: u64) -> World {
-        World {
-            change: Some(Change { from, to, alpha }),
-            leads: true,
-            ..World::new(name, alpha + 2)
-        }
+        World { change: Some(Change { from, to, alpha }), leads: true, ..World::new(name, alpha + 2) }
     }
 
     /// The same with these numbers of crashes.
     pub(crate) fn with_crashes(self, crashes: [u8; 3], crashes_all: u8) -> World {
-        World {
-            crashes,
-            crashes_all,
-            ..self
-        }
+        World { crashes, crashes_all, ..self }
     }
 
     /// Whether `node` votes neither before nor after the change.
     pub(crate) fn is_bystander(&self, node: NodeId) -> bool {
-        self.change
-            .is_some_and(|change| !change.from.contains(&node.0) && !change.to.contains(&node.0))
+        self.change.is_some_and(|change| !change.from.contains(&node.0) && !change.to.contains(&node.0))
     }
 
     /// Whether this message is always lost in this world.
@@ -119,10 +110,5 @@ pub(crate) fn is_own(ballot: Ballot, entry: &Entry) -> bool {
 pub(crate) fn entry(kind: EntryKind, body: Bytes) -> Entry {
     // The debug form shows kind, length and checksum; the checksum tells values apart.
     let crc = crc32fast::hash(&body);
-    Entry {
-        kind,
-        stamp: LogTime(0),
-        body,
-        crc,
-    }
+    Entry { kind, stamp: LogTime(0), body, crc }
 }

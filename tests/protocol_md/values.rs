@@ -16,90 +16,52 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 }
 
 pub(super) fn ballot(round: u64, node: u16) -> Ballot {
-    Ballot {
-        round,
-        node: NodeId(node),
-    }
+    Ballot { round, node: NodeId(node) }
 }
 
 pub(super) fn incarnation(node: u16) -> Incarnation {
-    Incarnation {
-        generation: 1,
-        token: 0x1111_1111_1111_1111 * u64::from(node),
-    }
+    Incarnation { generation: 1, token: 0x1111_1111_1111_1111 * u64::from(node) }
 }
 
 const NONCE: u64 = 0x9999_9999_9999_9999;
 
 fn second_incarnation() -> Incarnation {
-    Incarnation {
-        generation: 2,
-        token: 0x7777_7777_7777_7777,
-    }
+    Incarnation { generation: 2, token: 0x7777_7777_7777_7777 }
 }
 
 pub(super) fn start_of_2() -> Start {
-    Start {
-        counter: 5,
-        token: 0x5555_5555_5555_5555,
-    }
+    Start { counter: 5, token: 0x5555_5555_5555_5555 }
 }
 
 fn read_index_request() -> ReadPositionId {
-    ReadPositionId {
-        start: start_of_2().token,
-        number: 12,
-    }
+    ReadPositionId { start: start_of_2().token, number: 12 }
 }
 
 fn voter() -> Voter {
-    Voter {
-        incarnation: incarnation(2),
-        generations: (1..=3).map(|node| (NodeId(node), 1)).collect(),
-    }
+    Voter { incarnation: incarnation(2), generations: (1..=3).map(|node| (NodeId(node), 1)).collect() }
 }
 
 pub(super) fn roster() -> Vec<RosterEntry> {
-    let entry = |node| RosterEntry {
-        node: NodeId(node),
-        incarnation: incarnation(node),
-        base: Base::default(),
-    };
+    let entry = |node| RosterEntry { node: NodeId(node), incarnation: incarnation(node), base: Base::default() };
     (1..=3).map(entry).collect()
 }
 
 pub(super) const SESSION_ID: u128 = 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210;
 
 fn session(opened: u64) -> SessionRef {
-    SessionRef {
-        id: SESSION_ID,
-        opened: Slot(opened),
-    }
+    SessionRef { id: SESSION_ID, opened: Slot(opened) }
 }
 
 fn put(if_absent: bool) -> Op {
-    Op::Put {
-        key: Bytes::from_static(b"color"),
-        value: Bytes::from_static(b"blue"),
-        if_absent,
-        want_previous: false,
-    }
+    Op::Put { key: Bytes::from_static(b"color"), value: Bytes::from_static(b"blue"), if_absent, want_previous: false }
 }
 
 fn del() -> Op {
-    Op::Del {
-        key: Bytes::from_static(b"color"),
-        want_previous: true,
-    }
+    Op::Del { key: Bytes::from_static(b"color"), want_previous: true }
 }
 
 fn cas(expect: Expect, value: &'static str, want_previous: bool) -> Op {
-    Op::Cas {
-        key: Bytes::from_static(b"color"),
-        expect,
-        value: Bytes::from_static(value.as_bytes()),
-        want_previous,
-    }
+    Op::Cas { key: Bytes::from_static(b"color"), expect, value: Bytes::from_static(value.as_bytes()), want_previous }
 }
 
 fn cas_by_value() -> Op {
@@ -111,12 +73,7 @@ fn cas_by_version() -> Op {
 }
 
 fn command(opened: u64, number: u64, low: u64, op: Op) -> Command {
-    Command {
-        writer: session(opened).into(),
-        number,
-        low,
-        op,
-    }
+    Command { writer: session(opened).into(), number, low, op }
 }
 
 fn batch() -> Entry {
@@ -149,20 +106,10 @@ fn messages() -> Vec<(&'static str, Message)> {
         chosen_upto: Slot(7),
         log_time: LogTime(61_000),
         voter: voter(),
-        accepted: vec![AcceptedEntry {
-            slot: Slot(9),
-            ballot: ballot(1, 1),
-            chosen: false,
-            entry: noop(),
-        }],
+        accepted: vec![AcceptedEntry { slot: Slot(9), ballot: ballot(1, 1), chosen: false, entry: noop() }],
     };
-    let remembered = PeerIdentity {
-        incarnation: incarnation(1),
-        start: Start {
-            counter: 3,
-            token: 0x4444_4444_4444_4444,
-        },
-    };
+    let remembered =
+        PeerIdentity { incarnation: incarnation(1), start: Start { counter: 3, token: 0x4444_4444_4444_4444 } };
     let recover_answer = RecoverAnswer {
         nonce: NONCE,
         highest: ballot(4, 1),
@@ -170,84 +117,23 @@ fn messages() -> Vec<(&'static str, Message)> {
         promise: promise.clone(),
     };
     vec![
-        (
-            "prepare",
-            Message::Prepare {
-                ballot: ballot(2, 3),
-                attempt: 1,
-                config: 1,
-                from_slot: Slot(8),
-            },
-        ),
+        ("prepare", Message::Prepare { ballot: ballot(2, 3), attempt: 1, config: 1, from_slot: Slot(8) }),
         ("promise", Message::Promise(promise)),
         (
             "accept",
-            Message::Accept {
-                ballot: ballot(1, 1),
-                config: 1,
-                slot: Slot(8),
-                chosen_upto: Slot(7),
-                entry: batch(),
-            },
+            Message::Accept { ballot: ballot(1, 1), config: 1, slot: Slot(8), chosen_upto: Slot(7), entry: batch() },
         ),
-        (
-            "accepted",
-            Message::Accepted {
-                ballot: ballot(1, 1),
-                first: Slot(8),
-                last: Slot(9),
-                voter: voter(),
-            },
-        ),
-        (
-            "nack",
-            Message::Nack {
-                ballot: ballot(1, 1),
-                promised: ballot(2, 3),
-            },
-        ),
-        (
-            "prevote",
-            Message::PreVote {
-                attempt: 4,
-                highest: ballot(2, 3),
-            },
-        ),
-        (
-            "prevote-answer",
-            Message::PreVoteAnswer {
-                attempt: 4,
-                granted: true,
-                highest: ballot(2, 3),
-                voter: voter(),
-            },
-        ),
+        ("accepted", Message::Accepted { ballot: ballot(1, 1), first: Slot(8), last: Slot(9), voter: voter() }),
+        ("nack", Message::Nack { ballot: ballot(1, 1), promised: ballot(2, 3) }),
+        ("prevote", Message::PreVote { attempt: 4, highest: ballot(2, 3) }),
+        ("prevote-answer", Message::PreVoteAnswer { attempt: 4, granted: true, highest: ballot(2, 3), voter: voter() }),
         ("heartbeat", Message::Heartbeat(heartbeat())),
         ("heartbeat-ack", Message::HeartbeatAck(heartbeat_ack())),
-        (
-            "fetch",
-            Message::Fetch {
-                from: Slot(8),
-                to: Slot(20),
-            },
-        ),
-        (
-            "chosen",
-            Message::Chosen {
-                first: Slot(8),
-                entries: vec![batch(), noop()],
-                chosen_upto: Slot(20),
-            },
-        ),
+        ("fetch", Message::Fetch { from: Slot(8), to: Slot(20) }),
+        ("chosen", Message::Chosen { first: Slot(8), entries: vec![batch(), noop()], chosen_upto: Slot(20) }),
         ("hand-over", Message::HandOver { ballot: ballot(1, 1) }),
         ("release", Message::Release { ballot: ballot(1, 1) }),
-        (
-            "read-position",
-            Message::ReadPosition {
-                ask: read_index_request(),
-                confirmation: None,
-            },
-        ),
+        ("read-position", Message::ReadPosition { ask: read_index_request(), confirmation: None }),
         (
             "read-position-answer",
             Message::ReadPositionAnswer {
@@ -268,14 +154,7 @@ fn messages() -> Vec<(&'static str, Message)> {
             },
         ),
         ("recover-answer", Message::RecoverAnswer(recover_answer)),
-        (
-            "forgotten",
-            Message::Forgotten {
-                incarnation: incarnation(2),
-                ballot: ballot(1, 1),
-                slot: Slot(9),
-            },
-        ),
+        ("forgotten", Message::Forgotten { incarnation: incarnation(2), ballot: ballot(1, 1), slot: Slot(9) }),
     ]
 }
 
@@ -329,13 +208,7 @@ pub(super) fn node_hello() -> NodeHello {
         node: NodeId(2),
         incarnation: incarnation(2),
         start: start_of_2(),
-        remembered: Some((
-            incarnation(1),
-            Start {
-                counter: 3,
-                token: 0x4444_4444_4444_4444,
-            },
-        )),
+        remembered: Some((incarnation(1), Start { counter: 3, token: 0x4444_4444_4444_4444 })),
         founded: true,
         advertise: "127.0.0.1:7002".into(),
         debug: "127.0.0.1:7102".into(),
@@ -351,61 +224,24 @@ pub(super) fn node_hello() -> NodeHello {
 
 fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
     let slot = Slot(40);
-    let offer = Transfer::Offer {
-        slot,
-        bytes: 1_400_347,
-        content: 0x4d4d_5f0a_b6d9_bbd6,
-    };
-    let ask = Transfer::Ask {
-        slot,
-        offset: 262_144,
-        length: 262_144,
-    };
+    let offer = Transfer::Offer { slot, bytes: 1_400_347, content: 0x4d4d_5f0a_b6d9_bbd6 };
+    let ask = Transfer::Ask { slot, offset: 262_144, length: 262_144 };
     let chunk = Transfer::chunk(slot, 0, Bytes::from_static(b"SYNODSNP"));
     let cluster_id = hello::cluster_id("synod", &roster());
-    let forwarded = Request {
-        deadline_ms: 4900,
-        ..write(7, 4, 3, put(false))
-    };
+    let forwarded = Request { deadline_ms: 4900, ..write(7, 4, 3, put(false)) };
     vec![
-        (
-            "hello-node",
-            0,
-            hello_of(cluster_id, HelloKind::Node(Box::new(node_hello()))),
-        ),
+        ("hello-node", 0, hello_of(cluster_id, HelloKind::Node(Box::new(node_hello())))),
         ("hello-client", 0, hello_of(0, HelloKind::Client { secret: None })),
         ("ping", 0, Frame::Ping { nonce: 7 }),
         ("pong", 0, Frame::Pong { nonce: 7 }),
         (
             "error",
             0,
-            Frame::Error {
-                code: ErrorCode::WrongCluster,
-                detail: "this node belongs to cluster \"synod\"".into(),
-            },
+            Frame::Error { code: ErrorCode::WrongCluster, detail: "this node belongs to cluster \"synod\"".into() },
         ),
-        (
-            "roster",
-            0,
-            Frame::Roster {
-                founded: false,
-                roster: roster(),
-            },
-        ),
-        (
-            "forward",
-            77,
-            Frame::Forward {
-                heartbeat: None,
-                principal: Vec::new(),
-                request: forwarded,
-            },
-        ),
-        (
-            "forward-reply",
-            77,
-            Frame::ForwardReply(done(8, 13, written(Previous::NotAsked))),
-        ),
+        ("roster", 0, Frame::Roster { founded: false, roster: roster() }),
+        ("forward", 77, Frame::Forward { heartbeat: None, principal: Vec::new(), request: forwarded }),
+        ("forward-reply", 77, Frame::ForwardReply(done(8, 13, written(Previous::NotAsked)))),
         (
             "progress",
             0,
@@ -420,20 +256,8 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
                 ..Default::default()
             }),
         ),
-        (
-            "debug",
-            12,
-            Frame::Debug {
-                line: Bytes::from_static(b"json slots 9 1"),
-            },
-        ),
-        (
-            "debug-reply",
-            12,
-            Frame::DebugReply {
-                text: Bytes::from_static(b"{\"last\":8,\"slots\":[]}\nOK\n"),
-            },
-        ),
+        ("debug", 12, Frame::Debug { line: Bytes::from_static(b"json slots 9 1") }),
+        ("debug-reply", 12, Frame::DebugReply { text: Bytes::from_static(b"{\"last\":8,\"slots\":[]}\nOK\n") }),
         ("snapshot-offer", 0, Frame::Transfer(offer)),
         ("snapshot-ask", 0, Frame::Transfer(ask)),
         ("snapshot-chunk", 0, Frame::Transfer(chunk)),
@@ -441,31 +265,16 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
 }
 
 fn write(opened: u64, number: u64, low: u64, op: Op) -> Request {
-    Request {
-        deadline_ms: 5000,
-        session: session(opened),
-        number,
-        low,
-        op: RequestOp::Write(op),
-    }
+    Request { deadline_ms: 5000, session: session(opened), number, low, op: RequestOp::Write(op) }
 }
 
 pub(super) fn read(op: RequestOp) -> Request {
-    Request {
-        deadline_ms: 5000,
-        session: SessionRef::default(),
-        number: 0,
-        low: 0,
-        op,
-    }
+    Request { deadline_ms: 5000, session: SessionRef::default(), number: 0, low: 0, op }
 }
 
 fn requests() -> Vec<(&'static str, u64, Frame)> {
     let key = Bytes::from_static(b"color");
-    let stale = RequestOp::GetStale {
-        key: key.clone(),
-        at_least: Slot(8),
-    };
+    let stale = RequestOp::GetStale { key: key.clone(), at_least: Slot(8) };
     let requests = vec![
         ("request-open", write(0, 0, 0, Op::Open)),
         ("request-put", write(7, 4, 3, put(false))),
@@ -481,17 +290,11 @@ fn requests() -> Vec<(&'static str, u64, Frame)> {
         assert_eq!(request.check(), Ok(()), "{name} is an example of what a node takes");
     }
     let numbered = requests.into_iter().zip(1..);
-    numbered
-        .map(|((name, request), id)| (name, id, Frame::Request(request)))
-        .collect()
+    numbered.map(|((name, request), id)| (name, id, Frame::Request(request))).collect()
 }
 
 pub(super) fn versioned(value: &'static str, created: u64, version: u64) -> Versioned {
-    Versioned {
-        value: Bytes::from_static(value.as_bytes()),
-        created,
-        version,
-    }
+    Versioned { value: Bytes::from_static(value.as_bytes()), created, version }
 }
 
 fn written(previous: Previous) -> Answer {
@@ -499,38 +302,19 @@ fn written(previous: Previous) -> Answer {
 }
 
 pub(super) fn from_leader(outcome: Outcome) -> Reply {
-    Reply {
-        outcome,
-        leader: Some((NodeId(1), "127.0.0.1:7001".into())),
-    }
+    Reply { outcome, leader: Some((NodeId(1), "127.0.0.1:7001".into())) }
 }
 
 fn done(slot: u64, revision: u64, answer: Answer) -> Reply {
-    from_leader(Outcome::Done(Served::Done(Done {
-        slot: Slot(slot),
-        revision,
-        answer,
-    })))
+    from_leader(Outcome::Done(Served::Done(Done { slot: Slot(slot), revision, answer })))
 }
 
 fn replies() -> Vec<(&'static str, u64, Frame)> {
     let blue = || versioned("blue", 13, 13);
     let red = || versioned("red", 13, 14);
-    let stale = Served::Stale {
-        slot: Slot(10),
-        revision: 14,
-        age_ms: 75,
-        found: Some(red()),
-    };
-    let busy = Outcome::NotDone {
-        code: Code::Busy,
-        retry_after_ms: 40,
-        detail: "2 MB wait already".into(),
-    };
-    let lost = Reply {
-        outcome: Outcome::Unknown { code: Code::LeaderLost },
-        leader: None,
-    };
+    let stale = Served::Stale { slot: Slot(10), revision: 14, age_ms: 75, found: Some(red()) };
+    let busy = Outcome::NotDone { code: Code::Busy, retry_after_ms: 40, detail: "2 MB wait already".into() };
+    let lost = Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None };
     let status = Served::Status(r#"{"id":1,"role":"leader"}"#.into());
     let replies = vec![
         ("reply-opened", 1, done(7, 12, Answer::Opened { opened: Slot(7) })),
@@ -539,11 +323,7 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
         ("reply-written-absent", 10, done(9, 14, written(Previous::Absent))),
         ("reply-exists", 11, done(10, 14, Answer::Exists { current: blue() })),
         ("reply-not-found", 12, done(10, 14, Answer::NotFound)),
-        (
-            "reply-cas-failed",
-            4,
-            done(10, 14, Answer::CasFailed { current: Some(red()) }),
-        ),
+        ("reply-cas-failed", 4, done(10, 14, Answer::CasFailed { current: Some(red()) })),
         ("reply-found", 7, done(10, 14, Answer::Found(red()))),
         ("reply-closed", 6, done(11, 14, Answer::Closed)),
         ("reply-stale", 8, from_leader(Outcome::Done(stale))),
@@ -557,9 +337,7 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
 
 /// Every frame of the document, with its request id.
 pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
-    let agreement = messages()
-        .into_iter()
-        .map(|(name, message)| (name, 0, Frame::Paxos(message)));
+    let agreement = messages().into_iter().map(|(name, message)| (name, 0, Frame::Paxos(message)));
     let mut frames: Vec<_> = agreement.collect();
     frames.extend(between_nodes());
     frames.extend(requests());
@@ -570,11 +348,7 @@ pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
 }
 
 pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
-    let mut bodies = vec![
-        ("body-noop", noop()),
-        ("body-batch", batch()),
-        ("body-all", batch_of_every_op()),
-    ];
+    let mut bodies = vec![("body-noop", noop()), ("body-batch", batch()), ("body-all", batch_of_every_op())];
     bodies.extend(version_2::bodies());
     bodies.extend(super::version_3::bodies());
     bodies
@@ -584,42 +358,15 @@ pub(super) fn records() -> Vec<(&'static str, Record)> {
     vec![
         ("record-promised", Record::Promised(ballot(2, 3))),
         ("record-used", Record::Used(ballot(2, 3))),
-        (
-            "record-accepted",
-            Record::Accepted {
-                slot: Slot(9),
-                ballot: ballot(1, 1),
-                entry: noop(),
-            },
-        ),
-        (
-            "record-learned",
-            Record::Learned {
-                slot: Slot(9),
-                entry: noop(),
-            },
-        ),
+        ("record-accepted", Record::Accepted { slot: Slot(9), ballot: ballot(1, 1), entry: noop() }),
+        ("record-learned", Record::Learned { slot: Slot(9), entry: noop() }),
         ("record-chosen-upto", Record::ChosenUpto(Slot(9))),
         ("record-roster", Record::Roster(roster())),
         ("record-founded", Record::Founded),
         ("record-lease", Record::Lease(500)),
-        (
-            "record-peer",
-            Record::Peer {
-                node: NodeId(2),
-                incarnation: incarnation(2),
-                start: start_of_2(),
-            },
-        ),
+        ("record-peer", Record::Peer { node: NodeId(2), incarnation: incarnation(2), start: start_of_2() }),
         ("record-life", Record::Life(second_incarnation())),
-        (
-            "record-copied",
-            Record::Copied {
-                slot: Slot(9),
-                ballot: ballot(1, 1),
-                entry: noop(),
-            },
-        ),
+        ("record-copied", Record::Copied { slot: Slot(9), ballot: ballot(1, 1), entry: noop() }),
         ("record-recovered", Record::Recovered { config: 1 }),
         (
             "record-checkpoint",

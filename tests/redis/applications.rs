@@ -28,32 +28,20 @@ impl Application {
         configure: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Application {
         cluster.wait_for_leader();
-        let nodes: Vec<String> = cluster
-            .ids()
-            .iter()
-            .map(|id| cluster.redis_address(*id).to_string())
-            .collect();
+        let nodes: Vec<String> = cluster.ids().iter().map(|id| cluster.redis_address(*id).to_string()).collect();
         let mut command = match file.rsplit('.').next() {
             Some("py") => program("PYTHON", "python3"),
             Some("rb") => program("RUBY", "ruby"),
             _ => program("NODE", "node"),
         };
-        command
-            .arg(Path::new(APPS).join(file))
-            .process_group(0)
-            .stdin(Stdio::null());
-        command
-            .env("NODES", nodes.join(","))
-            .env("PYTHONDONTWRITEBYTECODE", "1");
+        command.arg(Path::new(APPS).join(file)).process_group(0).stdin(Stdio::null());
+        command.env("NODES", nodes.join(",")).env("PYTHONDONTWRITEBYTECODE", "1");
         let child = configure(&mut command).spawn();
         Application(child.unwrap_or_else(|error| panic!("{file}: {error}")))
     }
 
     fn assert_succeeds(mut self, cluster: &mut TestCluster) {
-        assert!(
-            cluster.wait_until(TIME_MAX, |_| self.0.try_wait().unwrap().is_some()),
-            "the application hangs"
-        );
+        assert!(cluster.wait_until(TIME_MAX, |_| self.0.try_wait().unwrap().is_some()), "the application hangs");
         assert!(self.0.wait().unwrap().success());
     }
 }
@@ -118,10 +106,7 @@ fn bullmq() {
 fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     let mut application = Application::start(&mut cluster, "bullmq_load.mjs", |command| {
-        command
-            .args(["10000", "5"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
+        command.args(["10000", "5"]).stdin(Stdio::piped()).stdout(Stdio::piped())
     });
     let mut input = application.0.stdin.take().unwrap();
     let (mut kills, mut result) = (0, String::new());
@@ -132,9 +117,8 @@ fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
             cluster.kill_node(leader);
             cluster.wait_for_leader();
             cluster.start_node(leader).unwrap();
-            let is_back = cluster.wait_until(PATIENCE, |nodes| {
-                nodes.status(leader).is_some_and(|status| status["has_quorum"] == true)
-            });
+            let is_back = cluster
+                .wait_until(PATIENCE, |nodes| nodes.status(leader).is_some_and(|status| status["has_quorum"] == true));
             assert!(is_back, "node {leader} finds no leader");
             kills += 1;
             input.write_all(b"\n").unwrap();

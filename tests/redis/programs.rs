@@ -51,34 +51,13 @@ fn the_scripts_run_every_command() {
     let run: BTreeSet<String> = commands()
         .iter()
         .flat_map(|words| {
-            [
-                words[0].to_lowercase(),
-                words
-                    .iter()
-                    .take(2)
-                    .cloned()
-                    .collect::<Vec<_>>()
-                    .join(" ")
-                    .to_lowercase(),
-            ]
+            [words[0].to_lowercase(), words.iter().take(2).cloned().collect::<Vec<_>>().join(" ").to_lowercase()]
         })
         .collect();
     // They would end the dialogue or change its form, or always fail.
-    let left_out = [
-        "script kill",
-        "quit",
-        "reset",
-        "subscribe",
-        "psubscribe",
-        "unsubscribe",
-        "punsubscribe",
-    ];
-    let names = table::descriptions()
-        .iter()
-        .map(|command| command.name.replace('|', " "));
-    let missing: Vec<String> = names
-        .filter(|name| !run.contains(name) && !left_out.contains(&&**name))
-        .collect();
+    let left_out = ["script kill", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"];
+    let names = table::descriptions().iter().map(|command| command.name.replace('|', " "));
+    let missing: Vec<String> = names.filter(|name| !run.contains(name) && !left_out.contains(&&**name)).collect();
     assert!(missing.is_empty(), "not in commands.json: {missing:?}");
 }
 
@@ -198,13 +177,7 @@ fn redis_cli_uses_certificates_and_secrets() {
     let users = directory.path().join("users");
     let add = |words: &[&str]| {
         let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let added = synod
-            .args(["user", "add"])
-            .args(words)
-            .arg("--users")
-            .arg(&users)
-            .output()
-            .unwrap();
+        let added = synod.args(["user", "add"]).args(words).arg("--users").arg(&users).output().unwrap();
         assert!(added.status.success(), "{added:?}");
         String::from_utf8(added.stdout).unwrap().trim().to_string()
     };
@@ -216,9 +189,7 @@ fn redis_cli_uses_certificates_and_secrets() {
     let (certificate, key) = files.own.unwrap();
     let cli = |files: &[(&str, &Path)], words: &[&str]| {
         let mut command = program("REDIS_CLI", "redis-cli");
-        let files = files
-            .iter()
-            .flat_map(|(flag, path)| [OsString::from(flag), path.into()]);
+        let files = files.iter().flat_map(|(flag, path)| [OsString::from(flag), path.into()]);
         command.arg("--tls").args(files);
         run(command, cluster.redis_address(1), words)
     };

@@ -78,11 +78,7 @@ fn a_laptop_that_reaches_all_nodes_needs_one_endpoint() {
     site.hosts[1..].iter().for_each(|host| host.block(&site.hosts[0]));
     let status = shell.expect("status", 0, &["no quorum\n", " leader "]);
     assert!(!status.contains("down"), "{status}");
-    shell.expect(
-        "doctor",
-        1,
-        &["all nodes answer", "node 1: it cannot connect to node 2"],
-    );
+    shell.expect("doctor", 1, &["all nodes answer", "node 1: it cannot connect to node 2"]);
     shell.expect("verify", 0, &["equal: n1 n2 n3 agree"]);
     site.hosts[1..].iter().for_each(|host| host.unblock(&site.hosts[0]));
 
@@ -116,20 +112,10 @@ fn behind_a_firewall_an_admin_reaches_all_nodes_through_one() {
         shell.with("SYNOD_SECRET", secret)
     });
     guest.expect("status", 0, &["\n3   10.0.0.3:7001 "]);
-    let top = guest.expect(
-        "top --interval 10ms",
-        0,
-        &["leads   revision", "requires the admin right"],
-    );
+    let top = guest.expect("top --interval 10ms", 0, &["leads   revision", "requires the admin right"]);
     assert!(!top.contains("0 requests/s"), "{top}");
     guest.expect("verify", 5, &["requires the admin right"]);
-    for line in [
-        "bundle -",
-        "trace",
-        "explain",
-        "debug 2 fault crash",
-        "debug 1 on 2 fault crash",
-    ] {
+    for line in ["bundle -", "trace", "explain", "debug 2 fault crash", "debug 1 on 2 fault crash"] {
         guest.expect(line, 3, &["requires the admin right"]);
     }
 
@@ -157,8 +143,5 @@ fn curl_on_a_laptop_gets_the_same_answer_from_every_machine() {
         String::from_utf8_lossy(&output.expect("curl runs").stdout).into_owned()
     };
     let answers = [1, 2, 3].map(increment);
-    assert!(
-        answers.iter().all(|answer| answer.contains(r#""number":1}"#)),
-        "{answers:?}"
-    );
+    assert!(answers.iter().all(|answer| answer.contains(r#""number":1}"#)), "{answers:?}");
 }

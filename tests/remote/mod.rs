@@ -23,10 +23,7 @@ struct Shell<'a> {
 impl Shell<'_> {
     /// On this machine, with node `id` as the only endpoint.
     fn at(cluster: &TestCluster, id: u16) -> Shell<'static> {
-        let shell = Shell {
-            program: Box::new(|| Command::new(SYNOD)),
-            variables: cluster.variables(),
-        };
+        let shell = Shell { program: Box::new(|| Command::new(SYNOD)), variables: cluster.variables() };
         shell.with("SYNOD_ENDPOINTS", cluster.address(id).to_string())
     }
 
@@ -58,10 +55,7 @@ impl Shell<'_> {
             if found == Some(code) && parts.iter().all(|part| text.contains(part)) {
                 return text;
             }
-            assert!(
-                now() < until,
-                "{line}: expected {code} {parts:?}, got {found:?}\n{text}"
-            );
+            assert!(now() < until, "{line}: expected {code} {parts:?}, got {found:?}\n{text}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }

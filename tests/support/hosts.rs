@@ -75,8 +75,7 @@ impl Network {
     pub fn add_host(&self, number: u8) -> Host {
         let namespace = Namespace::create().expect("a further namespace");
         let pid = namespace.pid();
-        self.0
-            .ip(&format!("link add port{number} type veth peer name eth0 netns {pid}"));
+        self.0.ip(&format!("link add port{number} type veth peer name eth0 netns {pid}"));
         self.0.ip(&format!("link set port{number} master bridge0 up"));
         let host = Host { number, namespace };
         host.namespace.ip("link set lo up");

@@ -42,11 +42,7 @@ impl Load {
     /// As [`Load::finish_after_faults`], and no operation has failed.
     pub(crate) fn finish(self) -> Value {
         let (name, summary) = (self.name, self.finish_after_faults());
-        assert_eq!(
-            (&summary["not_done"], &summary["unknown"]),
-            (&0.into(), &0.into()),
-            "{name}: {summary}"
-        );
+        assert_eq!((&summary["not_done"], &summary["unknown"]), (&0.into(), &0.into()), "{name}: {summary}");
         summary
     }
 
@@ -58,10 +54,7 @@ impl Load {
         let summary: Value = serde_json::from_reader(output).expect("a summary as JSON");
         let name = self.name;
         assert!(summary["done"].as_u64() > Some(100), "{name}: {summary}");
-        let check = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .arg("check")
-            .arg(&self.history)
-            .output();
+        let check = Command::new(env!("CARGO_BIN_EXE_synod")).arg("check").arg(&self.history).output();
         let check = check.expect("synod can be run");
         assert!(check.status.success(), "{name}: {check:?}");
         summary

@@ -92,9 +92,7 @@ fn with_patient_timers<'a>(nodes: u16, flags: &[&'a str]) -> Vec<&'a str> {
     let is_set = |timer: &[&str; 2]| flags.iter().any(|flag| flag.starts_with(timer[0]));
     // A single node has no rival, and waits for an election timeout at each start.
     let is_useful = |timer: &[&str; 2]| nodes > 1 || *timer != LONG_ELECTION_TIMEOUT;
-    let timers = PATIENT_TIMERS
-        .into_iter()
-        .filter(|timer| is_useful(timer) && !is_set(timer));
+    let timers = PATIENT_TIMERS.into_iter().filter(|timer| is_useful(timer) && !is_set(timer));
     timers.flatten().chain(flags.iter().copied()).collect()
 }
 
@@ -133,12 +131,7 @@ fn directory() -> tempfile::TempDir {
 
 /// Starts a cluster with the data directories in `directory`, without waiting for a leader.
 pub fn launch_in(directory: tempfile::TempDir, nodes: u16, flags: &[&str]) -> TestCluster {
-    launch_build(
-        Path::new(SYNODD),
-        directory,
-        (nodes, nodes),
-        &with_patient_timers(nodes, flags),
-    )
+    launch_build(Path::new(SYNODD), directory, (nodes, nodes), &with_patient_timers(nodes, flags))
 }
 
 /// A cluster none of whose nodes was started yet.
@@ -156,19 +149,11 @@ fn launch_build(
 ) -> TestCluster {
     for _ in 0..TRIES {
         let ports = Ports::reserve();
-        let options = Options {
-            synodd: synodd.into(),
-            ..options(directory.path(), &ports, nodes, flags)
-        };
+        let options = Options { synodd: synodd.into(), ..options(directory.path(), &ports, nodes, flags) };
         match LocalCluster::start_founders(options, founders) {
             Ok(mut nodes) => {
                 nodes.set_debug_timeout(DEBUG_TIMEOUT);
-                return TestCluster {
-                    nodes,
-                    log: Vec::new(),
-                    _directory: directory,
-                    _ports: ports,
-                };
+                return TestCluster { nodes, log: Vec::new(), _directory: directory, _ports: ports };
             }
             Err(ClusterError::PortTaken { .. }) => {}
             Err(error) => panic!("the cluster does not start: {error}"),
@@ -195,9 +180,7 @@ impl TestCluster {
     /// Waits for a leader that is in contact with a quorum.
     pub fn wait_for_leader(&mut self) -> u16 {
         let log = &mut self.log;
-        let leader = self
-            .nodes
-            .wait_for_leader(PATIENCE, |id, line| log.push(format!("n{id} {line}")));
+        let leader = self.nodes.wait_for_leader(PATIENCE, |id, line| log.push(format!("n{id} {line}")));
         leader.unwrap_or_else(|error| panic!("{error}\n{}", self.log.join("\n")))
     }
 
@@ -231,9 +214,7 @@ impl TestCluster {
     /// Waits for a log line with all these parts. A node writes its log on another thread, so lines come after replies.
     #[track_caller]
     pub fn wait_for_line(&mut self, parts: &[&str]) {
-        self.wait_for(&format!("a log line with {parts:?}"), |cluster| {
-            cluster.count_lines(parts) > 0
-        });
+        self.wait_for(&format!("a log line with {parts:?}"), |cluster| cluster.count_lines(parts) > 0);
     }
 
     /// The number of log lines so far with all these parts.
@@ -247,15 +228,9 @@ impl TestCluster {
         let until = now() + span;
         while now() < until {
             let log = &mut self.log;
-            let ended = self
-                .nodes
-                .pump(Duration::from_millis(20), |id, line| log.push(format!("n{id} {line}")));
+            let ended = self.nodes.pump(Duration::from_millis(20), |id, line| log.push(format!("n{id} {line}")));
             let ended = ended.expect("log lines can be read");
-            assert!(
-                ended.is_empty(),
-                "nodes ended by themselves: {ended:?}\n{}",
-                self.log.join("\n")
-            );
+            assert!(ended.is_empty(), "nodes ended by themselves: {ended:?}\n{}", self.log.join("\n"));
         }
     }
 
@@ -264,14 +239,8 @@ impl TestCluster {
         let until = now() + PATIENCE;
         while now() < until {
             let log = &mut self.log;
-            let ended = self
-                .nodes
-                .pump(Duration::from_millis(20), |id, line| log.push(format!("n{id} {line}")));
-            if let Some((_, status)) = ended
-                .expect("log lines can be read")
-                .into_iter()
-                .find(|(of, _)| *of == id)
-            {
+            let ended = self.nodes.pump(Duration::from_millis(20), |id, line| log.push(format!("n{id} {line}")));
+            if let Some((_, status)) = ended.expect("log lines can be read").into_iter().find(|(of, _)| *of == id) {
                 return status;
             }
         }
@@ -333,9 +302,7 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let log = &mut self.log;
-            let _ = self
-                .nodes
-                .pump(Duration::ZERO, |id, line| log.push(format!("n{id} {line}")));
+            let _ = self.nodes.pump(Duration::ZERO, |id, line| log.push(format!("n{id} {line}")));
             eprintln!("what the nodes said:\n{}", self.log.join("\n"));
         }
     }
@@ -350,10 +317,7 @@ pub fn client(endpoints: &[String], timeout: Duration) -> Client {
 
 /// The status and the body of the response to a GET.
 pub fn http_get(address: SocketAddr, path: &str, host: &str) -> (u16, String) {
-    http(
-        address,
-        &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: keep-alive\r\n\r\n"),
-    )
+    http(address, &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: keep-alive\r\n\r\n"))
 }
 
 /// The status and the body of the response to a POST of the page.
@@ -413,11 +377,7 @@ impl RawClient {
         let stream = TcpStream::connect(address).expect("the node listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");
-        let mut client = RawClient {
-            stream,
-            input: bytes::BytesMut::new(),
-            next_id: 0,
-        };
+        let mut client = RawClient { stream, input: bytes::BytesMut::new(), next_id: 0 };
         client.send(0, &Frame::Hello(hello()));
         let (_, answer) = client.receive().expect("the node's HELLO");
         assert!(matches!(answer, Frame::Hello(_)), "{answer:?}");
@@ -459,11 +419,11 @@ impl RawClient {
         let until = now() + PATIENCE;
         loop {
             match self.request_once(session, number, op.clone())? {
-                Outcome::NotDone {
-                    code: Code::Busy,
-                    retry_after_ms,
-                    detail,
-                } if u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis() && detail.is_empty() && now() < until => {
+                Outcome::NotDone { code: Code::Busy, retry_after_ms, detail }
+                    if u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis()
+                        && detail.is_empty()
+                        && now() < until =>
+                {
                     std::thread::sleep(QUEUE_WAIT_MAX);
                 }
                 outcome => return Some(outcome),
@@ -474,13 +434,7 @@ impl RawClient {
     fn request_once(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
         self.next_id += 1;
         let id = self.next_id;
-        let request = Request {
-            deadline_ms: 30_000,
-            session,
-            number,
-            low: number,
-            op,
-        };
+        let request = Request { deadline_ms: 30_000, session, number, low: number, op };
         self.send(id, &Frame::Request(request));
         loop {
             match self.receive()? {

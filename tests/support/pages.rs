@@ -5,15 +5,9 @@ pub const PAGE: &str = include_str!("../../docs/operations.md");
 
 /// The blocks of commands in the section with this heading.
 pub fn blocks<const COUNT: usize>(heading: &str) -> [String; COUNT] {
-    let (_, rest) = PAGE
-        .split_once(&format!("# {heading}\n"))
-        .expect("the page has the section");
+    let (_, rest) = PAGE.split_once(&format!("# {heading}\n")).expect("the page has the section");
     let section = rest.split("\n##").next().unwrap_or_default();
     let blocks = section.split("```sh\n").skip(1);
-    let blocks: Vec<String> = blocks
-        .filter_map(|rest| Some(rest.split_once("```")?.0.into()))
-        .collect();
-    blocks
-        .try_into()
-        .unwrap_or_else(|blocks| panic!("{heading} has other blocks: {blocks:?}"))
+    let blocks: Vec<String> = blocks.filter_map(|rest| Some(rest.split_once("```")?.0.into())).collect();
+    blocks.try_into().unwrap_or_else(|blocks| panic!("{heading} has other blocks: {blocks:?}"))
 }

@@ -20,10 +20,7 @@ pub struct Restarts {
 
 impl Default for Restarts {
     fn default() -> Restarts {
-        Restarts {
-            with_all: Duration::from_millis(2500),
-            with_one_less: Duration::from_millis(2000),
-        }
+        Restarts { with_all: Duration::from_millis(2500), with_one_less: Duration::from_millis(2000) }
     }
 }
 
@@ -34,9 +31,8 @@ impl Restarts {
             cluster.kill_node(id);
             cluster.rest(self.with_one_less);
             cluster.start_node(id).expect("it starts again");
-            let is_back = cluster.wait_until(PATIENCE, |nodes| {
-                nodes.status(id).is_some_and(|status| status["has_quorum"] == true)
-            });
+            let is_back = cluster
+                .wait_until(PATIENCE, |nodes| nodes.status(id).is_some_and(|status| status["has_quorum"] == true));
             assert!(is_back, "node {id} finds no leader");
         }
     }

@@ -91,8 +91,7 @@ fn connect_all(
     let until = now() + PATIENCE;
     while let missing @ 1.. = clients.iter().filter(|client| !client.is_answered).count() {
         assert!(now() < until, "{missing} of {count} clients are not connected");
-        poll.poll(&mut events, Some(Duration::from_millis(50)))
-            .expect("it polls");
+        poll.poll(&mut events, Some(Duration::from_millis(50))).expect("it polls");
         for Token(place) in events.iter().map(|event| event.token()) {
             if clients[place].go_on(&hello).is_err() {
                 clients[place] = dial(&poll, place);
@@ -169,11 +168,7 @@ fn crowd(count: usize) {
     }
     println!("{count} clients got an answer in {:?}", began.elapsed());
     let refused = completions.iter().find(|done| !matches!(done.end, End::Done(_)));
-    assert!(
-        refused.is_none(),
-        "{}",
-        refused.map_or(String::new(), |done| done.end.to_string())
-    );
+    assert!(refused.is_none(), "{}", refused.map_or(String::new(), |done| done.end.to_string()));
 }
 
 #[test]

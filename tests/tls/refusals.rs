@@ -48,32 +48,16 @@ fn refused(cluster: &mut TestCluster, directory: &Path) -> [Refused; 4] {
     let ca = directory.join("all.crt");
     let all = [folder, &stranger, &shop].map(|folder| fs::read(user(folder, "admin").ca).expect("it is there"));
     fs::write(&ca, all.concat()).expect("it can be written");
-    let refused = |own: Files, logged, reported| Refused {
-        files: Files { ca: ca.clone(), ..own },
-        logged,
-        reported,
-    };
+    let refused = |own: Files, logged, reported| Refused { files: Files { ca: ca.clone(), ..own }, logged, reported };
     let cases = [
-        refused(
-            user(&stranger, "admin"),
-            &["was signed by no CA in"],
-            "signed by a CA that its --tls-ca",
-        ),
+        refused(user(&stranger, "admin"), &["was signed by no CA in"], "signed by a CA that its --tls-ca"),
         refused(
             user(&shop, "admin"),
             &["is for cluster \"shop\"", "is of another cluster"],
             "this side belongs to \"shop\"",
         ),
-        refused(
-            user(folder, "late"),
-            &["expired at"],
-            "has expired, or a clock is wrong",
-        ),
-        refused(
-            user(folder, "early"),
-            &["is valid from"],
-            "has expired, or a clock is wrong",
-        ),
+        refused(user(folder, "late"), &["expired at"], "has expired, or a clock is wrong"),
+        refused(user(folder, "early"), &["is valid from"], "has expired, or a clock is wrong"),
     ];
     trust(cluster, &user(&shop, "admin").ca);
     cases
@@ -88,12 +72,7 @@ fn check(run: impl Fn(&TestCluster, &Files) -> Output, reports: bool) {
     let admin = folder.files(&Holder::User("admin".into()));
     let output = run(&cluster, &admin);
     assert!(output.status.success(), "{}", said(&output));
-    for Refused {
-        files,
-        logged,
-        reported,
-    } in refused(&mut cluster, directory.path())
-    {
+    for Refused { files, logged, reported } in refused(&mut cluster, directory.path()) {
         let output = run(&cluster, &files);
         let words = said(&output);
         assert!(!output.status.success(), "{logged:?}: {words}");
@@ -130,9 +109,7 @@ fn a_node_logs_why_it_refuses_a_client_of_redis() {
         let (certificate, key) = files.own.as_ref().expect("a user has a certificate");
         let mut command = Command::new(&program);
         let port = cluster.nodes.redis_address(1).port().to_string();
-        command
-            .args(["-h", "localhost", "-p", &port, "--tls", "--cacert"])
-            .arg(&files.ca);
+        command.args(["-h", "localhost", "-p", &port, "--tls", "--cacert"]).arg(&files.ca);
         command.arg("--cert").arg(certificate).arg("--key").arg(key);
         command.args(["set", "key", "value"]);
         command.output().unwrap_or_else(|error| panic!("{program}: {error}"))

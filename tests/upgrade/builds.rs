@@ -30,27 +30,19 @@ pub(crate) struct Build {
 
 impl Build {
     pub(crate) fn present() -> Build {
-        Build {
-            synod: env!("CARGO_BIN_EXE_synod").into(),
-            synodd: SYNODD.into(),
-        }
+        Build { synod: env!("CARGO_BIN_EXE_synod").into(), synodd: SYNODD.into() }
     }
 
     /// The release, compiled from its commit unless that was done before.
     pub(crate) fn release(release: Release) -> Build {
         let directory = env::var_os(release.variable()).map_or_else(|| compile(release), PathBuf::from);
-        Build {
-            synod: directory.join("synod"),
-            synodd: directory.join("synodd"),
-        }
+        Build { synod: directory.join("synod"), synodd: directory.join("synodd") }
     }
 
     /// Runs `synod` with these arguments against the cluster at `endpoints`.
     pub(crate) fn synod(&self, endpoints: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new(&self.synod);
-        command
-            .args(["--endpoints", endpoints, "--timeout", "10s"])
-            .args(arguments);
+        command.args(["--endpoints", endpoints, "--timeout", "10s"]).args(arguments);
         command.output().expect("synod can be run")
     }
 }
@@ -88,17 +80,10 @@ fn compile(release: Release) -> PathBuf {
     }
 
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo
-        .args(["build", "--release", "--locked", "--bins", "--manifest-path"])
-        .arg(manifest);
+    cargo.args(["build", "--release", "--locked", "--bins", "--manifest-path"]).arg(manifest);
     cargo.arg("--target-dir").arg(place.join("target"));
     // The release optimises for speed, which takes minutes.
-    let quick = [
-        ("LTO", "off"),
-        ("CODEGEN_UNITS", "16"),
-        ("DEBUG", "false"),
-        ("OPT_LEVEL", "0"),
-    ];
+    let quick = [("LTO", "off"), ("CODEGEN_UNITS", "16"), ("DEBUG", "false"), ("OPT_LEVEL", "0")];
     cargo.envs(quick.map(|(name, value)| (format!("CARGO_PROFILE_RELEASE_{name}"), value)));
     run(&mut cargo);
     programs
@@ -106,8 +91,5 @@ fn compile(release: Release) -> PathBuf {
 
 fn run(command: &mut Command) {
     let status = command.status();
-    assert!(
-        status.as_ref().is_ok_and(|status| status.success()),
-        "{command:?}: {status:?}"
-    );
+    assert!(status.as_ref().is_ok_and(|status| status.success()), "{command:?}: {status:?}");
 }

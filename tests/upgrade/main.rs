@@ -52,11 +52,7 @@ fn upgrade(from: Release) {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
     let has_scripts = from.protocol >= 3;
-    let flags: &[&str] = if has_scripts {
-        &["--redis-listen", REDIS_ADDRESS]
-    } else {
-        &[]
-    };
+    let flags: &[&str] = if has_scripts { &["--redis-listen", REDIS_ADDRESS] } else { &[] };
     let mut cluster = start_cluster_of(&release.synodd, 3, flags);
     let endpoints = cluster.endpoints();
     let mut queue = has_scripts.then(|| Queue::at(&cluster));
@@ -108,10 +104,7 @@ fn upgrade(from: Release) {
     if from.protocol < NEWEST {
         refuse_release(&mut cluster, &release, &present);
     } else {
-        cluster
-            .ids()
-            .into_iter()
-            .for_each(|id| restart(&mut cluster, id, &release));
+        cluster.ids().into_iter().for_each(|id| restart(&mut cluster, id, &release));
     }
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(Load::finish_in_time);
@@ -129,17 +122,11 @@ fn salvage_release(release: &Build, present: &Build, place: &Path) {
     succeed(&release.synod(&endpoints, &["put", "last", "value"]));
     cluster.kill_all();
     let [one, three] = [1, 3].map(|id| text(&cluster.data_dir(id)));
-    succeed(&present.synod(
-        &endpoints,
-        &["salvage", &saved, "--data-dir", &one, "--data-dir", &three],
-    ));
+    succeed(&present.synod(&endpoints, &["salvage", &saved, "--data-dir", &one, "--data-dir", &three]));
     for (file, keys) in [(&backup, 1), (&saved, 2)] {
         let exported = succeed(&present.synod(&endpoints, &["export", "--backup", file]));
         assert_eq!(exported.lines().count(), keys, "{exported}");
-        succeed(&release.synod(
-            &endpoints,
-            &["restore", file, "--data-dir", &format!("{file}.restored")],
-        ));
+        succeed(&release.synod(&endpoints, &["restore", file, "--data-dir", &format!("{file}.restored")]));
     }
 }
 
@@ -158,12 +145,7 @@ impl<'a> Counter<'a> {
     fn start(builds: [&'a Build; 2], endpoints: &'a str) -> Counter<'a> {
         let (started, ttl) = (support::now(), format!("{}s", Counter::TTL.as_secs()));
         succeed(&builds[0].synod(endpoints, &["put", "steps", "0", "--ttl", &ttl]));
-        Counter {
-            builds,
-            endpoints,
-            count: 0,
-            started,
-        }
+        Counter { builds, endpoints, count: 0, started }
     }
 
     /// Each increment runs once, and the key keeps its TTL.
@@ -216,10 +198,7 @@ fn refuse_release(cluster: &mut TestCluster, release: &Build, present: &Build) {
     cluster.set_synodd(release.synodd.clone());
     cluster.start_node(id).expect("it can be run");
     assert_eq!(cluster.wait_for_end(id).code(), Some(BAD_DIRECTORY));
-    assert!(
-        cluster.log().iter().any(|line| line.contains("newer than")),
-        "the reason is in the log"
-    );
+    assert!(cluster.log().iter().any(|line| line.contains("newer than")), "the reason is in the log");
 
     let (data, aside) = (cluster.data_dir(id), cluster.data_dir(id).with_extension("aside"));
     fs::rename(&data, &aside).expect("no process uses it");
@@ -266,19 +245,12 @@ fn finish_upgrade(cluster: &mut TestCluster, build: &Build) -> Output {
 }
 
 fn assert_refused(output: &Output, words: &str) {
-    assert!(
-        !output.status.success() && text(&output.stderr).contains(words),
-        "{output:?}"
-    );
+    assert!(!output.status.success() && text(&output.stderr).contains(words), "{output:?}");
 }
 
 /// The version that each node reports as in force.
 fn versions(cluster: &TestCluster) -> Vec<u64> {
-    let version = |id| {
-        cluster
-            .status(id)
-            .and_then(|status| status["protocol_version"].as_u64())
-    };
+    let version = |id| cluster.status(id).and_then(|status| status["protocol_version"].as_u64());
     cluster.ids().into_iter().filter_map(version).collect()
 }
 
@@ -306,12 +278,8 @@ fn start(cluster: &mut TestCluster, id: u16, build: &Build) {
     let is_ready = cluster.wait_until(READY_TIMEOUT, |cluster| {
         let status = cluster.status(id).unwrap_or_default();
         let others = cluster.ids().into_iter().filter(|other| *other != id);
-        let applied = others
-            .filter_map(|other| cluster.status(other)?["applied"].as_u64())
-            .max();
-        let lag = applied
-            .unwrap_or(0)
-            .saturating_sub(status["applied"].as_u64().unwrap_or(0));
+        let applied = others.filter_map(|other| cluster.status(other)?["applied"].as_u64()).max();
+        let lag = applied.unwrap_or(0).saturating_sub(status["applied"].as_u64().unwrap_or(0));
         status["voter"] == true && status["has_quorum"] == true && lag < 50
     });
     assert!(is_ready, "node {id} does not catch up");

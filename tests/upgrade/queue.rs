@@ -28,9 +28,7 @@ impl Queue {
             (stream.set_read_timeout(Some(Duration::from_secs(30)))).expect("it is not zero");
             let job = "j".repeat(20_000);
             write!(stream, "EVAL \"{SCRIPT}\" 1 jobs {job}\r\nGETSET page {job}\r\n").expect("the node reads");
-            let mut lines = BufReader::new(stream)
-                .lines()
-                .map(|line| line.expect("the node replies"));
+            let mut lines = BufReader::new(stream).lines().map(|line| line.expect("the node replies"));
             self.length += 1;
             assert_eq!(lines.next(), Some(format!(":{}", self.length)), "at {address}");
             let previous = if self.length == 1 { "$-1" } else { "$20000" };

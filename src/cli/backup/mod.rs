@@ -212,11 +212,8 @@ fn connect(global: &Global, address: &str, unable: &BTreeMap<NodeId, String>) ->
 fn sources(global: &Global) -> io::Result<Vec<String>> {
     let answers = global.statuses(&global.endpoints, global.timeout)?;
     let leads = |answer: &Result<Value, _>| answer.as_ref().is_ok_and(|status| status["role"] == "leader");
-    let mut endpoints: Vec<(bool, String)> = answers
-        .iter()
-        .zip(&global.endpoints)
-        .map(|(answer, endpoint)| (leads(answer), endpoint.clone()))
-        .collect();
+    let mut endpoints: Vec<(bool, String)> =
+        answers.iter().zip(&global.endpoints).map(|(answer, endpoint)| (leads(answer), endpoint.clone())).collect();
     endpoints.sort_by_key(|(leads, _)| *leads);
     Ok(endpoints.into_iter().map(|(_, endpoint)| endpoint).collect())
 }
@@ -254,12 +251,9 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
                     asked = copy.length;
                 }
             }
-            Some(Transfer::Chunk {
-                slot,
-                offset,
-                crc,
-                bytes,
-            }) if slot == offer.slot => copy.put(offset, crc, &bytes)?,
+            Some(Transfer::Chunk { slot, offset, crc, bytes }) if slot == offer.slot => {
+                copy.put(offset, crc, &bytes)?
+            }
             Some(_) => {}
         }
     }
@@ -324,9 +318,7 @@ impl SnapshotWait {
         let is_overdue = now - self.progress_at > self.timeout;
         if is_full && (is_overdue || now - self.progress_at.max(self.freed_at) > PATIENCE_WHEN_FULL) {
             let free = round_size(free_bytes);
-            return Err(CopyError::Unable(format!(
-                "its disk is too full for a snapshot ({free} free)"
-            )));
+            return Err(CopyError::Unable(format!("its disk is too full for a snapshot ({free} free)")));
         }
         if !is_overdue {
             return Ok(());
@@ -341,22 +333,14 @@ impl SnapshotWait {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a tool that waits for a node lives in real time"
-)]
+#[expect(clippy::disallowed_methods, reason = "a tool that waits for a node lives in real time")]
 fn now() -> Instant {
     Instant::now()
 }
 
 impl PartialFile {
     fn new(output: BackupFile) -> PartialFile {
-        PartialFile {
-            output,
-            offer: None,
-            length: 0,
-            restarts: 0,
-        }
+        PartialFile { output, offer: None, length: 0, restarts: 0 }
     }
 
     /// Keeps the bytes received so far if the offer is of the same file, and starts again if not.
@@ -372,10 +356,7 @@ impl PartialFile {
             }
         }
         (self.offer, self.length) = (Some(offer), 0);
-        self.output
-            .file
-            .truncate(0)
-            .map_err(|source| self.failed("cut", source))
+        self.output.file.truncate(0).map_err(|source| self.failed("cut", source))
     }
 
     fn put(&mut self, offset: u64, crc: u32, bytes: &[u8]) -> Result<(), CopyError> {
@@ -383,9 +364,7 @@ impl PartialFile {
             return Ok(()); // requested before the copy was restarted
         }
         if crc32fast::hash(bytes) != crc {
-            return Err(CopyError::Source(format!(
-                "the piece at offset {offset} arrived damaged"
-            )));
+            return Err(CopyError::Source(format!("the piece at offset {offset} arrived damaged")));
         }
         let written = self.output.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
         written.map_err(|source| self.failed("write to", source))?;

@@ -7,11 +7,7 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-const OFFER: Offer = Offer {
-    slot: Slot(7),
-    bytes: 300,
-    content: 1,
-};
+const OFFER: Offer = Offer { slot: Slot(7), bytes: 300, content: 1 };
 
 fn copy() -> (tempfile::TempDir, PartialFile) {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
@@ -30,32 +26,20 @@ fn after_a_disconnect_the_same_file_continues_and_another_restarts() {
     assert!(copy.accept_offer(OFFER).is_ok() && put(&mut copy, 0, &[1; 100]).is_ok());
     assert!(copy.accept_offer(OFFER).is_ok(), "another node, the same file");
     assert_eq!(copy.length, 100);
-    assert!(
-        put(&mut copy, 200, &[3; 100]).is_ok(),
-        "not the next piece: nothing is done with it"
-    );
-    assert!(
-        matches!(copy.put(100, 0, &[2; 100]), Err(CopyError::Source(_))),
-        "damaged on the way"
-    );
+    assert!(put(&mut copy, 200, &[3; 100]).is_ok(), "not the next piece: nothing is done with it");
+    assert!(matches!(copy.put(100, 0, &[2; 100]), Err(CopyError::Source(_))), "damaged on the way");
     assert_eq!(copy.length, 100);
     assert!(put(&mut copy, 100, &[2; 100]).is_ok());
     let newer = Offer { slot: Slot(8), ..OFFER };
     assert!(copy.accept_offer(newer).is_ok());
-    assert_eq!(
-        (copy.length, copy.output.file.metadata().map_or(1, |data| data.len())),
-        (0, 0)
-    );
+    assert_eq!((copy.length, copy.output.file.metadata().map_or(1, |data| data.len())), (0, 0));
 }
 
 #[test]
 fn copying_gives_up_when_snapshots_are_replaced_too_often() {
     let (_place, mut copy) = copy();
     let is_taken = |slot| {
-        let offer = Offer {
-            slot: Slot(slot),
-            ..OFFER
-        };
+        let offer = Offer { slot: Slot(slot), ..OFFER };
         copy.accept_offer(offer).is_ok() && put(&mut copy, 0, &[1; 10]).is_ok()
     };
     let taken = (1..50).map(is_taken).filter(|taken| *taken).count();
@@ -65,12 +49,10 @@ fn copying_gives_up_when_snapshots_are_replaced_too_often() {
 /// The second in which the wait for a snapshot of slot 7 ends, with a timeout of a minute, and the reason.
 fn end_of_wait(status: impl Fn(u64) -> Value) -> Option<(u64, String)> {
     let mut wait = SnapshotWait::new(Slot(7), Duration::from_secs(60));
-    (0..1000).find_map(
-        |second| match wait.check(&status(second), Duration::from_secs(second)) {
-            Err(CopyError::Unable(why)) => Some((second, why)),
-            _ => None,
-        },
-    )
+    (0..1000).find_map(|second| match wait.check(&status(second), Duration::from_secs(second)) {
+        Err(CopyError::Unable(why)) => Some((second, why)),
+        _ => None,
+    })
 }
 
 #[test]
@@ -119,20 +101,13 @@ fn hello_of(node: u16) -> Hello {
         config: None,
         receiver: None,
     };
-    Hello {
-        kind: HelloKind::Node(Box::new(node)),
-        ..Hello::of_client("synod".into(), 1)
-    }
+    Hello { kind: HelloKind::Node(Box::new(node)), ..Hello::of_client("synod".into(), 1) }
 }
 
 /// Node 1 has a full disk. Node 2 finishes an empty snapshot while it is asked for its status.
 fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
     let (mut inbox, mut scratch, mut has_snapshot) = (bytes::BytesMut::new(), [0; 1024], false);
-    let offer = Frame::Transfer(Transfer::Offer {
-        slot: Slot(7),
-        bytes: 0,
-        content: 2,
-    });
+    let offer = Frame::Transfer(Transfer::Offer { slot: Slot(7), bytes: 0, content: 2 });
     while let count @ 1.. = stream.read(&mut scratch)? {
         inbox.extend_from_slice(&scratch[..count]);
         while let Some((header, body)) = frame::next_frame(&mut inbox, 1024).expect("a frame") {
@@ -159,10 +134,7 @@ fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
 #[test]
 fn behind_a_load_balancer_each_node_is_judged_by_its_own_status() {
     let balancer = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let line = format!(
-        "synod --timeout 60s --endpoints {} status",
-        balancer.local_addr().expect("bound")
-    );
+    let line = format!("synod --timeout 60s --endpoints {} status", balancer.local_addr().expect("bound"));
     let cli = crate::cli::args::parse(&Vec::from_iter(line.split(' ').map(Into::into))).expect("it parses");
     std::thread::spawn(move || {
         for (node, stream) in [1, 1, 1, 1, 1, 2].into_iter().zip(balancer.incoming().flatten()) {

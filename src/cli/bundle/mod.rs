@@ -43,11 +43,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
     let now = observe(global, EVENTS)?;
     let Some(reports) = &now.reports else {
         print_error(now.problem.as_deref().unwrap_or("no node has a report"));
-        return Ok(if now.is_any_up() {
-            exit::NOT_DONE
-        } else {
-            exit::UNREACHABLE
-        });
+        return Ok(if now.is_any_up() { exit::NOT_DONE } else { exit::UNREACHABLE });
     };
     let mut count = 0;
     for node in &now.nodes {
@@ -56,10 +52,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
             Err(problem) => print_note(format_args!("{} gave no report: {problem}", node.name)),
         }
     }
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the reader of a bug report wants to know its age"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "the reader of a bug report wants to know its age")]
     let today = SystemTime::now();
     let mut bundle = json!({
         "synod_bundle": BUNDLE_VERSION,

@@ -71,10 +71,7 @@ impl Names {
 }
 
 fn key_of(fields: &Map<String, Value>) -> Option<Vec<u8>> {
-    let text = fields
-        .get(KEY)
-        .and_then(Value::as_str)
-        .map(|key| key.as_bytes().to_vec());
+    let text = fields.get(KEY).and_then(Value::as_str).map(|key| key.as_bytes().to_vec());
     text.or_else(|| STANDARD.decode(fields.get(KEY_BASE64)?.as_str()?).ok())
 }
 
@@ -82,11 +79,7 @@ fn key_of(fields: &Map<String, Value>) -> Option<Vec<u8>> {
 fn forms<'a>(key: &[u8], name: &'a str) -> Vec<(String, &'a str)> {
     let plain = std::str::from_utf8(key).ok().filter(|key| !key.is_empty());
     let plain = plain.map(str::to_owned);
-    [Some(quote(key)), plain]
-        .into_iter()
-        .flatten()
-        .map(|form| (form, name))
-        .collect()
+    [Some(quote(key)), plain].into_iter().flatten().map(|form| (form, name)).collect()
 }
 
 /// Replaces each form that is not a part of a longer word.

@@ -49,9 +49,7 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
         bytes += value.len();
         match bytes <= TXN_BYTES_MAX {
             true => Ok(value),
-            false => Err(format!(
-                "the files have more than the {TXN_BYTES_MAX} bytes of a transaction"
-            )),
+            false => Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction")),
         }
     };
     let parsed = TxnLines::parse_text(&text, if is_literal { None } else { Some(&mut read_value) });

@@ -79,18 +79,14 @@ pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], w
         Ok(ttl) if ttl >= RUN_TTL_MIN => ttl,
         Ok(_) => {
             let shortest = format_duration(RUN_TTL_MIN);
-            return refuse(&ParseError::usage(format!(
-                "lease run needs a TTL of at least {shortest}"
-            )));
+            return refuse(&ParseError::usage(format!("lease run needs a TTL of at least {shortest}")));
         }
         Err(error) => return refuse(&error),
     };
     let mut lease = match client.hold_lease(prefix, ttl) {
         Ok(lease) => lease,
         Err(Error::Unknown(failure)) => {
-            print_error(&format!(
-                "the command did not run, since the cluster does not answer: {failure}"
-            ));
+            print_error(&format!("the command did not run, since the cluster does not answer: {failure}"));
             return Ok(exit::NOT_DONE);
         }
         Err(error) => return show_error(global, error),

@@ -54,9 +54,7 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) 
         Err(error) => return refuse(&error),
     };
     let mut count = Count::new(range);
-    let counted = run_all(client, &mut count, Count::next_op, |count, served| {
-        Ok(count.receive(served))
-    })?;
+    let counted = run_all(client, &mut count, Count::next_op, |count, served| Ok(count.receive(served)))?;
     let (output, code) = match (counted, count.into_count()) {
         (Ok(()), Some((keys, revision))) => {
             let output = match global.output {
@@ -80,13 +78,9 @@ type ReadResult = io::Result<Result<u64, crate::client::End>>;
 /// Reads a range with a limit.
 fn read_some(client: &mut Client, range: Range, lines: &mut Lines) -> ReadResult {
     let mut scan = SortedScan::new(range);
-    let read = run_all(client, &mut scan, SortedScan::next_op, |scan, served| {
-        Ok(scan.receive(served))
-    })?;
+    let read = run_all(client, &mut scan, SortedScan::next_op, |scan, served| Ok(scan.receive(served)))?;
     let snapshot = match read {
-        Ok(()) => scan
-            .into_snapshot()
-            .expect("a task without a next operation is complete"),
+        Ok(()) => scan.into_snapshot().expect("a task without a next operation is complete"),
         Err(end) => return Ok(Err(end)),
     };
     snapshot.entries.iter().try_for_each(|entry| lines.push(entry))?;
@@ -119,10 +113,7 @@ impl Form {
 impl Lines {
     fn new(range: &Range, output: Output) -> Lines {
         let has_values = range.content == RangeContent::Tagged;
-        Lines {
-            form: Form { has_values, output },
-            spool: Spool::new(range.reverse),
-        }
+        Lines { form: Form { has_values, output }, spool: Spool::new(range.reverse) }
     }
 
     fn push(&mut self, entry: &Entry) -> io::Result<()> {
@@ -157,11 +148,7 @@ mod tests {
     fn entry(key: &str, value: &str) -> Entry {
         Entry {
             key: Bytes::from(key.to_owned()),
-            value: Versioned {
-                value: tagged(None, value.as_bytes()),
-                created: 1,
-                version: 2,
-            },
+            value: Versioned { value: tagged(None, value.as_bytes()), created: 1, version: 2 },
             ttl_ms: None,
         }
     }
@@ -174,10 +161,7 @@ mod tests {
 
     #[test]
     fn json_is_one_object_and_odd_bytes_stay_within_their_line() {
-        let keys = Range {
-            content: RangeContent::Keys,
-            ..Range::default()
-        };
+        let keys = Range { content: RangeContent::Keys, ..Range::default() };
         let mut lines = Lines::new(&keys, Output::Json);
         assert_eq!(
             written(Lines::new(&keys, Output::Json)),
@@ -186,10 +170,7 @@ mod tests {
         lines.push(&entry("a", "")).unwrap();
         lines.push(&entry("b", "")).unwrap();
         let object: serde_json::Value = serde_json::from_str(&written(lines)).unwrap();
-        assert_eq!(
-            (&object["count"], &object["entries"][1]["key"]),
-            (&2.into(), &"b".into())
-        );
+        assert_eq!((&object["count"], &object["entries"][1]["key"]), (&2.into(), &"b".into()));
 
         let mut lines = Lines::new(&Range::default().with_types(), Output::Text);
         lines.push(&entry("a\tb", "two\nlines")).unwrap();

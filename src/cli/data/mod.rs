@@ -51,10 +51,7 @@ fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String
     files::fetch_transaction(&mut command, global.literal)?;
     command.check().map_err(|error| error.to_string())?;
     command.each_word(&mut |part, word| {
-        if let Some(warning) = (part == Part::Time)
-            .then(|| months_warning(&String::from_utf8_lossy(word)))
-            .flatten()
-        {
+        if let Some(warning) = (part == Part::Time).then(|| months_warning(&String::from_utf8_lossy(word))).flatten() {
             print_error(&warning);
         }
         Ok::<(), String>(())
@@ -70,19 +67,13 @@ fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand) 
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command),
         DataCommand::List { .. } => list::run(global, client, command),
-        DataCommand::Del {
-            prefix: Some(prefix),
-            yes,
-            ..
-        } => removal::run(global, client, prefix, yes),
+        DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
         DataCommand::Watch { .. } => watch::run(global, client, command),
-        DataCommand::Lease {
-            command: LeaseCommand::KeepAlive { id, once: false },
-        } => lease::keep(global, client, &id),
-        DataCommand::Lease {
-            command: LeaseCommand::Run { ttl, prefix, command },
-        } => lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command),
+        DataCommand::Lease { command: LeaseCommand::KeepAlive { id, once: false } } => lease::keep(global, client, &id),
+        DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
+            lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
+        }
         command => match command.into_request() {
             Ok((op, form)) => run_request(global, client, op, &form),
             Err(error) => refuse(&error),
@@ -137,10 +128,9 @@ fn run_pages(client: &mut Client, mut op: RequestOp) -> io::Result<End> {
         };
         let next = match &op {
             RequestOp::Query(query) => query.after(page).map(RequestOp::Query),
-            RequestOp::QueryStale { query, at_least } => query.after(page).map(|query| RequestOp::QueryStale {
-                query,
-                at_least: *at_least,
-            }),
+            RequestOp::QueryStale { query, at_least } => {
+                query.after(page).map(|query| RequestOp::QueryStale { query, at_least: *at_least })
+            }
             _ => None,
         };
         entries.append(&mut page.entries);
@@ -203,9 +193,7 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
             flags if flags.is_empty() => flags,
             flags => format!(" (add {flags})"),
         };
-        print_error(&format!(
-            "this command decides whether it was done{flags}: synod settle {write}"
-        ));
+        print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
     }
     match failure.cause {
         Cause::Compacted | Cause::ClusterReplaced => {

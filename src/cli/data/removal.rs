@@ -45,9 +45,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         }
     }
     let mut removal = Removal::new(range);
-    let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| {
-        Ok(removal.receive(served))
-    });
+    let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| Ok(removal.receive(served)));
     let removed = removal.removed();
     let code = match ended {
         Ok(Ok(())) => {
@@ -59,9 +57,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             report(&output);
             if removed == 0 && prefix.contains(&b'*') {
                 let prefix = quote(&prefix);
-                print_error(&format!(
-                    "no key begins with {prefix}; a prefix is not a pattern, so leave out the *"
-                ));
+                print_error(&format!("no key begins with {prefix}; a prefix is not a pattern, so leave out the *"));
             }
             exit::DONE
         }
@@ -70,41 +66,29 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             exit::of(&end)
         }
         Err(error) => {
-            print_error(&format!(
-                "unknown, up to {KEYS_PER_TXN} more keys may be removed: {error}"
-            ));
+            print_error(&format!("unknown, up to {KEYS_PER_TXN} more keys may be removed: {error}"));
             exit::UNKNOWN
         }
     };
     if code != exit::DONE && removed > 0 {
-        print_error(&format!(
-            "{} removed so far; repeat the command to remove the rest",
-            counted(removed, "key")
-        ));
+        print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
     Ok(code)
 }
 
 fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {
     let mut count = Count::new(range);
-    let counted = run_all(client, &mut count, Count::next_op, |count, served| {
-        Ok(count.receive(served))
-    })?;
+    let counted = run_all(client, &mut count, Count::next_op, |count, served| Ok(count.receive(served)))?;
     Ok(counted.map(|()| count.into_count().map_or(0, |(keys, _)| keys)))
 }
 
 /// The first keys of a range. None if they cannot be read: the question can do without them.
 fn samples(client: &mut Client, range: &Range) -> io::Result<Vec<Bytes>> {
-    let first = Range {
-        limit: SAMPLES_MAX,
-        content: RangeContent::Keys,
-        ..range.clone()
-    };
+    let first = Range { limit: SAMPLES_MAX, content: RangeContent::Keys, ..range.clone() };
     Ok(match client.run(RequestOp::Query(Query::Range(first)))? {
-        End::Done(Served::Done(Done {
-            answer: Answer::Page(page),
-            ..
-        })) => page.entries.into_iter().map(|entry| entry.key).collect(),
+        End::Done(Served::Done(Done { answer: Answer::Page(page), .. })) => {
+            page.entries.into_iter().map(|entry| entry.key).collect()
+        }
         _ => Vec::new(),
     })
 }

@@ -29,11 +29,7 @@ pub(in crate::cli) struct Spool {
 impl Spool {
     /// `is_reverse`: the last key comes first.
     pub(in crate::cli) fn new(is_reverse: bool) -> Spool {
-        Spool {
-            is_reverse,
-            file: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)),
-            changed: BTreeMap::new(),
-        }
+        Spool { is_reverse, file: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)), changed: BTreeMap::new() }
     }
 
     /// Reads a range without a limit. `render` makes the text for a key. Returns the revision at which all is exact.

@@ -28,17 +28,10 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
         }
         Served::Stale { age_ms, found, .. } => {
             show_age(*age_ms);
-            found
-                .as_ref()
-                .map_or_else(Vec::new, |found| value_text(&found.value, is_raw))
+            found.as_ref().map_or_else(Vec::new, |found| value_text(&found.value, is_raw))
         }
         Served::Status(text) => format!("{text}\n").into_bytes(),
-        other => render::lines(other)
-            .iter()
-            .flat_map(|line| [line.as_bytes(), b"\n"])
-            .flatten()
-            .copied()
-            .collect(),
+        other => render::lines(other).iter().flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect(),
     }
 }
 
@@ -102,16 +95,12 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             if !answer.held {
                 print_error("the conditions did not hold");
             }
-            let failed = answer
-                .answers
-                .iter()
-                .filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
+            let failed = answer.answers.iter().filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
             match failed.count() {
                 0 => {}
-                failed => print_error(&format!(
-                    "{} failed; the others were not undone",
-                    counted(failed as u64, "command")
-                )),
+                failed => {
+                    print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")))
+                }
             }
             answer.answers.iter().flat_map(action_line).collect()
         }

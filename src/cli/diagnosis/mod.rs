@@ -54,16 +54,9 @@ pub(super) enum Diagnosis {
     /// All nodes answer, and none has the cluster's log. `remains`: those that still have a snapshot.
     AllDataLost { remains: Vec<NodeId> },
     /// Too few voters have their data, even if the `silent` ones do.
-    LostMajority {
-        lost: Vec<NodeId>,
-        survivors: Vec<NodeId>,
-        silent: Vec<NodeId>,
-    },
+    LostMajority { lost: Vec<NodeId>, survivors: Vec<NodeId>, silent: Vec<NodeId> },
     /// The cluster needs `silent` voters. `salvage`: the survivors, if they are too few for empty nodes to recover.
-    NoMajority {
-        silent: Vec<NodeId>,
-        salvage: Option<Vec<NodeId>>,
-    },
+    NoMajority { silent: Vec<NodeId>, salvage: Option<Vec<NodeId>> },
     /// Members without data, which have enough peers to recover from.
     Recovering { nodes: Vec<NodeId> },
     /// The endpoints lead to several founded clusters.
@@ -93,19 +86,11 @@ pub(super) enum Diagnosis {
     /// Members that the cluster can do without are silent.
     NodeDown { nodes: Vec<NodeId> },
     /// Two running nodes have no connection. `reason`: why TLS fails.
-    NotConnected {
-        from: NodeId,
-        to: NodeId,
-        reason: Option<String>,
-    },
+    NotConnected { from: NodeId, to: NodeId, reason: Option<String> },
     /// A majority is connected and has its data, but there is no leader.
     NoLeader,
     /// A running node is no member. `was_member`: it has been removed.
-    NotAMember {
-        node: NodeId,
-        address: String,
-        was_member: bool,
-    },
+    NotAMember { node: NodeId, address: String, was_member: bool },
     /// Nobody answers at an endpoint, and no member has its address.
     UnusedEndpoint { address: String },
 }
@@ -143,9 +128,7 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     let is_taken = |row: &NodeStatus| matches!(&row.answer, Err(NoStatus::NoAnswer(why)) if why.contains(" leads to "));
     let taken = Vec::from_iter(rows.iter().zip(&mut nodes).filter(|(row, _)| is_taken(row)));
     let addresses = Vec::from_iter(taken.iter().map(|(row, _)| row.address.clone()));
-    let answers = global
-        .security()?
-        .node_statuses(&addresses, &Options::random()?, timeout)?;
+    let answers = global.security()?.node_statuses(&addresses, &Options::random()?, timeout)?;
     for ((_, node), answer) in taken.into_iter().zip(answers) {
         if let Ok(status) = answer {
             node.set_occupant(&status);

@@ -77,10 +77,7 @@ impl Node {
         Node {
             address: row.address.clone(),
             member: row.id.filter(|_| row.stray.is_none()),
-            is_second: row
-                .stray
-                .as_ref()
-                .is_some_and(|why| why.starts_with("a second process")),
+            is_second: row.stray.as_ref().is_some_and(|why| why.starts_with("a second process")),
             answer: row.answer.as_ref().map(State::of).map_err(NoStatus::clone),
         }
     }
@@ -116,10 +113,7 @@ impl State {
                 _ if has_lost_state(reason) => Holds::Remains,
                 (true, _) => Holds::Data,
                 (false, 0) => Holds::Nothing,
-                (false, slot) => Holds::Backup {
-                    slot,
-                    digest: text("digest"),
-                },
+                (false, slot) => Holds::Backup { slot, digest: text("digest") },
             },
             cluster: text("cluster_id").filter(|_| is_founded),
             founding: text("cluster_id")

@@ -29,10 +29,7 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
                 members.into_iter().any(|(_, state)| state.is_of(other))
             };
             Some(match others.iter().find(at_members).cloned() {
-                Some(other) => Diagnosis::WrongDirectory {
-                    own: own.clone(),
-                    other,
-                },
+                Some(other) => Diagnosis::WrongDirectory { own: own.clone(), other },
                 None => Diagnosis::TwoClusters { clusters },
             })
         }
@@ -54,12 +51,7 @@ fn clusters(nodes: &[Node]) -> Vec<Cluster> {
         let Some(id) = &state.cluster else { continue };
         if !clusters.iter().any(|known| known.id == *id) {
             let (id, nodes, keys, serves) = (id.clone(), Vec::new(), None, false);
-            clusters.push(Cluster {
-                id,
-                nodes,
-                keys,
-                serves,
-            });
+            clusters.push(Cluster { id, nodes, keys, serves });
         }
         for cluster in clusters.iter_mut().filter(|known| known.id == *id) {
             if !cluster.nodes.iter().any(|(known, _)| *known == state.id) {
@@ -79,9 +71,7 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     }
     let all = ids(states(nodes));
     let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
-    let found = states(nodes)
-        .flat_map(|state| &state.join_addresses)
-        .flat_map(|(id, _)| id);
+    let found = states(nodes).flat_map(|state| &state.join_addresses).flat_map(|(id, _)| id);
     let unseen = states(nodes).flat_map(|state| &state.waits_for).chain(found);
     let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
     let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
@@ -180,13 +170,7 @@ impl<'a> Founded<'a> {
             with_id.max_by_key(|state| (state.holds == Holds::Data, state.is_of(cluster)))
         };
         let members = voters.iter().chain(&learners).filter_map(member).collect();
-        Founded {
-            nodes,
-            cluster,
-            voters,
-            learners,
-            members,
-        }
+        Founded { nodes, cluster, voters, learners, members }
     }
 
     fn diagnose(&self) -> Option<Diagnosis> {
@@ -270,9 +254,7 @@ impl<'a> Founded<'a> {
         unaware.peek()?;
         let founded = || members().filter(|state| state.is_of(self.cluster));
         let cut_off = unaware.find_map(|from| founded().find_map(|to| missing_link(from, to)));
-        cut_off
-            .or_else(|| self.full_disk())
-            .or((!self.cluster.serves).then_some(Diagnosis::NoLeader))
+        cut_off.or_else(|| self.full_disk()).or((!self.cluster.serves).then_some(Diagnosis::NoLeader))
     }
 
     fn lost_majority(&self) -> Option<Diagnosis> {
@@ -286,17 +268,10 @@ impl<'a> Founded<'a> {
                 reason: "the cluster still has a quorum, so the node that answers may not be the member".into(),
             });
         }
-        let (survivors, silent) = (
-            self.survivors(),
-            self.silent(&[&self.voters[..], &self.learners].concat()),
-        );
+        let (survivors, silent) = (self.survivors(), self.silent(&[&self.voters[..], &self.learners].concat()));
         Some(match survivors.is_empty() && silent.is_empty() {
             true => Diagnosis::AllDataLost { remains: Vec::new() },
-            false => Diagnosis::LostMajority {
-                lost,
-                survivors,
-                silent,
-            },
+            false => Diagnosis::LostMajority { lost, survivors, silent },
         })
     }
 
@@ -306,10 +281,7 @@ impl<'a> Founded<'a> {
         if self.cluster.serves || silent.is_empty() || intact >= self.quorum() {
             return None;
         }
-        let refusing = self
-            .nodes
-            .iter()
-            .filter(|node| node.member.is_some_and(|id| silent.contains(&id)));
+        let refusing = self.nodes.iter().filter(|node| node.member.is_some_and(|id| silent.contains(&id)));
         unreachable(refusing).or_else(|| {
             let can_recover = silent.iter().all(|node| self.can_recover(*node));
             let salvage = (!can_recover).then(|| self.survivors());
@@ -327,10 +299,8 @@ impl<'a> Founded<'a> {
     /// A node that has set its log aside also reports damage, until it has recovered. A diverged one cannot repair it, and
     /// is restarted if it can recover.
     fn damage(&self) -> Option<Diagnosis> {
-        let mut damaged = self
-            .members
-            .iter()
-            .filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
+        let mut damaged =
+            self.members.iter().filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
         damaged.find_map(|state| {
             let (node, has_peers) = (state.id, self.can_recover(state.id));
             (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
@@ -338,25 +308,15 @@ impl<'a> Founded<'a> {
     }
 
     fn diverged(&self) -> Option<Diagnosis> {
-        let state = self
-            .members
-            .iter()
-            .filter(|state| state.differs)
-            .min_by_key(|state| state.votes)?;
+        let state = self.members.iter().filter(|state| state.differs).min_by_key(|state| state.votes)?;
         let (node, silent) = (state.id, self.silent(&self.voters));
         let can_recover = !state.votes && self.can_recover(node);
-        let may_be_damaged = self
-            .members
-            .iter()
-            .any(|state| state.differs && state.is_damaged.is_none());
+        let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
         Some(match can_recover || silent.is_empty() {
             true if !can_recover && may_be_damaged => Diagnosis::DivergedMaybeDamaged { node },
             true => Diagnosis::Diverged { node, can_recover },
             // Only the silent voters can show who is right.
-            false => Diagnosis::NoMajority {
-                silent,
-                salvage: Some(self.survivors()),
-            },
+            false => Diagnosis::NoMajority { silent, salvage: Some(self.survivors()) },
         })
     }
 
@@ -380,20 +340,16 @@ impl<'a> Founded<'a> {
 
     fn silent_member(&self) -> Option<Diagnosis> {
         let nodes = self.silent(&[&self.voters[..], &self.learners].concat());
-        let rows = self
-            .nodes
-            .iter()
-            .filter(|node| node.member.is_some_and(|id| nodes.contains(&id)));
+        let rows = self.nodes.iter().filter(|node| node.member.is_some_and(|id| nodes.contains(&id)));
         if let Some(found) = unreachable(rows) {
             return Some(found);
         }
         // If the cluster serves, and too few voters answer here to explain that, the others are running too.
         let is_connected = |id: &NodeId| self.members.iter().any(|state| state.peers_up.contains(id));
         match nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
-            Some(node) => Some(Diagnosis::Unreachable {
-                name: node.to_string(),
-                reason: "other nodes still count on it".into(),
-            }),
+            Some(node) => {
+                Some(Diagnosis::Unreachable { name: node.to_string(), reason: "other nodes still count on it".into() })
+            }
             None => (!nodes.is_empty()).then_some(Diagnosis::NodeDown { nodes }),
         }
     }
@@ -412,10 +368,7 @@ impl<'a> Founded<'a> {
                 was_member: state.cluster.is_some(),
             });
         }
-        let mut silent = self
-            .nodes
-            .iter()
-            .filter(|node| node.answer.is_err() && node.member.is_none());
+        let mut silent = self.nodes.iter().filter(|node| node.answer.is_err() && node.member.is_none());
         unreachable(silent.clone()).or_else(|| {
             let address = silent.next()?.address.clone();
             Some(Diagnosis::UnusedEndpoint { address })
@@ -439,9 +392,7 @@ fn without_tls(nodes: &[Node]) -> Option<Diagnosis> {
     let at_peer = |state: &State| {
         let is_lacking = |id: &NodeId| states(nodes).any(|other| other.id == *id && !other.has_certificate);
         let mut failed = state.tls_failures.iter().map(|(id, _)| id);
-        failed
-            .find(|id| is_lacking(id) && !state.peers_up.contains(id))
-            .map(NodeId::to_string)
+        failed.find(|id| is_lacking(id) && !state.peers_up.contains(id)).map(NodeId::to_string)
     };
     let name = nodes.iter().find(at_client).map(Node::name);
     let name = name.or_else(|| states(nodes).find_map(at_peer))?;
@@ -465,9 +416,7 @@ fn refusal(node: &Node) -> Option<&str> {
 }
 
 fn not_connected(states: &[&State]) -> Option<Diagnosis> {
-    states
-        .iter()
-        .find_map(|from| states.iter().find_map(|to| missing_link(from, to)))
+    states.iter().find_map(|from| states.iter().find_map(|to| missing_link(from, to)))
 }
 
 fn missing_link(from: &State, to: &State) -> Option<Diagnosis> {

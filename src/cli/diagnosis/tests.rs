@@ -61,9 +61,7 @@ impl Kind {
 /// The status of node `id` among `kinds`, with the fields of 0.3.0.
 fn status(id: u16, kinds: &[Kind]) -> Value {
     let all = Vec::from_iter(1..=kinds.len() as u16);
-    let up = all
-        .iter()
-        .filter(|peer| **peer != id && !kinds[usize::from(**peer) - 1].is_silent());
+    let up = all.iter().filter(|peer| **peer != id && !kinds[usize::from(**peer) - 1].is_silent());
     let serves = kinds.iter().filter(|kind| kind.is_witness()).count() > kinds.len() / 2;
     let mut status = json!({
         "id": id, "role": "follower", "founded": true, "cluster_id": "a", "config": 1, "voters": all, "applied": 90,
@@ -80,21 +78,12 @@ fn status(id: u16, kinds: &[Kind]) -> Value {
     let changes = match kinds[usize::from(id) - 1] {
         Intact | Down | Closed => json!({}),
         Empty => unfounded(0, "the cluster is not founded yet"),
-        Emptied => unfounded(
-            0,
-            "lost its memory: n1 remembers this node with incarnation 1:a, not 1:b",
-        ),
+        Emptied => unfounded(0, "lost its memory: n1 remembers this node with incarnation 1:a, not 1:b"),
         Recovering => {
             json!({ "applied": 0, "voter": false, "voter_reason": "recovers, answered by nobody, needs 2 peers" })
         }
-        Restored => unfounded(
-            50,
-            "the cluster is not founded yet: this data directory holds a backup of slot 50",
-        ),
-        OtherBackup => unfounded(
-            60,
-            "the cluster is not founded yet: this data directory holds a backup of slot 60",
-        ),
+        Restored => unfounded(50, "the cluster is not founded yet: this data directory holds a backup of slot 50"),
+        OtherBackup => unfounded(60, "the cluster is not founded yet: this data directory holds a backup of slot 60"),
         OtherCluster => json!({ "cluster_id": "b", "has_quorum": false }),
         LogLost => unfounded(70, "lost its memory: its log was damaged, and is set aside"),
         Damaged => json!({ "damage": [{ "file": "wal" }] }),
@@ -108,13 +97,7 @@ fn status(id: u16, kinds: &[Kind]) -> Value {
 }
 
 fn row(id: u16, answer: Result<Value, NoStatus>) -> NodeStatus {
-    NodeStatus {
-        id: Some(NodeId(id)),
-        address: format!("db{id}:1"),
-        answer,
-        via: None,
-        stray: None,
-    }
+    NodeStatus { id: Some(NodeId(id)), address: format!("db{id}:1"), answer, via: None, stray: None }
 }
 
 fn rows(kinds: &[Kind], joins: bool) -> Vec<NodeStatus> {
@@ -143,10 +126,7 @@ fn expect(rows: &[NodeStatus], name: &str, words: &str) {
     let found = diagnosis(rows);
     let text = text(found.as_ref());
     let found = found.as_ref().map_or("", Diagnosis::name);
-    assert!(
-        found == name && text.contains(words),
-        "not {name} with {words:?}, but {found}: {text}"
-    );
+    assert!(found == name && text.contains(words), "not {name} with {words:?}, but {found}: {text}");
 }
 
 #[test]
@@ -155,83 +135,35 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Intact, Intact, Intact], "", ""),
         (&[Down], "no_answer", "keep its directory, which `synod salvage`"),
         (&[Closed, Down], "no_answer", "clients need TLS"),
-        (
-            &[Empty, Empty, Down],
-            "nodes_missing",
-            "start n3, or repair the network. Use the old data",
-        ),
+        (&[Empty, Empty, Down], "nodes_missing", "start n3, or repair the network. Use the old data"),
         (&[Restored, Restored, Down], "nodes_missing", "Found no cluster"),
         (&[Emptied, Emptied, Down], "nodes_missing", "the only copy"),
         (&[Empty, Empty, Closed], "unreachable", "n3"),
-        (
-            &[Empty, Restored, Empty],
-            "partial_restore",
-            "leave n2 alone. Stop n1 and n3",
-        ),
-        (
-            &[Restored, OtherBackup, Restored],
-            "different_backups",
-            "slot 60 on n2; slot 50 on n1 and n3",
-        ),
+        (&[Empty, Restored, Empty], "partial_restore", "leave n2 alone. Stop n1 and n3"),
+        (&[Restored, OtherBackup, Restored], "different_backups", "slot 60 on n2; slot 50 on n1 and n3"),
         (&[LogLost, Empty, LogLost], "all_data_lost", "directories of n1 and n3"),
         (&[Emptied, Emptied, Emptied], "all_data_lost", "restore a backup"),
         (&[Recovering, Emptied, Emptied], "all_data_lost", "restore a backup"),
         (&[Emptied, Intact, Intact], "recovering", "recovers by itself"),
         (&[Emptied, Intact], "recovering", "n1"),
         (&[Emptied, LogLost, Intact, Intact], "recovering", "n1 and n2"),
-        (
-            &[Emptied, Emptied, Intact],
-            "lost_majority",
-            "`synod salvage` on the directory of n3",
-        ),
-        (
-            &[LogLost, LogLost, Intact],
-            "lost_majority",
-            "directories of n1, n2 and n3",
-        ),
-        (
-            &[LogLost, LogLost, Recovering],
-            "lost_majority",
-            "directories of n1 and n2",
-        ),
+        (&[Emptied, Emptied, Intact], "lost_majority", "`synod salvage` on the directory of n3"),
+        (&[LogLost, LogLost, Intact], "lost_majority", "directories of n1, n2 and n3"),
+        (&[LogLost, LogLost, Recovering], "lost_majority", "directories of n1 and n2"),
         (&[LogLost, Down, Intact], "no_majority", "directories of n1 and n3"),
         (&[Restored, Restored, Intact], "lost_majority", "directory of n3"),
-        (
-            &[Emptied, Emptied, Empty, Down, Intact],
-            "lost_majority",
-            "directories of n4 and n5",
-        ),
+        (&[Emptied, Emptied, Empty, Down, Intact], "lost_majority", "directories of n4 and n5"),
         (&[Emptied, Down, Intact], "no_majority", "start n2 with the old data"),
-        (
-            &[Down, Down, Intact],
-            "no_majority",
-            "gone for good, run `synod salvage` on the directory of n3",
-        ),
-        (
-            &[Down, Intact],
-            "no_majority",
-            "gone for good, start with an empty directory",
-        ),
+        (&[Down, Down, Intact], "no_majority", "gone for good, run `synod salvage` on the directory of n3"),
+        (&[Down, Intact], "no_majority", "gone for good, start with an empty directory"),
         (&[Closed, Closed, Intact], "unreachable", "n1"),
         (&[Down, Intact, Intact], "node_down", "start n1"),
         (&[Restored, Intact, Intact], "stray_backup", "stop n1, move"),
         (&[Restored, Down, Intact], "no_majority", "start n2"),
-        (
-            &[OtherCluster, OtherCluster, Intact],
-            "wrong_directory",
-            "it may be the one with fewer nodes",
-        ),
-        (
-            &[Outvoted, Intact, Intact],
-            "diverged",
-            "restart n1. If it diverges again, move",
-        ),
+        (&[OtherCluster, OtherCluster, Intact], "wrong_directory", "it may be the one with fewer nodes"),
+        (&[Outvoted, Intact, Intact], "diverged", "restart n1. If it diverges again, move"),
         (&[Outvoted, Down, Intact], "no_majority", "start n2"),
-        (
-            &[Outvoted, Outvoted, Intact],
-            "diverged",
-            "keep a copy of every directory",
-        ),
+        (&[Outvoted, Outvoted, Intact], "diverged", "keep a copy of every directory"),
         (&[Damaged], "damage", "do not restart n1"),
         (&[Damaged, Intact, Intact], "damage", "wait for the repair, keep"),
         (&[Full, Intact, Intact], "full_disk", "full on n1\n"),
@@ -244,16 +176,8 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
             expect(&rows(kinds, joins), name, words);
         }
     }
-    expect(
-        &rows(&[Empty, Empty], true),
-        "waits_for_init",
-        "`synod init 1=db1:1 2=db2:1`",
-    );
-    expect(
-        &rows(&[Restored], true),
-        "waits_for_init_restored",
-        "`synod init --restored 1=db1:1`",
-    );
+    expect(&rows(&[Empty, Empty], true), "waits_for_init", "`synod init 1=db1:1 2=db2:1`");
+    expect(&rows(&[Restored], true), "waits_for_init_restored", "`synod init --restored 1=db1:1`");
     let mut early = rows(&[Empty], true);
     early[0].answer.as_mut().unwrap()["join_addresses"] = json!([]);
     expect(&early, "nodes_missing", "the nodes in --join");
@@ -265,39 +189,15 @@ fn one_changed_field_is_diagnosed_at_its_node() {
     let tls_failure = json!([{ "id": 3, "reason": "its certificate has expired" }]);
     for (changes, name, words) in [
         (json!({ "disk_stalled": true }), "stalled", "disk of n2"),
-        (
-            json!({ "diverged": 5, "voter": false, "damage": [{}] }),
-            "diverged",
-            "restart n2",
-        ),
+        (json!({ "diverged": 5, "voter": false, "damage": [{}] }), "diverged", "restart n2"),
         (json!({ "lagging": true }), "stalled", "disk of n2"),
         (json!({ "lagging": true, "installing_slot": 99 }), "", ""),
         (json!({ "disk_reserve_bytes": 1_u64 << 41 }), "full_disk", "n2"),
-        (
-            json!({ "peers_up": [1] }),
-            "not_connected",
-            "n2 has no connection to n3",
-        ),
-        (
-            json!({ "peers_up": [1], "tls_failures": tls_failure }),
-            "no_tls",
-            "restart n3 with --tls-cert",
-        ),
-        (
-            json!({ "voter_reason": "lost its memory: another process runs under this id" }),
-            "duplicate_id",
-            "n2",
-        ),
-        (
-            json!({ "voter": false, "voter_reason": "not confirmed yet: 1 more" }),
-            "",
-            "",
-        ),
-        (
-            json!({ "founded": false, "applied": 0, "cluster_name": "test" }),
-            "wrong_name",
-            "--cluster-name synod",
-        ),
+        (json!({ "peers_up": [1] }), "not_connected", "n2 has no connection to n3"),
+        (json!({ "peers_up": [1], "tls_failures": tls_failure }), "no_tls", "restart n3 with --tls-cert"),
+        (json!({ "voter_reason": "lost its memory: another process runs under this id" }), "duplicate_id", "n2"),
+        (json!({ "voter": false, "voter_reason": "not confirmed yet: 1 more" }), "", ""),
+        (json!({ "founded": false, "applied": 0, "cluster_name": "test" }), "wrong_name", "--cluster-name synod"),
     ] {
         let mut rows = rows(&[Intact; 3], true);
         rows[0].answer.as_mut().unwrap()["cluster_name"] = "synod".into();
@@ -318,11 +218,7 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
         (fourth(Empty), "not_a_member", "run `synod members add 4=db4:1`"),
         (Ok(removed), "not_a_member", "stop n4"),
         (fourth(Restored), "stray_backup", "n4"),
-        (
-            fourth(OtherCluster),
-            "two_clusters",
-            "b (7 keys, no quorum) on n4 at db4:1",
-        ),
+        (fourth(OtherCluster), "two_clusters", "b (7 keys, no quorum) on n4 at db4:1"),
         (Ok(status(3, &[Intact; 3])), "duplicate_id", "n3"),
         (Ok(status(3, &[Intact, Intact, Empty])), "id_in_use", "n3 at db4:1"),
         (Err(no_tls), "no_tls", "restart db4:1"),
@@ -330,10 +226,7 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
     ] {
         let mut rows = rows(&[Intact; 3], true);
         let stray = Some(String::new());
-        rows.push(NodeStatus {
-            stray,
-            ..row(4, answer)
-        });
+        rows.push(NodeStatus { stray, ..row(4, answer) });
         expect(&rows, name, words);
     }
 }
@@ -374,10 +267,7 @@ fn a_cluster_that_serves_is_not_salvaged() {
 
 #[test]
 fn a_founder_with_the_roster_only_needs_a_connection() {
-    let (cut_off, linked) = (
-        json!({ "cluster_id": "a", "peers_up": [] }),
-        json!({ "cluster_id": "a" }),
-    );
+    let (cut_off, linked) = (json!({ "cluster_id": "a", "peers_up": [] }), json!({ "cluster_id": "a" }));
     for kind in [Empty, Restored] {
         for count in 1..=3 {
             let mut kinds = [Intact; 3];
@@ -390,11 +280,7 @@ fn a_founder_with_the_roster_only_needs_a_connection() {
     }
     expect(&changed(&[Empty; 3], &[1], &cut_off), "waits_for_init", "");
     let other = json!({ "cluster_id": "b", "peers_up": [] });
-    expect(
-        &changed(&[Restored, Intact, Intact], &[1], &other),
-        "stray_backup",
-        "n1",
-    );
+    expect(&changed(&[Restored, Intact, Intact], &[1], &other), "stray_backup", "n1");
 }
 
 #[test]
@@ -421,21 +307,9 @@ fn every_node_at_the_join_addresses_is_asked_and_counted() {
 #[test]
 fn no_restart_is_advised_while_damage_may_be_hidden() {
     let (hidden, kinds) = (json!({ "damage": null }), [Outvoted, Outvoted, Intact]);
-    expect(
-        &changed(&kinds, &[1], &json!({ "damage": [{}] })),
-        "damage",
-        "do not restart n1",
-    );
-    expect(
-        &changed(&kinds, &[1, 2, 3], &hidden),
-        "diverged",
-        "restart no node yet, and run this command as an admin",
-    );
-    expect(
-        &changed(&[Outvoted, Intact, Intact], &[1, 2, 3], &hidden),
-        "diverged",
-        "and restart n1",
-    );
+    expect(&changed(&kinds, &[1], &json!({ "damage": [{}] })), "damage", "do not restart n1");
+    expect(&changed(&kinds, &[1, 2, 3], &hidden), "diverged", "restart no node yet, and run this command as an admin");
+    expect(&changed(&[Outvoted, Intact, Intact], &[1, 2, 3], &hidden), "diverged", "and restart n1");
 }
 
 #[test]
@@ -445,10 +319,7 @@ fn no_founding_is_advised_that_would_be_refused() {
 
     let mut twins = rows(&[Empty; 2], true);
     let stray = Some("a second process with id 2; the first is at db2:1".into());
-    twins.push(NodeStatus {
-        stray,
-        ..twins[1].clone()
-    });
+    twins.push(NodeStatus { stray, ..twins[1].clone() });
     expect(&twins, "duplicate_id", "two processes run as n2");
 
     let mut named = changed(&[Empty; 3], &[1, 2, 3], &json!({ "cluster_name": "synod" }));
@@ -471,11 +342,7 @@ fn combinations() -> impl Iterator<Item = Vec<Kind>> {
     let mut rng = fastrand::Rng::with_seed(1);
     let large = (0..4_000).map(move |_| {
         let kind = |rng: &mut fastrand::Rng| {
-            if rng.bool() {
-                Intact
-            } else {
-                KINDS[rng.usize(..KINDS.len())]
-            }
+            if rng.bool() { Intact } else { KINDS[rng.usize(..KINDS.len())] }
         };
         (0..rng.usize(4..=7)).map(|_| kind(&mut rng)).collect()
     });
@@ -510,10 +377,7 @@ fn no_advice_gives_up_the_only_copy() {
         }
         if says(&["synod init"]) {
             let is_alike = kinds.iter().all(|kind| *kind == kinds[0]);
-            check(
-                is_alike && matches!(kinds[0], Empty | Restored | OtherBackup),
-                "a founding loses nothing",
-            );
+            check(is_alike && matches!(kinds[0], Empty | Restored | OtherBackup), "a founding loses nothing");
             check(says(&["--restored"]) == (kinds[0] != Empty), "a restore is checked");
         }
         if let Diagnosis::LostMajority { survivors, silent, .. } = &found {
@@ -524,10 +388,7 @@ fn no_advice_gives_up_the_only_copy() {
             }
         }
         if let Diagnosis::AllDataLost { remains } = &found {
-            check(
-                remains.len() == count(|kind| kind == LogLost),
-                "salvage reads every snapshot",
-            );
+            check(remains.len() == count(|kind| kind == LogLost), "salvage reads every snapshot");
             let copies = count(|kind| kind.is_witness() || kind.is_silent() || kind == Outvoted);
             check(copies == 0, "no copy is left");
         }

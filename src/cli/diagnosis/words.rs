@@ -58,10 +58,9 @@ impl Diagnosis {
                 "the nodes cannot found a cluster: --cluster is used on {}, and --join on the others",
                 and(listed)
             ),
-            Diagnosis::NodesMissing { missing } => format!(
-                "no node that answers has a cluster, and there is no answer from {}",
-                and(missing)
-            ),
+            Diagnosis::NodesMissing { missing } => {
+                format!("no node that answers has a cluster, and there is no answer from {}", and(missing))
+            }
             Diagnosis::WaitsForInit { .. } => {
                 "all nodes are empty: the cluster is new, or has lost all its data".into()
             }
@@ -74,13 +73,8 @@ impl Diagnosis {
                 and(empty)
             ),
             Diagnosis::DifferentBackups { backups } => {
-                let backups = backups
-                    .iter()
-                    .map(|(nodes, slot)| format!("slot {slot} on {}", and(nodes)));
-                format!(
-                    "the nodes hold different backups: {}",
-                    Vec::from_iter(backups).join("; ")
-                )
+                let backups = backups.iter().map(|(nodes, slot)| format!("slot {slot} on {}", and(nodes)));
+                format!("the nodes hold different backups: {}", Vec::from_iter(backups).join("; "))
             }
             Diagnosis::AllDataLost { .. } => "no node has the cluster's log any more".into(),
             Diagnosis::LostMajority { lost, .. } => format!(
@@ -88,10 +82,7 @@ impl Diagnosis {
                 and(lost)
             ),
             Diagnosis::NoMajority { silent, .. } => {
-                format!(
-                    "the cluster needs more voters, and there is no answer from {}",
-                    and(silent)
-                )
+                format!("the cluster needs more voters, and there is no answer from {}", and(silent))
             }
             Diagnosis::Recovering { nodes } => {
                 format!("the data is missing on {}, and enough other nodes have it", and(nodes))
@@ -104,10 +95,7 @@ impl Diagnosis {
                 format!("the members' data directories belong to two clusters: {own}; {other}")
             }
             Diagnosis::StrayBackup { nodes } => {
-                format!(
-                    "a backup was restored on {}, but the other nodes still have their cluster",
-                    and(nodes)
-                )
+                format!("a backup was restored on {}, but the other nodes still have their cluster", and(nodes))
             }
             Diagnosis::WrongName { node, name } => format!("{node} is of another cluster: its name is not {name:?}"),
             Diagnosis::DuplicateId { node } => format!("two processes run as {node}"),
@@ -119,10 +107,9 @@ impl Diagnosis {
             Diagnosis::Damage { node, .. } => {
                 format!("{node} has damaged files, and its memory may hold the only good copy")
             }
-            Diagnosis::Diverged {
-                node,
-                can_recover: true,
-            } => format!("the data of {node} differs from the majority's"),
+            Diagnosis::Diverged { node, can_recover: true } => {
+                format!("the data of {node} differs from the majority's")
+            }
             Diagnosis::Diverged { node, .. } | Diagnosis::DivergedMaybeDamaged { node } => {
                 format!("the data of {node} differs from another node's, and no majority shows which is right")
             }

@@ -61,9 +61,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
 }
 
 fn silent(nodes: &[Node]) -> Vec<Finding> {
-    let silent = nodes
-        .iter()
-        .filter_map(|node| Some((&node.name, node.answer.as_ref().err()?)));
+    let silent = nodes.iter().filter_map(|node| Some((&node.name, node.answer.as_ref().err()?)));
     let finding = |(name, problem): (&String, &String)| {
         let text = format!("{name} does not answer: {problem}");
         Finding::symptom("nodes", text)
@@ -84,11 +82,7 @@ fn state(node: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     if status["outdated_list"] == true {
         let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
-        findings.push(Finding::change(
-            "members",
-            text,
-            "restart it with all nodes of `synod members` in --cluster",
-        ));
+        findings.push(Finding::change("members", text, "restart it with all nodes of `synod members` in --cluster"));
     }
     if status["role"] == "removed" {
         findings.push(Finding::hint("members", "it is not a member", ""));
@@ -111,18 +105,9 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::symptom("data", text));
     }
     for (name, advice) in [
-        (
-            "faults",
-            "they expire, or you can clear them with `synod debug ID fault clear`",
-        ),
-        (
-            "certificate_problem",
-            "correct or renew the files; the node reloads them automatically",
-        ),
-        (
-            "users_problem",
-            "correct the file; the old one remains in effect until then",
-        ),
+        ("faults", "they expire, or you can clear them with `synod debug ID fault clear`"),
+        ("certificate_problem", "correct or renew the files; the node reloads them automatically"),
+        ("users_problem", "correct the file; the old one remains in effect until then"),
     ] {
         let is_empty = status[name].as_array().is_some_and(Vec::is_empty);
         if !status[name].is_null() && !is_empty {
@@ -195,19 +180,12 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     if builds.len() > 1 {
         let builds: Vec<&str> = builds.into_iter().collect();
         let text = format!("the nodes run different versions: {}", builds.join(", "));
-        findings.push(Finding::hint(
-            "versions",
-            text,
-            "continue the upgrade, one node at a time",
-        ));
+        findings.push(Finding::hint("versions", text, "continue the upgrade, one node at a time"));
     }
     let answers: Vec<status::Answer> = nodes
         .iter()
         .map(|node| {
-            node.answer
-                .as_ref()
-                .map(|facts| facts.status.clone())
-                .map_err(|why| NoStatus::NoAnswer(why.clone()))
+            node.answer.as_ref().map(|facts| facts.status.clone()).map_err(|why| NoStatus::NoAnswer(why.clone()))
         })
         .collect();
     if let Some(line) = status::upgrade(&answers) {
@@ -218,11 +196,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         ));
     }
     if let Some(line) = status::tls(&answers) {
-        findings.push(Finding::hint(
-            "tls",
-            line.trim_end(),
-            "require TLS as soon as it is safe",
-        ));
+        findings.push(Finding::hint("tls", line.trim_end(), "require TLS as soon as it is safe"));
     }
     if let Some(line) = status::users(&answers) {
         let advice = "give all nodes the same file: a client can choose the most permissive node";
@@ -263,20 +237,11 @@ mod tests {
     fn findings(change: impl FnOnce(&mut [Facts; 3])) -> Vec<(Level, &'static str, Option<u64>)> {
         let mut all = [1, 2, 3].map(node);
         change(&mut all);
-        let nodes = all.map(|facts| Node {
-            name: "node".into(),
-            answer: Ok(facts),
-        });
-        let now = Observation {
-            nodes: nodes.into(),
-            reports: None,
-            problem: None,
-        };
+        let nodes = all.map(|facts| Node { name: "node".into(), answer: Ok(facts) });
+        let now = Observation { nodes: nodes.into(), reports: None, problem: None };
         let found = examine(&now).into_iter();
         let found = found.filter(|finding| finding.level != Level::Fine);
-        found
-            .map(|finding| (finding.level, finding.subject, finding.node))
-            .collect()
+        found.map(|finding| (finding.level, finding.subject, finding.node)).collect()
     }
 
     #[test]
@@ -292,11 +257,7 @@ mod tests {
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),
-            (
-                |node| node.status["damage"] = json!([{ "file": "wal" }]),
-                Change,
-                "data",
-            ),
+            (|node| node.status["damage"] = json!([{ "file": "wal" }]), Change, "data"),
             (|node| node.status["peers_up"] = json!([1]), Change, "links"),
             (|node| node.status["applied"] = json!(7), Hint, "lag"),
             (|node| node.status["free_bytes"] = json!(1000), Change, "free_space"),
@@ -311,9 +272,6 @@ mod tests {
             findings(|all| all.iter_mut().for_each(|node| node.status["has_quorum"] = json!(false))),
             [(Change, "leader", None)]
         );
-        assert_eq!(
-            findings(|all| all[2].build = Some("2.0".into())),
-            [(Hint, "versions", None)]
-        );
+        assert_eq!(findings(|all| all[2].build = Some("2.0".into())), [(Hint, "versions", None)]);
     }
 }

@@ -31,13 +31,7 @@ const CONNECTIONS: usize = 10_000;
 /// 2026-01-01. A clock before it is wrong.
 const UNIX_TIME_MIN: u64 = 1_767_225_600;
 /// Sources of time that a process reads without a system call.
-const FAST_CLOCKS: [&str; 5] = [
-    "tsc",
-    "kvm-clock",
-    "hyperv_clocksource_tsc_page",
-    "arch_sys_counter",
-    "xen",
-];
+const FAST_CLOCKS: [&str; 5] = ["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter", "xen"];
 
 /// Examines this machine for a node with this data directory.
 pub(super) fn examine(directory: &Path) -> Vec<Finding> {
@@ -45,11 +39,7 @@ pub(super) fn examine(directory: &Path) -> Vec<Finding> {
         Ok(existing) => vec![sync_time(&existing), file_system(&existing), free_space(&existing)],
         Err(error) => {
             let text = format!("{}: {error}", directory.display());
-            vec![Finding::change(
-                "directory",
-                text,
-                "name a directory that this user can write",
-            )]
+            vec![Finding::change("directory", text, "name a directory that this user can write")]
         }
     };
     findings.extend([open_files(), clock()]);
@@ -119,10 +109,7 @@ fn file_system(directory: &Path) -> Finding {
             format!("{shown} is on {kind}: all of it is lost {end}"),
             "use a directory on a disk, or a volume in a container",
         ),
-        None => Finding::fine(
-            "file_system",
-            format!("the file system of {shown} keeps what was synced"),
-        ),
+        None => Finding::fine("file_system", format!("the file system of {shown} keeps what was synced")),
     }
 }
 
@@ -146,10 +133,7 @@ fn free_space(directory: &Path) -> Finding {
 
 fn open_files() -> Finding {
     match rlimit::permitted(CONNECTIONS).clients {
-        CONNECTIONS => Finding::fine(
-            "open_files",
-            format!("the open file limit allows {CONNECTIONS} clients"),
-        ),
+        CONNECTIONS => Finding::fine("open_files", format!("the open file limit allows {CONNECTIONS} clients")),
         clients => Finding::hint(
             "open_files",
             format!("the open file limit allows {clients} clients, not {CONNECTIONS}"),
@@ -160,17 +144,11 @@ fn open_files() -> Finding {
 
 #[expect(clippy::disallowed_methods, reason = "this judges the clock of the machine")]
 fn clock() -> Finding {
-    let unix_time = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |time| time.as_secs());
+    let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
     if unix_time < UNIX_TIME_MIN {
         let now = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(unix_time));
         let text = format!("the clock of this machine shows {now}");
-        return Finding::change(
-            "clock",
-            text,
-            "set it and synchronize it with NTP, or certificates will be rejected",
-        );
+        return Finding::change("clock", text, "set it and synchronize it with NTP, or certificates will be rejected");
     }
     match crate::platform::clock_source() {
         Some(source) if !FAST_CLOCKS.contains(&source.as_str()) => Finding::hint(

@@ -92,22 +92,13 @@ impl Finding {
 
     fn new(level: Level, subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
         let (text, advice) = (text.into(), advice.into());
-        Finding {
-            level,
-            subject,
-            node: None,
-            text,
-            advice,
-        }
+        Finding { level, subject, node: None, text, advice }
     }
 
     /// Judges how long syncs take: the median, and the time that one in a hundred exceeds.
     fn sync(median: Duration, p99: Duration) -> Finding {
-        let text = format!(
-            "a sync takes {}; one in a hundred takes {} or more",
-            round_duration(median),
-            round_duration(p99)
-        );
+        let text =
+            format!("a sync takes {}; one in a hundred takes {} or more", round_duration(median), round_duration(p99));
         if p99 >= SYNC_TOO_SLOW {
             let advice =
                 "use a faster disk: each write waits for the syncs of a majority, and a slower leader hands over";

@@ -54,11 +54,7 @@ fn clock(first: &Report, report: &Report, trace: &Trace) -> Option<Finding> {
     if apart < CLOCKS_APART {
         return None;
     }
-    let text = format!(
-        "its clock differs by {} from that of node {}",
-        round_duration(apart),
-        first.node.0
-    );
+    let text = format!("its clock differs by {} from that of node {}", round_duration(apart), first.node.0);
     let advice = "synchronize the clocks of all machines with NTP";
     let finding = match apart < CLOCKS_WRONG {
         true => Finding::hint("clock", text, advice),
@@ -96,10 +92,7 @@ mod tests {
             slot: None,
             last_slot: None,
             request: 0,
-            place: Some(Place {
-                dialled_by: NodeId(1),
-                number,
-            }),
+            place: Some(Place { dialled_by: NodeId(1), number }),
             delayed_us: 0,
             says: None,
         };
@@ -115,14 +108,8 @@ mod tests {
             events_from_us: 0,
             status: json!({ "role": if node == 1 { "leader" } else { "follower" } }),
             events: match node {
-                1 => vec![
-                    event(out_us, What::Sent(frame(1))),
-                    event(in_us, What::Received(frame(1))),
-                ],
-                _ => vec![
-                    event(in_us, What::Received(frame(1))),
-                    event(out_us, What::Sent(frame(1))),
-                ],
+                1 => vec![event(out_us, What::Sent(frame(1))), event(in_us, What::Received(frame(1)))],
+                _ => vec![event(in_us, What::Received(frame(1))), event(out_us, What::Sent(frame(1)))],
             },
             ..Report::default()
         }

@@ -40,12 +40,7 @@ impl Reader {
     pub(super) fn new(global: &Global) -> io::Result<Reader> {
         let mut pool = Pool::with_security(global.security()?.clone())?;
         let client = pool.add(ClientMachine::new(global.endpoints.clone(), global.options()?));
-        Ok(Reader {
-            pool,
-            client,
-            timeout: global.timeout,
-            changed: 0,
-        })
+        Ok(Reader { pool, client, timeout: global.timeout, changed: 0 })
     }
 
     /// The lines of each collection; none if it is gone.
@@ -74,9 +69,7 @@ impl Reader {
             let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms).map_err(io::Error::other)?;
             let (mut text, mut rank) = (Vec::new(), 0);
             loop {
-                page.elements
-                    .iter()
-                    .for_each(|(subkey, value)| lines.push(subkey, value, &mut text));
+                page.elements.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut text));
                 rank += page.elements.len() as u64;
                 if rank >= page.total {
                     lines.finish(&mut text);
@@ -91,25 +84,14 @@ impl Reader {
             }
             fetched = self.fetch(vec![(&listed.key, 0, 0)])?.remove(0);
         }
-        let why = format!(
-            "the key \"{}\" changes faster than it can be read",
-            listed.key.escape_ascii()
-        );
-        Ok(Err(End::NotDone(Failure {
-            cause: Cause::Code(Code::Busy),
-            tries: 1,
-            detail: why,
-        })))
+        let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());
+        Ok(Err(End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why })))
     }
 
     /// Reads a page for each key, version and rank.
     fn fetch(&mut self, wanted: Vec<(&Bytes, u64, u64)>) -> io::Result<Vec<Fetched>> {
         for (token, &(key, version, rank)) in (1..).zip(&wanted) {
-            let op = RequestOp::Elements {
-                key: key.clone(),
-                version,
-                rank,
-            };
+            let op = RequestOp::Elements { key: key.clone(), version, rank };
             self.pool.submit(self.pool.now(), self.client, token, op, self.timeout);
         }
         let mut completions = Vec::new();
@@ -118,11 +100,9 @@ impl Reader {
         }
         completions.sort_by_key(|completion| completion.token);
         let fetched = completions.into_iter().map(|completion| match completion.end {
-            End::Done(Served::Done(done)) => Ok(if let Answer::Elements(page) = done.answer {
-                Some(page)
-            } else {
-                None
-            }),
+            End::Done(Served::Done(done)) => {
+                Ok(if let Answer::Elements(page) = done.answer { Some(page) } else { None })
+            }
             End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
             end => Err(end),
         });

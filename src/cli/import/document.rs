@@ -33,13 +33,7 @@ impl<R: BufRead> Document<R> {
     }
 
     pub(super) fn new(input: R) -> Document<R> {
-        Document {
-            input,
-            expected: Expected::Document,
-            value: Vec::new(),
-            number: 0,
-            has_more: false,
-        }
+        Document { input, expected: Expected::Document, value: Vec::new(), number: 0, has_more: false }
     }
 
     pub(super) fn get_ref(&self) -> &R {
@@ -60,10 +54,7 @@ impl<R: BufRead> Document<R> {
             let expected = self.expected;
             self.expected = match expected {
                 Expected::Document if self.peek()?.is_none() => return Ok(None),
-                Expected::Document if self.skip(b'[')? => Expected::Element {
-                    is_first: true,
-                    is_in_object: false,
-                },
+                Expected::Document if self.skip(b'[')? => Expected::Element { is_first: true, is_in_object: false },
                 Expected::Document => {
                     self.expect(b'{')?;
                     self.has_more = false;
@@ -77,10 +68,7 @@ impl<R: BufRead> Document<R> {
                 },
                 Expected::Element { is_first, is_in_object } => {
                     self.read_item(is_first)?;
-                    self.expected = Expected::Element {
-                        is_first: false,
-                        is_in_object,
-                    };
+                    self.expected = Expected::Element { is_first: false, is_in_object };
                     self.number += 1;
                     return Ok(Some((self.number, &self.value)));
                 }
@@ -96,10 +84,7 @@ impl<R: BufRead> Document<R> {
         match &name[..] {
             br#""kvs""# => {
                 self.expect(b'[')?;
-                return Ok(Expected::Element {
-                    is_first: true,
-                    is_in_object: true,
-                });
+                return Ok(Expected::Element { is_first: true, is_in_object: true });
             }
             br#""header""# | br#""count""# => self.read_value()?,
             br#""more""# => {

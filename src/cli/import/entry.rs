@@ -86,9 +86,7 @@ impl Entry {
             return Err("`elements` is not an array".into());
         };
         if let Some(name) = object.keys().next() {
-            return Err(format!(
-                "the name `{name}` is unknown; a collection has key, type, elements and ttl_ms"
-            ));
+            return Err(format!("the name `{name}` is unknown; a collection has key, type, elements and ttl_ms"));
         }
         collection_lines::add_all(&mut part.builder, &elements)?;
         if has_more {
@@ -96,11 +94,7 @@ impl Entry {
             return Ok(None);
         }
         let content = Content::Collection(part.builder.kind(), part.builder.finish()?);
-        Ok(Some(Entry {
-            key: part.key,
-            content,
-            ttl: part.ttl,
-        }))
+        Ok(Some(Entry { key: part.key, content, ttl: part.ttl }))
     }
 
     /// Reads an element of an array of etcd or Consul.
@@ -165,10 +159,7 @@ impl Entry {
 }
 
 fn no_object(line: &str) -> String {
-    format!(
-        "no JSON object such as {EXAMPLE}; {}",
-        foreign::text_file(line.trim_start())
-    )
+    format!("no JSON object such as {EXAMPLE}; {}", foreign::text_file(line.trim_start()))
 }
 
 /// Why a line is not JSON.
@@ -212,9 +203,7 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Bytes, Stri
         (Some(Value::String(text)), None) => Ok(text.into()),
         (None, Some(Value::String(text))) => base64(&encoded_name, &text),
         (Some(_), Some(_)) => Err(format!("both `{name}` and `{encoded_name}`")),
-        (None, None) => Err(format!(
-            "neither `{name}` nor `{encoded_name}`; a line is like {EXAMPLE}"
-        )),
+        (None, None) => Err(format!("neither `{name}` nor `{encoded_name}`; a line is like {EXAMPLE}")),
         (Some(Value::Number(number)), None) => Err(format!("`{name}` is a number, not a string; write \"{number}\"")),
         (Some(_), None) => Err(format!("`{name}` is not a string")),
         (None, Some(_)) => Err(format!("`{encoded_name}` is not a string")),
@@ -236,15 +225,10 @@ fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {
     match object.swap_remove("ttl_ms") {
         None | Some(Value::Null) => Ok(Ttl::Never),
         // Some programs write whole numbers as 5.0.
-        Some(ttl) => match ttl
-            .as_u64()
-            .or(ttl.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64))
-        {
+        Some(ttl) => match ttl.as_u64().or(ttl.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64)) {
             Some(ms @ 1..=TTL_MS_MAX) => Ok(Ttl::After(ms)),
             Some(ms @ 1..=EXPORTED_TTL_MS_MAX) => Ok(Ttl::At(unix_ms() + ms)),
-            _ => Err(format!(
-                "`ttl_ms` is {ttl}, not a whole number of milliseconds from 1 to {EXPORTED_TTL_MS_MAX}"
-            )),
+            _ => Err(format!("`ttl_ms` is {ttl}, not a whole number of milliseconds from 1 to {EXPORTED_TTL_MS_MAX}")),
         },
     }
 }
@@ -257,36 +241,17 @@ mod tests {
     fn a_line_is_a_key_with_its_value_and_time() {
         for (line, key, value, ttl) in [
             (r#"{"key":"a","value":""}"#, &b"a"[..], &b""[..], Ttl::Never),
-            (
-                r#" { "value" : "\"b\":\u00fc\\", "key" : "k:" } "#,
-                b"k:",
-                "\"b\":ü\\".as_bytes(),
-                Ttl::Never,
-            ),
-            (
-                r#"{"key_base64":"/wA=","value_base64":"","ttl_ms":7}"#,
-                b"\xff\0",
-                b"",
-                Ttl::After(7),
-            ),
+            (r#" { "value" : "\"b\":\u00fc\\", "key" : "k:" } "#, b"k:", "\"b\":ü\\".as_bytes(), Ttl::Never),
+            (r#"{"key_base64":"/wA=","value_base64":"","ttl_ms":7}"#, b"\xff\0", b"", Ttl::After(7)),
             (r#"{"key":"a","value":"1","ttl_ms":7.0}"#, b"a", b"1", Ttl::After(7)),
-            (
-                r#"{"key":"a","value":"1","version":4,"created":2,"ttl_ms":null}"#,
-                b"a",
-                b"1",
-                Ttl::Never,
-            ),
+            (r#"{"key":"a","value":"1","version":4,"created":2,"ttl_ms":null}"#, b"a", b"1", Ttl::Never),
         ] {
             let expected = Entry {
                 key: Bytes::copy_from_slice(key),
                 content: Content::String(Bytes::copy_from_slice(value)),
                 ttl,
             };
-            assert_eq!(
-                Entry::parse_line(line, &mut Foreign::default(), &mut None),
-                Ok(Some(expected)),
-                "{line}"
-            );
+            assert_eq!(Entry::parse_line(line, &mut Foreign::default(), &mut None), Ok(Some(expected)), "{line}");
         }
     }
 
@@ -300,10 +265,7 @@ mod tests {
             (&long_value, "the value has 1048577 bytes"),
             (r#"{"key":"k"}"#, "neither `value` nor `value_base64`"),
             (r#"{"value":"k"}"#, "neither `key` nor `key_base64`"),
-            (
-                r#"{"key":"k","value":"v","value_base64":"dg=="}"#,
-                "both `value` and `value_base64`",
-            ),
+            (r#"{"key":"k","value":"v","value_base64":"dg=="}"#, "both `value` and `value_base64`"),
             (r#"{"key":"k","value_base64":"v w"}"#, "`value_base64` is not base64"),
             (r#"{"key":"k","value_base64":"dg"}"#, "`value_base64` is not base64"),
             (r#"{"key":"k","value":5}"#, r#"write "5""#),
@@ -314,10 +276,7 @@ mod tests {
             (r#"{"key":"k","value":"v","ttl_ms":-1.0}"#, "`ttl_ms` is -1.0, not"),
             (r#"{"key":"k","value":"v","ttl_ms":"5s"}"#, "`ttl_ms` is \"5s\", not"),
             (r#"{"key":"k","value":"a","value":"b"}"#, "appears twice"),
-            (
-                r#"{"key":"k","value":"v"},"#,
-                "not JSON: trailing characters at column 24",
-            ),
+            (r#"{"key":"k","value":"v"},"#, "not JSON: trailing characters at column 24"),
             (r#"{"key":"k","val"#, "does not end on its line"),
             ("{", "does not end on its line"),
             ("color,blue", "no JSON object such as"),

@@ -15,17 +15,8 @@ const FROM_ENV: &str = r#"jq -Rc 'capture("^\ufeff?(export +)?(?<key>[\\w.-]+)=(
 const FROM_CSV: &str = r#"python3 -c 'import csv, json; [print(json.dumps({"key": k, "value": v})) for k, v in csv.reader(open(0, encoding="utf-8-sig", newline=""))]' <FILE"#;
 
 /// The names in an entry of Consul. Other programs have `flags`, too, and their values are not base64.
-const CONSUL_NAMES: [&str; 9] = [
-    "key",
-    "flags",
-    "value",
-    "namespace",
-    "partition",
-    "session",
-    "lockindex",
-    "createindex",
-    "modifyindex",
-];
+const CONSUL_NAMES: [&str; 9] =
+    ["key", "flags", "value", "namespace", "partition", "session", "lockindex", "createindex", "modifyindex"];
 
 /// Decodes the entries of etcd and Consul, and counts what is lost.
 #[derive(Debug, Default)]
@@ -85,8 +76,7 @@ impl Foreign {
             (self.flagged, "Consul flags, which are not kept"),
         ];
         let lost = lost.into_iter().filter(|(keys, _)| *keys > 0);
-        lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key")))
-            .collect()
+        lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key"))).collect()
     }
 }
 
@@ -128,10 +118,7 @@ pub(super) fn text_file(line: &str) -> String {
         _ if line.contains('\t') => {
             "instead of the lines of `synod list --values`, import those of `synod export`".into()
         }
-        Some(';') => convert(
-            "CSV with two columns and no header",
-            &FROM_CSV.replace("))]", "), delimiter=\";\")]"),
-        ),
+        Some(';') => convert("CSV with two columns and no header", &FROM_CSV.replace("))]", "), delimiter=\";\")]")),
         Some(_) => convert("CSV with two columns and no header", FROM_CSV),
         None => format!("import reads the output of `synod export`, {OF_ETCD} and {OF_CONSUL}"),
     }

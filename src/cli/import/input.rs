@@ -110,9 +110,9 @@ impl Input {
                     Some((number, _)) if number < from => continue,
                     next => return Ok(next),
                 },
-                Format::Lines(lines) => lines
-                    .next_line()
-                    .map(|line| line.map(|Line { number, bytes, .. }| (number, bytes))),
+                Format::Lines(lines) => {
+                    lines.next_line().map(|line| line.map(|Line { number, bytes, .. }| (number, bytes)))
+                }
                 Format::Document(document) => document.next(),
             };
             let Some((number, bytes)) = next.map_err(|error| error.to_string())? else {
@@ -244,11 +244,7 @@ mod tests {
             assert_eq!(found[..3], ["1 a=", "2 b=blue", "3 \\xff=\\x00\\x01"]);
             assert!(found[3].starts_with("1 key had a lease"), "{found:?}");
         }
-        let pages = entries(format!(
-            "{}\n{ETCD}",
-            ETCD.replace("\"count\"", "\"more\":true,\"count\"")
-        ))
-        .unwrap();
+        let pages = entries(format!("{}\n{ETCD}", ETCD.replace("\"count\"", "\"more\":true,\"count\""))).unwrap();
         assert_eq!((pages[5].as_str(), pages.len()), ("6 \\xff=\\x00\\x01", 7));
         let cut = entries(ETCD.replace("\"count\"", "\"more\": true,\"count\"")).unwrap();
         assert!(cut[4].contains("--limit"), "{cut:?}");
@@ -282,34 +278,16 @@ mod tests {
         let read = |lines: &[&str]| entries(lines.join("\n").as_bytes()).map(|entries| format!("{entries:?}"));
         assert!(read(&[first, "", last, other]).unwrap().contains("list of 3"));
         for (lines, expected) in [
-            (
-                &[other, first][..],
-                "line 2: the last line of this collection is missing",
-            ),
+            (&[other, first][..], "line 2: the last line of this collection is missing"),
             (&[first, other], "line 2: the previous line has `more`"),
             (&[last], "line 1: this line continues"),
             (&[r#"{"key":"q","type":"queue","elements":[]}"#], "`type` is none of"),
-            (
-                &[r#"{"key":"q","type":"set","elements":[]}"#],
-                "the set has no elements",
-            ),
-            (
-                &[r#"{"key":"q","type":"set","elements":["a",1]}"#],
-                "element 2: a number",
-            ),
-            (
-                &[r#"{"key":"q","type":"zset","elements":[["a","nan"]]}"#],
-                "not a number",
-            ),
+            (&[r#"{"key":"q","type":"set","elements":[]}"#], "the set has no elements"),
+            (&[r#"{"key":"q","type":"set","elements":["a",1]}"#], "element 2: a number"),
+            (&[r#"{"key":"q","type":"zset","elements":[["a","nan"]]}"#], "not a number"),
             (&[r#"{"key":"q","type":"hash","elements":["a","b"]}"#], "not a pair"),
-            (
-                &[r#"{"key":"q","type":"set","elements":["a"],"elements":["b"]}"#],
-                "twice",
-            ),
-            (
-                &[r#"{"key":"q","type":"stream","elements":[{"id":"1-1","fields":["a"]}]}"#],
-                "a value each",
-            ),
+            (&[r#"{"key":"q","type":"set","elements":["a"],"elements":["b"]}"#], "twice"),
+            (&[r#"{"key":"q","type":"stream","elements":[{"id":"1-1","fields":["a"]}]}"#], "a value each"),
             (
                 &[r#"{"key":"q","type":"stream","elements":[{"group":"g","consumer":"c","seen_ms":1}]}"#],
                 "before it is defined",
@@ -345,10 +323,7 @@ mod tests {
             (br#"{"key":"k","flags":0,"value":"blue","exptime":0}"#, "is unknown"),
             (b"[section]\na=b\n", "no JSON object"),
             (br#"[{"key":"k","value":"v"}]"#, "jq -c '.[]'"),
-            (
-                br#"[{"key":"k","flags":0,"value":"a b"}]"#,
-                "key 1: `value` is not base64",
-            ),
+            (br#"[{"key":"k","flags":0,"value":"a b"}]"#, "key 1: `value` is not base64"),
             (br#"[{"key":"k","flags":0,"value":""} {}]"#, "after key 1: not JSON"),
             (keys_only.as_bytes(), "--keys-only"),
             (namespaces.as_bytes(), "key 2: the export has several Consul namespaces"),

@@ -157,10 +157,7 @@ fn on_interrupt(
     let line = open_line.clone();
     signals::clean_up_with(move || {
         erase_progress();
-        print_error(&format!(
-            "interrupted; {}",
-            continuation.at(line.load(Ordering::SeqCst))
-        ));
+        print_error(&format!("interrupted; {}", continuation.at(line.load(Ordering::SeqCst))));
     })?;
     Ok(open_line)
 }
@@ -194,10 +191,7 @@ fn write(
     }
     writer.finish()?;
     let is_complete = bad.is_none() && writer.failure().is_none();
-    Ok((!is_complete).then(|| Stopped {
-        line: writer.first_open_line().unwrap_or(next),
-        why: bad,
-    }))
+    Ok((!is_complete).then(|| Stopped { line: writer.first_open_line().unwrap_or(next), why: bad }))
 }
 
 /// Reports what was written, and how to continue. Returns the exit code.
@@ -205,11 +199,7 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
     let (written, kept) = (writer.written(), writer.kept());
     let words = match kept {
         0 => format!("imported {}", counted(written, unit)),
-        _ => format!(
-            "imported {}, kept {}",
-            counted(written, unit),
-            counted(kept, "existing key")
-        ),
+        _ => format!("imported {}, kept {}", counted(written, unit), counted(kept, "existing key")),
     };
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
@@ -232,20 +222,12 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
             exit::of(end)
         }
         None => {
-            print_error(&format!(
-                "{}: {}",
-                text::name(&args.file),
-                why.unwrap_or_default().trim_end()
-            ));
+            print_error(&format!("{}: {}", text::name(&args.file), why.unwrap_or_default().trim_end()));
             exit::USAGE
         }
     };
     for key in writer.incomplete() {
-        let advice = if args.if_absent {
-            "; delete it before you continue"
-        } else {
-            ""
-        };
+        let advice = if args.if_absent { "; delete it before you continue" } else { "" };
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
     let is_changed = written + kept > 0 || !writer.incomplete().is_empty();
@@ -275,9 +257,6 @@ impl Continuation {
     }
 
     fn at(&self, line: u64) -> String {
-        format!(
-            "to continue: synod import {}--from-line {line} {}",
-            self.flags, self.file
-        )
+        format!("to continue: synod import {}--from-line {line} {}", self.flags, self.file)
     }
 }

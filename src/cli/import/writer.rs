@@ -71,16 +71,8 @@ struct Limits {
     txns_in_flight: usize,
 }
 
-const OVERWRITE: Limits = Limits {
-    is_if_absent: false,
-    entries_per_txn: 500,
-    txns_in_flight: 8,
-};
-const IF_ABSENT: Limits = Limits {
-    is_if_absent: true,
-    entries_per_txn: 1,
-    txns_in_flight: 128,
-};
+const OVERWRITE: Limits = Limits { is_if_absent: false, entries_per_txn: 500, txns_in_flight: 8 };
+const IF_ABSENT: Limits = Limits { is_if_absent: true, entries_per_txn: 1, txns_in_flight: 128 };
 
 /// Maximum number of writes in flight, including those of collections, most of which are small.
 const WRITES_IN_FLIGHT: usize = 128;
@@ -165,11 +157,7 @@ impl Writer {
     /// The first line whose entry may not be written, if it was added.
     pub(super) fn first_open_line(&self) -> Option<u64> {
         let failed = self.failed.iter().map(|(line, _)| *line);
-        let open = self
-            .open
-            .values()
-            .chain([&self.next])
-            .filter(|batch| !batch.entries.is_empty());
+        let open = self.open.values().chain([&self.next]).filter(|batch| !batch.entries.is_empty());
         failed.chain(open.map(|batch| batch.line)).min()
     }
 
@@ -235,8 +223,7 @@ impl Writer {
             self.next = batch;
             return Ok(());
         }
-        self.open_keys
-            .extend(batch.entries.iter().map(|entry| entry.key.clone()));
+        self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
         self.submit(batch);
         // Sends it, and takes the answers that are there, without waiting.
         self.turn(true)
@@ -246,8 +233,7 @@ impl Writer {
         batch.is_unknown = false;
         let op = RequestOp::Write(batch.next_op(self.limits.is_if_absent));
         self.token += 1;
-        self.pool
-            .submit(self.pool.now(), self.client, self.token, op, self.timeout);
+        self.pool.submit(self.pool.now(), self.client, self.token, op, self.timeout);
         self.open.insert(self.token, batch);
     }
 
@@ -281,11 +267,7 @@ impl Writer {
                     let why = "another client has changed a collection while it was imported";
                     self.fail(
                         &batch,
-                        End::NotDone(Failure {
-                            cause: Cause::Code(Code::Refused),
-                            tries: 1,
-                            detail: why.into(),
-                        }),
+                        End::NotDone(Failure { cause: Cause::Code(Code::Refused), tries: 1, detail: why.into() }),
                     );
                 }
                 _ if batch.elements().is_some_and(|all| batch.ranks.end < all) => {
@@ -308,10 +290,7 @@ impl Writer {
             End::NotDone(failure) if batch.is_unknown => self.fail(&batch, End::Unknown(failure)),
             end => self.fail(&batch, end),
         }
-        batch
-            .entries
-            .iter()
-            .for_each(|entry| _ = self.open_keys.remove(&entry.key));
+        batch.entries.iter().for_each(|entry| _ = self.open_keys.remove(&entry.key));
     }
 
     fn fail(&mut self, batch: &Batch, end: End) {
@@ -346,21 +325,12 @@ mod tests {
         let members = names.iter().map(|name| Element::Scored(name, -f64::from(name[0])));
         let pending = (1..6).map(|id| {
             let (delivered_ms, deliveries, owner) = (1, 1, &names[id % 2][..]);
-            Element::Pending(
-                b"g",
-                Id(id as u128),
-                Pending {
-                    delivered_ms,
-                    deliveries,
-                    owner,
-                },
-            )
+            Element::Pending(b"g", Id(id as u128), Pending { delivered_ms, deliveries, owner })
         });
         let stream = std::iter::once(Element::Group(b"g", Group::default())).chain(pending);
-        for (kind, whole) in [
-            (Kind::SortedSet, built(Kind::SortedSet, members)),
-            (Kind::Stream, built(Kind::Stream, stream)),
-        ] {
+        for (kind, whole) in
+            [(Kind::SortedSet, built(Kind::SortedSet, members)), (Kind::Stream, built(Kind::Stream, stream))]
+        {
             let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::Never);
             let (mut batch, mut written) = (Batch::default(), Tree::default());
             batch.entries.push(Entry { key, content, ttl });
@@ -372,9 +342,7 @@ mod tests {
                 for (subkey, value) in &load.elements {
                     written.insert(subkey, value);
                 }
-                let read = written
-                    .iter()
-                    .filter_map(|(subkey, value)| Element::read(kind, subkey, value));
+                let read = written.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
                 assert!(built(kind, read) == written, "{kind:?} {:?}", batch.ranks);
             }
             assert!(written == whole && batch.ranks.start > 1);

@@ -87,14 +87,7 @@ pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
         true => global.timeout,
         false => global.timeout.max(PATIENCE),
     };
-    let mut init = Init {
-        global,
-        args,
-        list,
-        deadline: began + patience,
-        authorised: None,
-        has_reached_node: false,
-    };
+    let mut init = Init { global, args, list, deadline: began + patience, authorised: None, has_reached_node: false };
     let mut noted = String::new();
     let (code, reason) = loop {
         match init.attempt() {
@@ -128,10 +121,7 @@ impl Init<'_> {
     /// Returns the cluster and its number of keys, once it serves.
     fn attempt(&mut self) -> Result<(Cluster, u64), Setback> {
         let (nodes, mut sources) = self.connect()?;
-        let terms = Terms {
-            needs_backup: self.args.restored,
-            allows_other_members: self.args.record.is_some(),
-        };
+        let terms = Terms { needs_backup: self.args.restored, allows_other_members: self.args.record.is_some() };
         match plan::next_step(&nodes, terms).map_err(refused)? {
             Step::Wait(reason) => Err(Setback::NotYet(reason)),
             Step::Found(request, id) => {
@@ -160,11 +150,7 @@ impl Init<'_> {
                 }
                 Err(error) => Err(error.to_string()),
             };
-            nodes.push(Named {
-                node: member.node,
-                address: member.address.clone(),
-                hello,
-            });
+            nodes.push(Named { node: member.node, address: member.address.clone(), hello });
         }
         self.has_reached_node |= !sources.is_empty();
         Ok((nodes, sources))
@@ -275,10 +261,7 @@ impl Init<'_> {
         let roster = cluster.roster.iter();
         let founders = roster.map(|entry| Some((*entry, self.list.member(entry.node)?.address.clone())));
         let Some(founders) = founders.collect() else { return };
-        let request = InitRequest {
-            is_trial: false,
-            founders,
-        };
+        let request = InitRequest { is_trial: false, founders };
         for source in sources {
             let hello = source.hello();
             if hello.features & FEATURE_JOIN != 0 && hello.cluster_id == cluster.id {
@@ -346,9 +329,7 @@ fn recorded(path: &Path) -> Result<Option<String>, Setback> {
     match std::fs::read(path) {
         Ok(bytes) => {
             let text = String::from_utf8_lossy(&bytes);
-            Ok(Some(
-                text.trim_start_matches('\u{feff}').trim().chars().take(32).collect(),
-            ))
+            Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(refused(format!("cannot read {}: {error}", path.display()))),

@@ -69,20 +69,14 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
     }
     if let Some((named, ..)) = differing(&seen, |(_, hello, _)| hello.cluster_name.clone()) {
         let first = seen[0].0.node;
-        return Err(format!(
-            "{first} and {} differ in --cluster-name: give all the same",
-            named.node
-        ));
+        return Err(format!("{first} and {} differ in --cluster-name: give all the same", named.node));
     }
     if seen.iter().any(|(.., own)| own.founded) {
         return existing(nodes, &seen, terms).map(Step::Exists);
     }
     if let Some(named) = nodes.iter().find(|named| named.hello.is_err()) {
         let reason = named.hello.as_ref().err().cloned().unwrap_or_default();
-        return Ok(Step::Wait(format!(
-            "{} at {} does not answer: {reason}",
-            named.node, named.address
-        )));
+        return Ok(Step::Wait(format!("{} at {} does not answer: {reason}", named.node, named.address)));
     }
     if let Some((named, ..)) = seen.iter().find(|(_, hello, _)| hello.features & FEATURE_JOIN == 0) {
         return Err(format!(
@@ -92,17 +86,10 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
     }
     check_new(&seen, terms)?;
     let founder = |(named, _, own): &Seen<'_>| {
-        let entry = RosterEntry {
-            node: own.node,
-            incarnation: own.incarnation,
-            base: own.base,
-        };
+        let entry = RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base };
         (entry, named.address.clone())
     };
-    let request = InitRequest {
-        is_trial: false,
-        founders: seen.iter().map(founder).collect(),
-    };
+    let request = InitRequest { is_trial: false, founders: seen.iter().map(founder).collect() };
     let id = cluster_id(&seen[0].1.cluster_name, &request.roster());
     Ok(Step::Found(request, id))
 }
@@ -123,36 +110,26 @@ fn differing<'a, T: PartialEq>(seen: &[Seen<'a>], of: impl Fn(&Seen<'a>) -> T) -
 fn check_new(seen: &[Seen<'_>], terms: Terms) -> Result<(), String> {
     if let Some((named, ..)) = differing(seen, |(.., own)| own.lease_ms) {
         let first = seen[0].0.node;
-        return Err(format!(
-            "{first} and {} differ in --read-lease: give all the same",
-            named.node
-        ));
+        return Err(format!("{first} and {} differ in --read-lease: give all the same", named.node));
     }
-    if let Some((named, ..)) = differing(seen, |(_, hello, _)| {
-        hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS)
-    }) {
+    if let Some((named, ..)) = differing(seen, |(_, hello, _)| hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS))
+    {
         let first = seen[0].0.node;
-        return Err(format!(
-            "{first} and {} differ in --tls-mode or --users: give all the same",
-            named.node
-        ));
+        return Err(format!("{first} and {} differ in --tls-mode or --users: give all the same", named.node));
     }
     if differing(seen, |(.., own)| own.base).is_some() {
         let holds = |(named, _, own): &Seen<'_>| match own.base.slot.0 {
             0 => format!("{} is empty", named.node),
-            slot => format!(
-                "{} holds a backup of slot {slot} (digest {:016x})",
-                named.node, own.base.digest
-            ),
+            slot => format!("{} holds a backup of slot {slot} (digest {:016x})", named.node, own.base.digest),
         };
         let states = Vec::from_iter(seen.iter().map(holds)).join(", ");
         return Err(format!("{states}: restore the same backup on all nodes"));
     }
     match terms.needs_backup && seen[0].2.base.slot.0 == 0 {
-        true => Err(
-            "the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it"
-                .into(),
-        ),
+        true => {
+            Err("the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it"
+                .into())
+        }
         false => Ok(()),
     }
 }

@@ -75,9 +75,9 @@ fn show_frames(bytes: &[u8], printer: &mut Printer) -> Result<Result<(), String>
     let mut offset = 0;
     while !buffer.is_empty() {
         let shown = match frame::next_frame(&mut buffer, FRAME_BYTES_MAX) {
-            Ok(Some((header, body))) => frame::decode(header, body)
-                .map(|frame| (header, frame))
-                .map_err(|error| error.to_string()),
+            Ok(Some((header, body))) => {
+                frame::decode(header, body).map(|frame| (header, frame)).map_err(|error| error.to_string())
+            }
             Ok(None) => Err(format!("{} bytes are missing", frame::bytes_missing(&buffer))),
             Err(error) => Err(error.to_string()),
         };
@@ -117,13 +117,8 @@ fn parse(hex: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     for (number, line) in (1..).zip(hex.lines()) {
         let line = line.trim_start();
-        let digits: Vec<u8> = line
-            .split("  ")
-            .next()
-            .unwrap_or_default()
-            .bytes()
-            .filter(|byte| !byte.is_ascii_whitespace())
-            .collect();
+        let digits: Vec<u8> =
+            line.split("  ").next().unwrap_or_default().bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         if !digits.len().is_multiple_of(2) {
             return Err(format!("line {number}: half a byte"));
         }

@@ -123,9 +123,7 @@ fn read_text(input: DataFile) -> Result<String, InspectError> {
     let (name, mut bytes) = (input.name.clone(), Vec::new());
     let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Err(error) => Err(TextFault::Io(error)),
-        Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong {
-            bytes_max: HEX_BYTES_MAX,
-        }),
+        Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),
         Ok(_) => crate::text::decode(bytes),
     };
     text.map_err(|cause| InspectError::Unknown(format!("{name} is neither a backup nor hex: {cause}")))

@@ -29,14 +29,7 @@ pub(super) enum InspectError {
 
 impl Printer {
     pub(super) fn new(output: Output, is_brief: bool) -> Printer {
-        Printer {
-            out: BufWriter::new(io::stdout()),
-            output,
-            is_brief,
-            files: 0,
-            parts: 0,
-            damage: 0,
-        }
+        Printer { out: BufWriter::new(io::stdout()), output, is_brief, files: 0, parts: 0, damage: 0 }
     }
 
     pub(super) fn begin_file(&mut self, name: &str, kind: &'static str) -> io::Result<()> {

@@ -44,11 +44,7 @@ fn string(text: &str) -> String {
         }
         return format!("{}… ({} bytes)", quote(&text.as_bytes()[..cut]), text.len());
     }
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        text.into()
-    } else {
-        quote(text.as_bytes())
-    }
+    if !text.is_empty() && text.bytes().all(is_plain) { text.into() } else { quote(text.as_bytes()) }
 }
 
 #[cfg(test)]
@@ -65,9 +61,6 @@ mod tests {
         assert_eq!(fields(&value), expected);
         let long = json!({ "value": "é".repeat(100), "list": vec![0; 20] });
         let shown = fields(&long);
-        assert!(
-            shown.contains("… (200 bytes)") && shown.contains("… 20 in all"),
-            "{shown}"
-        );
+        assert!(shown.contains("… (200 bytes)") && shown.contains("… 20 in all"), "{shown}");
     }
 }

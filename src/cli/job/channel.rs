@@ -138,14 +138,7 @@ impl Channel {
     pub(super) fn receive_start(&mut self) -> io::Result<(Vec<OsString>, OwnedFd, Limit)> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
-        retry_on_intr(|| {
-            recvmsg(
-                &self.0,
-                &mut [IoSliceMut::new(&mut [0])],
-                &mut control,
-                RecvFlags::empty(),
-            )
-        })?;
+        retry_on_intr(|| recvmsg(&self.0, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty()))?;
         let stdin = control.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
@@ -158,9 +151,7 @@ impl Channel {
         };
         let mut words = vec![0; length as usize];
         self.0.read_exact(&mut words)?;
-        let words = words
-            .split(|byte| *byte == 0)
-            .map(|word| OsStr::from_bytes(word).into());
+        let words = words.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).into());
         match Order::decode(self.read()?) {
             Some(Order::Limit(limit)) => Ok((words.collect(), stdin, limit)),
             _ => Err(io::ErrorKind::InvalidData.into()),
@@ -208,12 +199,8 @@ mod tests {
         let (mut near, far) = Channel::pair().unwrap();
         let (stdin, mut input) = io::pipe().unwrap();
         let words = [&b"sh"[..], b"", b"a b", b"\xff\n", b""].map(OsStr::from_bytes);
-        let limit = Limit {
-            term_at: Duration::from_nanos(7),
-            kill_at: Duration::from_secs(9),
-        };
-        near.send_start(Command::new(words[0]).args(&words[1..]), stdin, limit)
-            .unwrap();
+        let limit = Limit { term_at: Duration::from_nanos(7), kill_at: Duration::from_secs(9) };
+        near.send_start(Command::new(words[0]).args(&words[1..]), stdin, limit).unwrap();
         input.write_all(b"typed").unwrap();
         drop(input);
 

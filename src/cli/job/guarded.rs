@@ -45,11 +45,7 @@ impl Guarded {
         }
         let notes = Notes::new()?;
         signals.catch(true);
-        Ok(Guarded {
-            signals,
-            notes,
-            was_interrupted: false,
-        })
+        Ok(Guarded { signals, notes, was_interrupted: false })
     }
 
     /// The exit code for a signal that was caught since the last look.
@@ -104,10 +100,7 @@ fn limit(held: &impl Guard, ttl: Duration, progress: &Progress, now: Duration) -
     };
     // After a removal of the key, another holder may run already. Only the command itself gets time to end.
     let is_over = progress.status.is_some() && held.time_left().is_zero();
-    Limit {
-        term_at: now,
-        kill_at: if is_over { now } else { now + left },
-    }
+    Limit { term_at: now, kill_at: if is_over { now } else { now + left } }
 }
 
 fn loss<G: Guard>(held: &G, left: Duration) -> String {
@@ -116,11 +109,7 @@ fn loss<G: Guard>(held: &G, left: Duration) -> String {
         Duration::ZERO => "is killed".into(),
         left => format!("gets SIGTERM, and SIGKILL after {}", format_duration(left)),
     };
-    format!(
-        "the {} is lost: {}. The command {consequence}",
-        G::NOUN,
-        held.loss().detail
-    )
+    format!("the {} is lost: {}. The command {consequence}", G::NOUN, held.loss().detail)
 }
 
 impl Guard for Held {

@@ -27,9 +27,7 @@ pub(super) fn main(arguments: &[OsString]) -> u8 {
         Ok(Some(supervisor)) => supervisor.run(),
         Ok(None) => {}
         Err(error) => {
-            print_error(&format!(
-                "{FLAG} got no job from `synod lock` or `synod watch`: {error}"
-            ));
+            print_error(&format!("{FLAG} got no job from `synod lock` or `synod watch`: {error}"));
             return exit::USAGE;
         }
     }
@@ -73,15 +71,7 @@ impl Supervisor {
             }
         };
         channel.send(Report::Started(pid));
-        Ok(Some(Supervisor {
-            channel,
-            signals,
-            parent,
-            tree,
-            limit,
-            is_overdue: false,
-            drain_until: None,
-        }))
+        Ok(Some(Supervisor { channel, signals, parent, tree, limit, is_overdue: false, drain_until: None }))
     }
 
     /// Returns when the job has ended, or its remaining processes may stay.

@@ -113,9 +113,7 @@ impl Tree {
         match self.group {
             // As without `synod`, a key does not reach a process that has left the terminal's session.
             Group::Shared(shared) if is_key => {
-                members
-                    .iter_mut()
-                    .for_each(|all| all.retain(|it| it.session == self.session));
+                members.iter_mut().for_each(|all| all.retain(|it| it.session == self.session));
                 let missed = members.iter().flatten().filter(|it| it.group != Some(shared));
                 missed.for_each(|process| ask(process.pid, signal));
             }
@@ -169,9 +167,7 @@ impl Tree {
         let members = members.unwrap_or_default();
         let is_listed = |pid: &Pid| members.iter().any(|it| it.pid == *pid);
         let command = self.command.filter(|pid| signalled_group.is_none() && !is_listed(pid));
-        let others = members
-            .iter()
-            .filter(|it| signalled_group.is_none() || it.group != signalled_group);
+        let others = members.iter().filter(|it| signalled_group.is_none() || it.group != signalled_group);
         for pid in command.into_iter().chain(others.map(|it| it.pid)) {
             let _ = kill_process(pid, signal); // it may have ended, or belong to another user
         }
@@ -203,9 +199,7 @@ pub(super) fn kill_adopted(supervisor: Option<Process>, command: Option<Pid>) {
         }
         members.iter().for_each(|it| _ = kill_process(it.pid, Signal::KILL));
         thread::sleep(KILL_PAUSE);
-        members
-            .iter()
-            .for_each(|it| _ = waitpid(Some(it.pid), WaitOptions::NOHANG));
+        members.iter().for_each(|it| _ = waitpid(Some(it.pid), WaitOptions::NOHANG));
         table = platform::processes().unwrap_or_default();
     }
 }
@@ -268,10 +262,7 @@ mod tests {
         let table = table(&[(1, 0), (3, 30), (9, 1), (10, 1), (11, 10), (12, 11), (20, 10), (30, 20)]);
         let root = Pid::from_raw(10).unwrap();
         assert_eq!(ids(&descendants(&table, root, |_| true)), [11, 20, 12, 30, 3]);
-        assert_eq!(
-            ids(&descendants(&table, root, |it| identity(it) > (5, 15))),
-            [20, 30, 3]
-        );
+        assert_eq!(ids(&descendants(&table, root, |it| identity(it) > (5, 15))), [20, 30, 3]);
     }
 
     #[test]

@@ -112,11 +112,7 @@ pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
         (Err(Ok(once)), None) => {
             let owner = owner::of(&mut client, &key_of(args.name.as_bytes()));
             print_error(&format!("{owner}; the command did not run"));
-            if matches!(once, Once::Done) {
-                exit::DONE
-            } else {
-                exit::NO
-            }
+            if matches!(once, Once::Done) { exit::DONE } else { exit::NO }
         }
         (Err(Err(error)), None) => refuse(global, error),
     })
@@ -139,10 +135,7 @@ fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, E
     }
     match args.keep {
         Some(_) => client.lock_once(name, &options),
-        None => Ok(client
-            .lock(name, &options)?
-            .map(Box::new)
-            .map_or(Once::Busy, Once::Held)),
+        None => Ok(client.lock(name, &options)?.map(Box::new).map_or(Once::Busy, Once::Held)),
     }
 }
 

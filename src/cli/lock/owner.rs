@@ -18,10 +18,7 @@ pub(super) fn describe() -> String {
 pub(super) fn of(client: &mut Client, key: &Bytes) -> String {
     match entry(client, key) {
         Ok(Some(entry)) => sentence(&entry, unix_now()),
-        Err(error) => format!(
-            "another client holds {}, and its owner could not be read: {error}",
-            name(key)
-        ),
+        Err(error) => format!("another client holds {}, and its owner could not be read: {error}", name(key)),
         Ok(None) => format!("{} is free at the moment, but others came first", name(key)),
     }
 }
@@ -69,10 +66,7 @@ fn described(holder: &str, now: SystemTime) -> (String, String) {
     (process.replace(',', " "), held_for.unwrap_or_default())
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "people read this time, and nothing else depends on it"
-)]
+#[expect(clippy::disallowed_methods, reason = "people read this time, and nothing else depends on it")]
 fn unix_now() -> SystemTime {
     SystemTime::now()
 }
@@ -87,11 +81,7 @@ mod tests {
         let now = humantime::parse_rfc3339("2026-01-31T12:00:00Z").expect("a time");
         let entry = |value: &str, ttl_ms| Entry {
             key: "lock/job".into(),
-            value: Versioned {
-                value: value.to_owned().into(),
-                created: 1,
-                version: 1,
-            },
+            value: Versioned { value: value.to_owned().into(), created: 1, version: 1 },
             ttl_ms,
         };
         for (value, ttl_ms, expected) in [
@@ -115,11 +105,7 @@ mod tests {
                 Some(60_000),
                 "lock/job is kept for another 1m, since host=a pid=7 has done the work",
             ),
-            (
-                "mine",
-                None,
-                "lock/job is held by mine; it never expires, so `synod lock` did not create it",
-            ),
+            ("mine", None, "lock/job is held by mine; it never expires, so `synod lock` did not create it"),
         ] {
             assert_eq!(sentence(&entry(value, ttl_ms), now), expected);
         }

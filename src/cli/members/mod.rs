@@ -98,8 +98,7 @@ struct Preferred(Option<NodeId>);
 /// Accepts `3`, and `n3` as in the output.
 fn parse_id(text: &str) -> Result<NodeId, String> {
     let id = text.strip_prefix('n').unwrap_or(text).parse().ok().filter(|id| *id > 0);
-    id.map(NodeId)
-        .ok_or_else(|| "a node id is a number from 1 to 65535".into())
+    id.map(NodeId).ok_or_else(|| "a node id is a number from 1 to 65535".into())
 }
 
 fn parse_named(text: &str) -> Result<Named, String> {
@@ -118,11 +117,7 @@ impl Action {
     fn op(&self) -> Result<MembersOp, String> {
         let new_members = |list: &ClusterList, role| {
             let members = list.members().iter().cloned();
-            Vec::from_iter(members.map(|member| NewMember {
-                node: member.node,
-                address: member.address,
-                role,
-            }))
+            Vec::from_iter(members.map(|member| NewMember { node: member.node, address: member.address, role }))
         };
         let (mut add, mut remove) = (Vec::new(), Vec::new());
         match self {
@@ -137,11 +132,7 @@ impl Action {
                 };
             }
             Action::Add { replica, nodes } => {
-                let role = if *replica {
-                    MemberRole::Learner
-                } else {
-                    MemberRole::Voter
-                };
+                let role = if *replica { MemberRole::Learner } else { MemberRole::Voter };
                 add.extend(nodes.iter().flat_map(|list| new_members(list, role)));
             }
             Action::Remove { nodes } => remove.clone_from(nodes),
@@ -179,10 +170,7 @@ fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> Result<(), String>
 /// Or a voter would replace a read replica, which leaves one voter fewer.
 fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView) -> Result<(), String> {
     let is_repeated = add.iter().all(|new| member(view, new.node).is_some());
-    if let Some(unknown) = remove
-        .iter()
-        .find(|node| !is_repeated && member(view, **node).is_none())
-    {
+    if let Some(unknown) = remove.iter().find(|node| !is_repeated && member(view, **node).is_none()) {
         return Err(format!("{unknown} is not a member: check `synod members`"));
     }
     let old: Vec<&MemberView> = remove.iter().filter_map(|node| member(view, *node)).collect();
@@ -192,10 +180,7 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
             false => old.iter().all(|old| show::is_replica(old)),
         };
         if are_replicas && member(view, new.node).is_some_and(show::is_voter) {
-            return Err(format!(
-                "{} is a voter: give the new read replica an unused id",
-                new.node
-            ));
+            return Err(format!("{} is a voter: give the new read replica an unused id", new.node));
         } else if are_replicas {
             new.role = MemberRole::Learner;
         }
@@ -240,30 +225,14 @@ pub fn run(global: &Global, args: &MembersArgs) -> io::Result<u8> {
         && let Err(detail) = fit_replacement(add, remove, &before)
     {
         let cause = Cause::Code(Code::Refused);
-        return Ok(fail(
-            global,
-            End::NotDone(Failure {
-                cause,
-                tries: 0,
-                detail,
-            }),
-        ));
+        return Ok(fail(global, End::NotDone(Failure { cause, tries: 0, detail })));
     }
-    change(
-        global,
-        &mut client,
-        &before,
-        &op,
-        global.has_timeout_flag.then_some(global.timeout),
-    )
+    change(global, &mut client, &before, &op, global.has_timeout_flag.then_some(global.timeout))
 }
 
 /// Refuses what the cluster would refuse as invalid, such as an id that is named twice.
 fn checked(op: MembersOp) -> Result<MembersOp, String> {
-    let request = MembersRequest {
-        config: 0,
-        op: op.clone(),
-    };
+    let request = MembersRequest { config: 0, op: op.clone() };
     let checked = RequestOp::Members(Box::new(request)).check();
     checked.map(|()| op).map_err(|(_, reason)| reason)
 }
@@ -305,11 +274,7 @@ fn change(
         Err(Error::Io(error)) => {
             print_error(&format!("unknown, it may or may not take effect: {error}"));
             print_error(show::AFTER_UNKNOWN);
-            return Ok(if client.is_interrupted() {
-                exit::INTERRUPTED
-            } else {
-                exit::UNKNOWN
-            });
+            return Ok(if client.is_interrupted() { exit::INTERRUPTED } else { exit::UNKNOWN });
         }
     };
     Ok(fail(global, end))
@@ -319,18 +284,14 @@ fn change(
 fn fail(global: &Global, end: End) -> u8 {
     match &end {
         // These details say everything, including the next step.
-        End::NotDone(Failure {
-            cause: Cause::Code(Code::Refused | Code::NotSupported),
-            detail,
-            ..
-        }) if global.output == Output::Text && !detail.is_empty() => {
+        End::NotDone(Failure { cause: Cause::Code(Code::Refused | Code::NotSupported), detail, .. })
+            if global.output == Output::Text && !detail.is_empty() =>
+        {
             print_error(&format!("not done: {detail}"));
         }
-        End::Unknown(Failure {
-            cause: Cause::Deadline,
-            detail,
-            ..
-        }) if global.output == Output::Text && !detail.is_empty() => {
+        End::Unknown(Failure { cause: Cause::Deadline, detail, .. })
+            if global.output == Output::Text && !detail.is_empty() =>
+        {
             print_error(&format!("unknown: not complete within the timeout ({detail})"));
         }
         _ => report(&show_failure(global, &end)),
@@ -350,11 +311,7 @@ struct Notes {
 
 impl Notes {
     fn new() -> Notes {
-        Notes {
-            has_announced: false,
-            reason: String::new(),
-            shown_at: now(),
-        }
+        Notes { has_announced: false, reason: String::new(), shown_at: now() }
     }
 
     /// Says once how to start the new nodes.

@@ -91,22 +91,13 @@ fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
         target,
         if member.is_preferred { "preferred" } else { "" },
         &member.problem,
-        if member.has_outdated_list {
-            "its --cluster lacks a voter"
-        } else {
-            ""
-        },
+        if member.has_outdated_list { "its --cluster lacks a voter" } else { "" },
     ];
     let notes: Vec<&str> = notes.into_iter().filter(|note| !note.is_empty()).collect();
     vec![
         member.node.0.to_string(),
         address_or(member, "unknown").into(),
-        if leader == Some(member.node) {
-            "leader"
-        } else {
-            role_name(member.role)
-        }
-        .into(),
+        if leader == Some(member.node) { "leader" } else { role_name(member.role) }.into(),
         member.lag.map_or("-".into(), |lag| lag.to_string()),
         if notes.is_empty() { "-".into() } else { notes.join("; ") },
     ]
@@ -114,11 +105,7 @@ fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
 
 /// The address of a member. A node knows none for a founder that it has neither met nor been told about.
 fn address_or<'a>(member: &'a MemberView, unknown: &'a str) -> &'a str {
-    if member.address.is_empty() {
-        unknown
-    } else {
-        &member.address
-    }
+    if member.address.is_empty() { unknown } else { &member.address }
 }
 
 /// How to start the added nodes that are not running yet.
@@ -127,18 +114,14 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
         return None;
     };
     let is_added = |member: &MemberView| add.iter().any(|new| new.node == member.node);
-    let absent = ids(view, |member| {
-        is_added(member) && !is_voter(member) && member.lag.is_none()
-    });
+    let absent = ids(view, |member| is_added(member) && !is_voter(member) && member.lag.is_none());
     let what = match absent.len() {
         0 => return None,
         1 => "is a learner. Unless it is running, start it",
         _ => "are learners. Unless they are running, start each",
     };
     let voters = view.members.iter().filter(|member| is_voter(member));
-    let addresses = voters
-        .map(|voter| &voter.address[..])
-        .filter(|address| !address.is_empty());
+    let addresses = voters.map(|voter| &voter.address[..]).filter(|address| !address.is_empty());
     let (names, list) = (sentence(&absent), quoted(Vec::from_iter(addresses).join(",")));
     Some(format!(
         "{names} {what} with its --id and --advertise, the TLS and users flags of the other nodes, and\n  --join {list}"
@@ -157,10 +140,7 @@ pub(super) fn result(op: &MembersOp, before: &MembersView, after: &MembersView) 
         MembersOp::List | MembersOp::Change { .. } | MembersOp::Cancel => {}
     }
     let voters = names(&ids(after, is_voter));
-    let mut line = format!(
-        "OK configuration {config}: voters {voters}; {} may fail",
-        may_fail(after)
-    );
+    let mut line = format!("OK configuration {config}: voters {voters}; {} may fail", may_fail(after));
     let replicas = ids(after, is_replica);
     if !replicas.is_empty() {
         line += &format!("; read replicas {}", names(&replicas));
@@ -219,10 +199,7 @@ fn cluster_list(view: &MembersView) -> String {
 
 /// A list of addresses as one word for a shell.
 fn quoted(list: String) -> String {
-    match list
-        .chars()
-        .all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter))
-    {
+    match list.chars().all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter)) {
         true => list,
         false => shlex::try_quote(&list).unwrap_or_default().into_owned(),
     }

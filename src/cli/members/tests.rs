@@ -117,18 +117,12 @@ fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
     assert!(note.starts_with("note: n7 advertises [::1]:7007, "), "{note}");
     view.members[0].has_outdated_list = true;
     let next = show::warnings(&add, &view, &view).remove(1);
-    assert!(
-        next.contains("'1=db1:7001,2=db2:7001,3=HOST:PORT,7=[::1]:7007'"),
-        "{next}"
-    );
+    assert!(next.contains("'1=db1:7001,2=db2:7001,3=HOST:PORT,7=[::1]:7007'"), "{next}");
     assert!(show::list(&view).contains("\n3   unknown "));
     assert_eq!(show::json(&view)["members"][2]["address"], "");
     (view.members[3].address, view.members[3].problem) = ("db7:7009".into(), "advertises far:7001".into());
     let note = show::warnings(&add, &view, &view).remove(0);
-    assert!(
-        note.starts_with("note: n7 advertises far:7001 to clients, but its peers keep db7:7009"),
-        "{note}"
-    );
+    assert!(note.starts_with("note: n7 advertises far:7001 to clients, but its peers keep db7:7009"), "{note}");
     view.members[3].lag = None;
     let start = show::how_to_start(&add, &view).expect("n7 is not connected");
     assert!(start.ends_with("--join db1:7001,db2:7001"), "{start}");

@@ -74,10 +74,7 @@ fn check(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
     let members = survey.members();
     if members.is_empty() {
         let reasons = [survey.silent_endpoints(), survey.stray_endpoints()].concat();
-        return Err(Obstacle {
-            reason: format!("no member answers: {}", reasons.join("; ")),
-            code: exit::UNREACHABLE,
-        });
+        return Err(Obstacle { reason: format!("no member answers: {}", reasons.join("; ")), code: exit::UNREACHABLE });
     }
     for node in members.iter().filter(|node| !except.contains(node)) {
         if let Some(reason) = why_not_ready(survey.open(*node)?)? {

@@ -120,11 +120,7 @@ mod tests {
         let code = |response: &str| parse(response).map(|(code, _)| code);
         assert_eq!(code("HTTP/1.1 200 OK\r\n\r\nok: it leads\n"), Some(exit::DONE));
         assert_eq!(code("HTTP/1.1 503 Unavailable\r\n\r\nno leader\n"), Some(exit::NO));
-        for other in [
-            "",
-            "HTTP/1.1 200 OK\r\n\r\n<html>",
-            "HTTP/1.1 404 Not Found\r\n\r\nok: x",
-        ] {
+        for other in ["", "HTTP/1.1 200 OK\r\n\r\n<html>", "HTTP/1.1 404 Not Found\r\n\r\nok: x"] {
             assert_eq!(code(other), None, "{other:?}");
         }
     }

@@ -55,17 +55,10 @@ struct Partial {
 impl Completion {
     pub(super) fn new(global: &Global) -> Completion {
         let client = global.options().and_then(|mut options| {
-            options.timeout = if global.has_timeout_flag {
-                global.timeout
-            } else {
-                TIMEOUT.min(global.timeout)
-            };
+            options.timeout = if global.has_timeout_flag { global.timeout } else { TIMEOUT.min(global.timeout) };
             Client::connect_with(&global.endpoints, options, global.security()?.clone())
         });
-        Completion {
-            definition: definition(),
-            client: client.ok().map(RefCell::new),
-        }
+        Completion { definition: definition(), client: client.ok().map(RefCell::new) }
     }
 
     /// Keys that begin with `prefix`; none if no node answers. Any node will do, however old its data.
@@ -81,11 +74,7 @@ impl Completion {
         let mut keys = read(&mut client, range.clone());
         if keys.len() == KEYS_MAX as usize {
             // The first and the last key have in common what all keys have in common.
-            let last = Range {
-                limit: 1,
-                reverse: true,
-                ..range
-            };
+            let last = Range { limit: 1, reverse: true, ..range };
             keys.extend(read(&mut client, last));
             keys.dedup();
         }
@@ -102,10 +91,7 @@ fn definition() -> Command {
 }
 
 fn read(client: &mut Client, range: Range) -> Vec<Bytes> {
-    let op = RequestOp::QueryStale {
-        query: Query::Range(range),
-        at_least: Slot(0),
-    };
+    let op = RequestOp::QueryStale { query: Query::Range(range), at_least: Slot(0) };
     match client.call(op) {
         Ok(Served::StaleDone { done, .. }) => match done.answer {
             Answer::Page(page) => page.entries.into_iter().map(|entry| entry.key).collect(),
@@ -119,9 +105,7 @@ fn read(client: &mut Client, range: Range) -> Vec<Bytes> {
 fn partial(text: &str) -> Option<Partial> {
     let line = text.rsplit('\n').next().unwrap_or(text);
     let (before, word) = Lexer::new(Origin::Person).split_partial(line.as_bytes())?;
-    let start = word
-        .as_ref()
-        .and_then(|word| line.char_indices().nth(word.column as usize - 1));
+    let start = word.as_ref().and_then(|word| line.char_indices().nth(word.column as usize - 1));
     Some(Partial {
         start: text.len() - line.len() + start.map_or(line.len(), |(start, _)| start),
         text: String::from_utf8(word.map(|word| word.bytes).unwrap_or_default()).ok()?,
@@ -187,10 +171,7 @@ fn values(arg: &Arg, partial: &str) -> Candidates {
     if !possible.is_empty() {
         return Candidates::Words(possible.iter().map(|value| value.get_name().to_owned()).collect());
     }
-    let name = arg
-        .get_value_names()
-        .and_then(|names| names.first())
-        .map_or("", |name| name.as_str());
+    let name = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
     match name {
         "KEY" | "PREFIX" => Candidates::Keys,
         _ if name.contains("FILE") || name.contains("DIR") => Candidates::Files,
@@ -206,15 +187,8 @@ fn pairs(words: Vec<String>) -> Vec<Pair> {
     let are_plain = words.iter().all(|word| !word.is_empty() && word.chars().all(is_plain));
     let end = if words.len() == 1 { " " } else { "" };
     let pair = |word: String| {
-        let text = if are_plain {
-            word.clone()
-        } else {
-            format!("'{}'", word.replace('\'', r"'\''"))
-        };
-        Pair {
-            display: word,
-            replacement: text + end,
-        }
+        let text = if are_plain { word.clone() } else { format!("'{}'", word.replace('\'', r"'\''")) };
+        Pair { display: word, replacement: text + end }
     };
     words.into_iter().map(pair).collect()
 }
@@ -290,10 +264,7 @@ mod tests {
         ] {
             match (found(line), expected) {
                 (Candidates::Words(found), Candidates::Words(expected)) if !expected.is_empty() => {
-                    assert!(
-                        !found.is_empty() && found.iter().all(|word| expected.contains(word)),
-                        "{line}: {found:?}"
-                    );
+                    assert!(!found.is_empty() && found.iter().all(|word| expected.contains(word)), "{line}: {found:?}");
                 }
                 (found, expected) => assert_eq!(found, expected, "{line}"),
             }
@@ -325,12 +296,7 @@ mod tests {
         for keys in [&["a b"][..], &["it's", "its"], &["plain", "grün"], &["a#b", "$c", "\\"]] {
             let pairs = pairs(keys.iter().map(ToString::to_string).collect());
             for (pair, key) in pairs.iter().zip(keys) {
-                assert_eq!(
-                    split_line(pair.replacement.as_bytes()).unwrap(),
-                    [*key],
-                    "{}",
-                    pair.replacement
-                );
+                assert_eq!(split_line(pair.replacement.as_bytes()).unwrap(), [*key], "{}", pair.replacement);
             }
         }
     }

@@ -37,9 +37,8 @@ use std::time::Duration;
 
 /// Words that begin a block of lines in a transaction, a workload, Redis or another shell. If such a line is not a valid
 /// command, the lines of its block must not run unconditionally.
-const BLOCK_WORDS: [&str; 11] = [
-    "txn", "if", "else", "multi", "begin", "for", "while", "until", "case", "repeat", "attempt",
-];
+const BLOCK_WORDS: [&str; 11] =
+    ["txn", "if", "else", "multi", "begin", "for", "while", "until", "case", "repeat", "attempt"];
 /// Commands that need a terminal of their own, or another shell.
 const NOT_HERE: [&str; 4] = ["shell", "cluster", "completions", "man"];
 
@@ -120,11 +119,7 @@ fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<u8> 
 
 impl Shell<'_> {
     fn new(global: &Global, interrupt: Option<Arc<AtomicBool>>) -> Shell<'_> {
-        Shell {
-            global,
-            client: None,
-            interrupt,
-        }
+        Shell { global, client: None, interrupt }
     }
 
     /// Runs a statement. At a terminal, `source` has the standard input of a command without a here-document.
@@ -189,9 +184,7 @@ impl Shell<'_> {
         };
         let code = match &cli.command {
             Command::Data(command) if is_one_request(command) && input.is_none() => {
-                args::mistyped_flags(cli, line)
-                    .iter()
-                    .for_each(|hint| print_error(hint));
+                args::mistyped_flags(cli, line).iter().for_each(|hint| print_error(hint));
                 data::run(&cli.global, self.client(&cli.global)?, command)
             }
             _ => self.run_process(&line[1..], input, self.shared_security(&cli.global)),
@@ -243,10 +236,8 @@ impl Shell<'_> {
         let unbound = shared.filter(|shared| shared.cluster_id().is_none());
         let report = unbound.map(|_| Report::expect_from(&mut command)).transpose()?;
         let mut child = command.args(words).stdin(stdin).spawn().map_err(|error| {
-            let words = format!(
-                "{} cannot be started: {error}; after an upgrade, start the shell again",
-                program.display()
-            );
+            let words =
+                format!("{} cannot be started: {error}; after an upgrade, start the shell again", program.display());
             io::Error::new(error.kind(), words)
         })?;
         if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
@@ -261,9 +252,7 @@ impl Shell<'_> {
 
     /// Whether Ctrl-C was pressed since the last call.
     fn take_interrupt(&self) -> bool {
-        self.interrupt
-            .as_ref()
-            .is_some_and(|flag| flag.swap(false, Ordering::SeqCst))
+        self.interrupt.as_ref().is_some_and(|flag| flag.swap(false, Ordering::SeqCst))
     }
 }
 
@@ -275,9 +264,7 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
     };
     let first = String::from_utf8_lossy(&tokens[0].bytes);
     if first.starts_with('-') && !["-h", "--help", "-V", "--version"].contains(&&*first) {
-        return Err(refuse(format!(
-            "a line begins with a command, and flags such as {first} follow it"
-        )));
+        return Err(refuse(format!("a line begins with a command, and flags such as {first} follow it")));
     }
     check_one_command(tokens).map_err(|error| refuse(error.to_string()))?;
     // The `--literal` of the whole shell must not turn the unknown flag of a line into a key.
@@ -287,9 +274,7 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
         u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
     })?;
     if NOT_HERE.contains(&&*first) {
-        return Err(refuse(format!(
-            "`synod {first}` cannot run in this shell; run it in a separate terminal"
-        )));
+        return Err(refuse(format!("`synod {first}` cannot run in this shell; run it in a separate terminal")));
     }
     if let (Command::Data(command), false) = (&mut cli.command, cli.global.literal) {
         cli.global.literal = are_values_literal(command, tokens).map_err(refuse)?;
@@ -310,9 +295,7 @@ fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> Result<boo
         let is_text = token.is_some_and(|token| token.has_byte_escape);
         if !is_text && value.starts_with(b"@") && token.is_some_and(|token| !token.unquoted().contains(&b'@')) {
             let value = quote(value);
-            print_error(&format!(
-                "{value} names a file, even in quotes; --literal treats it as text"
-            ));
+            print_error(&format!("{value} names a file, even in quotes; --literal treats it as text"));
         }
         (has_text, has_source) = (has_text || is_text, has_source || !is_text);
     }
@@ -338,12 +321,7 @@ fn flags(global: &Global) -> Vec<OsString> {
     }
     flags.push(format!("--output={output}").into());
     let switches = [("--raw", global.raw), ("--literal", global.literal)];
-    flags.extend(
-        switches
-            .into_iter()
-            .filter(|(_, is_on)| *is_on)
-            .map(|(name, _)| name.into()),
-    );
+    flags.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name.into()));
     flags
 }
 

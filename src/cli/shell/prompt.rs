@@ -40,13 +40,7 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
     editor.set_helper(Some(Completion::new(global)));
     let history = open_history(&mut editor, history);
     print_note("`help` lists the commands, Ctrl-D ends the shell.");
-    let mut terminal = Terminal {
-        global,
-        editor,
-        config,
-        pending: VecDeque::new(),
-        line: String::new(),
-    };
+    let mut terminal = Terminal { global, editor, config, pending: VecDeque::new(), line: String::new() };
     loop {
         let mut statement = Statement::default();
         let read = statement.read(&mut terminal);
@@ -91,10 +85,7 @@ struct Terminal<'a> {
 impl Source for Terminal<'_> {
     fn line(&mut self, is_continuation: bool) -> io::Result<Option<Line<'_>>> {
         if self.pending.is_empty() {
-            match self
-                .editor
-                .readline(if is_continuation { CONTINUATION } else { PROMPT })
-            {
+            match self.editor.readline(if is_continuation { CONTINUATION } else { PROMPT }) {
                 Ok(text) => self.pending.extend(text.split('\n').map(str::to_owned)),
                 Err(ReadlineError::Eof) => return Ok(None),
                 Err(ReadlineError::Interrupted) => return Err(io::ErrorKind::Interrupted.into()),
@@ -142,11 +133,7 @@ fn open_history(editor: &mut LineEditor, given: Option<&OsStr>) -> Option<PathBu
         None => {
             let file = default_file(|name| std::env::var_os(name))?;
             // Lines may have secret values.
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(file.parent()?)
-                .ok()?;
+            DirBuilder::new().recursive(true).mode(0o700).create(file.parent()?).ok()?;
             file
         }
     };

@@ -110,10 +110,7 @@ impl Statement {
     }
 
     fn word_error(&self, error: WordError) -> ReadError {
-        ReadError::Syntax {
-            line: self.line + u64::from(error.line) - 1,
-            why: error.fault.to_string(),
-        }
+        ReadError::Syntax { line: self.line + u64::from(error.line) - 1, why: error.fault.to_string() }
     }
 }
 
@@ -145,10 +142,7 @@ fn take_here_document(tokens: &mut Vec<Token>) -> Option<HereDocument> {
             start if start < token.bytes.len() => (token, start, 1),
             _ => (tokens.get(place + 1)?, 0, 2),
         };
-        let document = HereDocument {
-            end: end.bytes[start..].to_vec(),
-            strips_tabs,
-        };
+        let document = HereDocument { end: end.bytes[start..].to_vec(), strips_tabs };
         is_name(&end.unquoted()[start..]).then_some((place, dash, words, document))
     })?;
     tokens[place].truncate(dash);
@@ -185,10 +179,7 @@ mod tests {
             ("#\rput k 'a\rb'\r", &["1: ", "2: put|k|a\nb"][..]),
             ("del a\rget b", &["1: del|a", "2: get|b"]),
             ("put k \"a\r\ndel b\rc\"\nget k", &["1: put|k|a\ndel b\rc", "4: get|k"]),
-            (
-                "txn - <<END\nput a 'x\n\nEND\nget a",
-                &["1: txn|- <put a 'x\n\n", "5: get|a"],
-            ),
+            ("txn - <<END\nput a 'x\n\nEND\nget a", &["1: txn|- <put a 'x\n\n", "5: get|a"]),
             ("txn -<<'THE END' --raw\nget a\nTHE END ", &["1: txn|-|--raw <get a\n"]),
             ("txn - << \"E\"\n E\nE", &["1: txn|- < E\n"]),
             ("txn - <<-E\n\tget a\n\tE", &["1: txn|- <get a\n"]),

@@ -80,12 +80,8 @@ fn show(global: Global, interval: Duration) -> io::Result<u8> {
     let (sender, events) = mpsc::channel();
     let screen = Screen::open()?;
     let quit = sender.clone();
-    thread::Builder::new()
-        .name("keys".into())
-        .spawn(move || read_keys(&quit))?;
-    thread::Builder::new()
-        .name("nodes".into())
-        .spawn(move || observe_often(&global, interval, &sender))?;
+    thread::Builder::new().name("keys".into()).spawn(move || read_keys(&quit))?;
+    thread::Builder::new().name("nodes".into()).spawn(move || observe_often(&global, interval, &sender))?;
     let mut before = None;
     while let Ok(Event::Observed(now)) = events.recv() {
         let now = now?;

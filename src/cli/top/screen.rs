@@ -30,10 +30,7 @@ impl Screen {
     /// # Errors
     /// The terminal or a handler of signals refuses.
     pub(super) fn open() -> io::Result<Screen> {
-        let state = State {
-            before: tcgetattr(io::stdin()).ok(),
-            is_shown: false,
-        };
+        let state = State { before: tcgetattr(io::stdin()).ok(), is_shown: false };
         let state = Arc::new(Mutex::new(state));
         let at_end = state.clone();
         signals::clean_up_with(move || lock(&at_end).leave())?;

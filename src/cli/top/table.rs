@@ -58,18 +58,14 @@ impl Figures {
         let outcomes = counters.into_iter().flat_map(|counters| counters.keys());
         let outcomes = outcomes.filter(|name| *name != NO_OUTCOME);
         let outcomes = outcomes.filter_map(|name| Some((name.strip_prefix("requests_")?, more(name)?)));
-        let per_s: BTreeMap<String, f64> = outcomes
-            .map(|(outcome, count)| (outcome.to_owned(), count as f64 / seconds))
-            .collect();
+        let per_s: BTreeMap<String, f64> =
+            outcomes.map(|(outcome, count)| (outcome.to_owned(), count as f64 / seconds)).collect();
         Figures {
             requests_per_s: counters.map(|_| sum(per_s.values().copied())),
             read: mean("reads", "read_us"),
             write: mean("writes", "write_us"),
             sync: mean("syncs", "sync_us"),
-            refused_per_s: per_s
-                .into_iter()
-                .filter(|(outcome, rate)| outcome != "done" && *rate > 0.0)
-                .collect(),
+            refused_per_s: per_s.into_iter().filter(|(outcome, rate)| outcome != "done" && *rate > 0.0).collect(),
         }
     }
 }
@@ -87,10 +83,7 @@ impl<'a> Table<'a> {
         let figures = |node: &'a Node| {
             let both = earlier(node).and_then(|earlier| earlier.answer.as_ref().ok());
             let both = both.zip(node.answer.as_ref().ok());
-            (
-                node,
-                both.map_or_else(Figures::default, |(before, now)| Figures::between(before, now)),
-            )
+            (node, both.map_or_else(Figures::default, |(before, now)| Figures::between(before, now)))
         };
         let facts = now.nodes.iter().flat_map(|node| &node.answer);
         Table {
@@ -130,9 +123,7 @@ impl<'a> Table<'a> {
         let number = |name| leader.number(name).unwrap_or(0);
         let rates = self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s);
         let total = rates.reduce(|sum, rate| sum + rate);
-        let total = total
-            .map(|total| format!("{total:.0} requests/s   "))
-            .unwrap_or_default();
+        let total = total.map(|total| format!("{total:.0} requests/s   ")).unwrap_or_default();
         format!(
             "node {} leads   {total}revision {}   {}, {}",
             number("id"),
@@ -169,11 +160,7 @@ impl<'a> Table<'a> {
             let id = &facts.status["id"];
             let refused = figures.refused_per_s.iter();
             notes.extend(refused.map(|(code, rate)| format!("node {id}: {rate:.0} requests/s end as {code}")));
-            notes.extend(
-                status::notes(&facts.status)
-                    .iter()
-                    .map(|note| format!("node {id}: {note}")),
-            );
+            notes.extend(status::notes(&facts.status).iter().map(|note| format!("node {id}: {note}")));
         }
         if let Some(problem) = &self.now.problem {
             notes.push(format!("no rates and times: {problem}"));
@@ -233,22 +220,11 @@ mod tests {
             "revision": 8, "keys": 2, "data_bytes": 4096, "queued_writes": 3, "waiting_reads": 1, "relays": 0,
             "free_bytes": 61_000_000_000_u64, "uptime_ms": uptime_ms, "voter": true, "faults": []
         });
-        Node {
-            name: format!("node {id}"),
-            answer: Ok(Facts {
-                status,
-                counters,
-                ..Facts::default()
-            }),
-        }
+        Node { name: format!("node {id}"), answer: Ok(Facts { status, counters, ..Facts::default() }) }
     }
 
     fn observation(nodes: impl Into<Vec<Node>>) -> Observation {
-        Observation {
-            nodes: nodes.into(),
-            reports: None,
-            problem: None,
-        }
+        Observation { nodes: nodes.into(), reports: None, problem: None }
     }
 
     fn counters(done: u64, busy: u64, syncs: u64, sync_us: u64) -> Value {
@@ -260,19 +236,9 @@ mod tests {
 
     #[test]
     fn rates_and_times_are_those_between_two_observations() {
-        let before = [
-            node(1, 1_000, counters(10, 0, 5, 9_000)),
-            node(2, 90_000, counters(900, 0, 900, 9_000)),
-        ];
-        let silent = Node {
-            name: "node 3".into(),
-            answer: Err("refused".into()),
-        };
-        let after = [
-            node(1, 3_000, counters(210, 40, 7, 13_000)),
-            node(2, 500, counters(1, 0, 1, 1)),
-            silent,
-        ];
+        let before = [node(1, 1_000, counters(10, 0, 5, 9_000)), node(2, 90_000, counters(900, 0, 900, 9_000))];
+        let silent = Node { name: "node 3".into(), answer: Err("refused".into()) };
+        let after = [node(1, 3_000, counters(210, 40, 7, 13_000)), node(2, 500, counters(1, 0, 1, 1)), silent];
         let (before, after) = (observation(before), observation(after));
         let table = Table::new(Some(&before), &after);
         let expected = "\

@@ -84,9 +84,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
             None => {
                 note_missing(&trace);
                 let key = quote(key.as_bytes());
-                print_error(&format!(
-                    "the nodes remember no request for {key}; `synod explain` says how far back"
-                ));
+                print_error(&format!("the nodes remember no request for {key}; `synod explain` says how far back"));
                 return Ok(exit::NO);
             }
         },
@@ -100,9 +98,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
         note_missing(&trace);
         let spare = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
         if spare > 0 {
-            print_note(format_args!(
-                "the picture shows the last {PICTURE_EVENTS_MAX} events; use a shorter --last"
-            ));
+            print_note(format_args!("the picture shows the last {PICTURE_EVENTS_MAX} events; use a shorter --last"));
         }
         scene.events.drain(..spare);
     }
@@ -142,10 +138,7 @@ fn write_picture(file: &Path, picture: &str) -> io::Result<u8> {
 
 /// What the reader must know of the trace: its reach, the error of its clocks, and what is missing.
 fn limits(trace: &Trace, hidden: usize) -> Vec<String> {
-    let mut lines = vec![format!(
-        "The trace reaches back {}.",
-        time(trace.now_us - trace.from_us)
-    )];
+    let mut lines = vec![format!("The trace reaches back {}.", time(trace.now_us - trace.from_us))];
     let error = trace.nodes.iter().filter_map(|node| node.clock_error_us).max();
     if let Some(error) = error.filter(|error| *error > 0) {
         let error = Micros::try_from(error).unwrap_or(Micros::MAX);
@@ -155,10 +148,7 @@ fn limits(trace: &Trace, hidden: usize) -> Vec<String> {
         match &node.problem {
             Some(problem) => lines.push(format!("Node {} gave no report: {problem}.", node.id.0)),
             None if node.clock_error_us.is_none() => {
-                lines.push(format!(
-                    "The clock of node {} could only be aligned by the time of day.",
-                    node.id.0
-                ));
+                lines.push(format!("The clock of node {} could only be aligned by the time of day.", node.id.0));
             }
             None => {}
         }

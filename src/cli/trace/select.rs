@@ -22,13 +22,11 @@ const READ: [&str; 4] = ["HEARTBEAT", "HEARTBEAT_ACK", "READ_POSITION", "READ_PO
 pub(super) fn last(trace: &Trace, span_us: Micros, is_all: bool) -> (Trace, usize) {
     let from_us = trace.now_us.saturating_sub(span_us);
     let mut part = trace.clone();
-    part.messages
-        .retain(|message| message.at_us() >= from_us && !is_one_of(&DEBUG, message));
+    part.messages.retain(|message| message.at_us() >= from_us && !is_one_of(&DEBUG, message));
     let count = part.messages.len();
     part.messages.retain(|message| is_all || !is_one_of(&ROUTINE, message));
     part.syncs.retain(|sync| sync.to_us >= from_us);
-    part.requests
-        .retain(|request| request.at_us >= from_us && (is_all || request.key.is_some()));
+    part.requests.retain(|request| request.at_us >= from_us && (is_all || request.key.is_some()));
     part.notes.retain(|note| note.at_us >= from_us);
     let hidden = count - part.messages.len();
     (part, hidden)
@@ -88,9 +86,7 @@ fn is_between(message: &Message, request: &Request) -> bool {
 /// An election is about all later slots, so only one that happened after the request belongs to it.
 fn is_about_slot(message: &Message, request: &Request) -> bool {
     let slots = message.slot.map(|first| first..=message.last_slot.unwrap_or(first));
-    let is_same = slots
-        .zip(request.slot)
-        .is_some_and(|(slots, slot)| slots.contains(&slot));
+    let is_same = slots.zip(request.slot).is_some_and(|(slots, slot)| slots.contains(&slot));
     let is_earlier_election = is_one_of(&ELECTION, message) && message.at_us() < request.at_us;
     is_same && !is_earlier_election && !is_one_of(&READ, message)
 }

@@ -37,10 +37,7 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
     );
     for (lane, name) in scene.lanes().iter().enumerate() {
         let x = place(lane);
-        svg += &format!(
-            "<text x=\"{x}\" y=\"20\" text-anchor=\"middle\">{}</text>",
-            escape::xml(name)
-        );
+        svg += &format!("<text x=\"{x}\" y=\"20\" text-anchor=\"middle\">{}</text>", escape::xml(name));
         svg += &format!("<line class=\"lane\" x1=\"{x}\" y1=\"30\" x2=\"{x}\" y2=\"{bottom}\"/>\n");
     }
     let begin_us = scene.begin_us();
@@ -85,11 +82,7 @@ fn draw(event: &Event, top: f64, bottom: f64, ms: f64) -> String {
                 _ => String::new(),
             };
             // Labels are beside the sender, where fewer lines cross.
-            let (x, anchor) = if from < to {
-                (from + 10.0, "start")
-            } else {
-                (from - 10.0, "end")
-            };
+            let (x, anchor) = if from < to { (from + 10.0, "start") } else { (from - 10.0, "end") };
             format!(
                 "<g>{time}<line class=\"{class}\" x1=\"{from}\" y1=\"{top:.0}\" x2=\"{end}\" y2=\"{end_top:.0}\"{head}/>{cross}\
                  <text x=\"{x}\" y=\"{:.0}\" text-anchor=\"{anchor}\">{label}</text></g>\n",

@@ -13,10 +13,7 @@ fn message(kind: &'static str, [from, to]: [u16; 2], slot: u64, sent_us: Micros)
         from: NodeId(from),
         to: NodeId(to),
         kind: kind.into(),
-        ballot: Some(Ballot {
-            round: 1,
-            node: NodeId(1),
-        }),
+        ballot: Some(Ballot { round: 1, node: NodeId(1) }),
         slot: Some(Slot(slot)),
         last_slot: None,
         request: None,
@@ -30,11 +27,7 @@ fn message(kind: &'static str, [from, to]: [u16; 2], slot: u64, sent_us: Micros)
 
 /// A write at node 1, which leads. The message to node 3 is lost.
 fn trace() -> Trace {
-    let step = |at_us, node, what| Step {
-        at_us,
-        node: NodeId(node),
-        what,
-    };
+    let step = |at_us, node, what| Step { at_us, node: NodeId(node), what };
     let request = Request {
         node: NodeId(1),
         at_us: 1_000,
@@ -54,12 +47,7 @@ fn trace() -> Trace {
             step(3_100, 2, Stage::Synced),
         ],
     };
-    let sync = |node, from_us, to_us| Sync {
-        node: NodeId(node),
-        from_us,
-        to_us,
-        records: 1,
-    };
+    let sync = |node, from_us, to_us| Sync { node: NodeId(node), from_us, to_us, records: 1 };
     let lost = Message {
         received_us: None,
         state: Delivery::Lost,
@@ -69,12 +57,7 @@ fn trace() -> Trace {
     Trace {
         viewpoint: NodeId(1),
         now_us: 9_000,
-        nodes: [1, 2, 3]
-            .map(|id| Node {
-                id: NodeId(id),
-                ..Node::default()
-            })
-            .into(),
+        nodes: [1, 2, 3].map(|id| Node { id: NodeId(id), ..Node::default() }).into(),
         messages: vec![
             message("PREPARE", [1, 2], 8, 400),
             message("HEARTBEAT", [1, 2], 7, 500),
@@ -126,22 +109,10 @@ fn the_last_part_of_a_trace_has_no_heartbeats() {
 fn text_of_users_stays_text_in_pictures() {
     let scene = Scene::of(&trace());
     let picture = svg::picture(&scene, "a <b>");
-    assert!(
-        picture.contains("put &quot;&lt;img onerror=") && picture.contains("a &lt;b&gt;"),
-        "{picture}"
-    );
+    assert!(picture.contains("put &quot;&lt;img onerror=") && picture.contains("a &lt;b&gt;"), "{picture}");
     assert!(!picture.contains("<img") && !picture.contains('\x1b'), "{picture}");
     let diagram = mermaid::diagram(&scene);
-    assert!(
-        diagram.contains("c->>n1: put #34;#60;img onerror=#92;#34;a#59;b"),
-        "{diagram}"
-    );
-    assert!(
-        diagram.contains("n1-xn3: ACCEPT") && !diagram.contains(['<', '"']),
-        "{diagram}"
-    );
-    assert!(
-        diagram.lines().skip(1).all(|line| line.starts_with("    ")),
-        "{diagram}"
-    );
+    assert!(diagram.contains("c->>n1: put #34;#60;img onerror=#92;#34;a#59;b"), "{diagram}");
+    assert!(diagram.contains("n1-xn3: ACCEPT") && !diagram.contains(['<', '"']), "{diagram}");
+    assert!(diagram.lines().skip(1).all(|line| line.starts_with("    ")), "{diagram}");
 }

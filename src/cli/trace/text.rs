@@ -22,11 +22,7 @@ pub(super) fn lines(scene: &Scene) -> Vec<String> {
         let name = if width > "clients".len() { name } else { &short };
         format!("{name:^width$}")
     });
-    let mut lines = vec![
-        format!("{:>TIME_WIDTH$}  {}", "ms", names.collect::<String>())
-            .trim_end()
-            .to_owned(),
-    ];
+    let mut lines = vec![format!("{:>TIME_WIDTH$}  {}", "ms", names.collect::<String>()).trim_end().to_owned()];
     let from_us = scene.begin_us();
     lines.extend(scene.events.iter().map(|event| {
         let ms = (event.shown_us() - from_us) as f64 / 1e3;

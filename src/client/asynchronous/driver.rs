@@ -71,8 +71,7 @@ impl Driver {
             }
             let deadlines = [self.mailbox.first_deadline(), self.jobs.fire_timers(now())];
             let wait = deadlines.into_iter().flatten().min().map(|until| until.since(now()));
-            self.pool
-                .turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
+            self.pool.turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
             completions.drain(..).for_each(|ended| self.on_completion(ended));
         }
         for token in self.watches.keys() {
@@ -127,12 +126,7 @@ impl Driver {
             }
             Command::Poll { token } => self.jobs.poll(token),
             Command::WakeAt { at, token, waker } => self.jobs.wake_at(at, token, waker),
-            Command::Run {
-                token,
-                op,
-                timeout,
-                reply,
-            } => {
+            Command::Run { token, op, timeout, reply } => {
                 self.job_calls.insert(token, reply);
                 self.pool.submit(self.pool.now(), JOBS, token, op, timeout);
             }

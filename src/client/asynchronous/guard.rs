@@ -57,10 +57,7 @@ impl Guard {
         job: impl FnOnce(Keeper<T>) -> F,
     ) -> Result<(Guard, T), Error> {
         let (mailbox, acquired) = (client.mailbox(), Signal::new(None));
-        let guard = Guard {
-            state: Signal::default(),
-            client: client.clone(),
-        };
+        let guard = Guard { state: Signal::default(), client: client.clone() };
         let job = Job(Box::pin(job(Keeper {
             mailbox: mailbox.clone(),
             state: guard.state.clone(),
@@ -88,8 +85,7 @@ impl Guard {
         if !self.client.mailbox().is_own() {
             return Ok(false);
         }
-        self.state
-            .update(|state| (state.is_given_up, state.last_request) = (true, last_request));
+        self.state.update(|state| (state.is_given_up, state.last_request) = (true, last_request));
         let result = |state: &mut State| {
             let otherwise = state.is_keeper_gone.then(|| Err(Error::NotDone(closed())));
             state.ended.take().or(otherwise)
@@ -120,12 +116,7 @@ impl<T> Keeper<T> {
     /// Runs an operation ahead of the program's calls, with the timeout of the options or a shorter one.
     pub(super) async fn run(&self, op: RequestOp, timeout: Duration) -> End {
         let (reply, timeout) = (Reply::new(None), timeout.min(self.mailbox.timeout));
-        let command = |token| Command::Run {
-            token,
-            op,
-            timeout,
-            reply: reply.clone(),
-        };
+        let command = |token| Command::Run { token, op, timeout, reply: reply.clone() };
         if let Err(failure) = self.mailbox.command(command) {
             return End::NotDone(failure);
         }
@@ -190,10 +181,7 @@ impl<T> Keeper<T> {
         // If the client is closed under a guard, the work may still run. So the lock is left to expire.
         let given_up = |state: &mut State| state.is_given_up.then(|| state.last_request.take());
         if let Some(request) = self.state.with(given_up) {
-            self.lose(Failure {
-                detail: "this program has given it up".into(),
-                ..loss_of(&renewal)
-            });
+            self.lose(Failure { detail: "this program has given it up".into(), ..loss_of(&renewal) });
             let ended = self.end(&renewal, request.unwrap_or(last_request)).await;
             self.state.update(|state| state.ended = Some(ended));
         }
@@ -221,8 +209,7 @@ impl<T> Keeper<T> {
 /// Ends every wait of the program, however the job has ended.
 impl<T> Drop for Keeper<T> {
     fn drop(&mut self) {
-        self.acquired
-            .update(|acquired| _ = acquired.get_or_insert(Err(Error::NotDone(closed()))));
+        self.acquired.update(|acquired| _ = acquired.get_or_insert(Err(Error::NotDone(closed()))));
         self.lose(closed());
         self.state.update(|state| state.is_keeper_gone = true);
     }

@@ -118,13 +118,7 @@ pub(super) struct Pending {
 
 impl Mailbox {
     pub(super) fn new(waker: Arc<mio::Waker>, timeout: Duration) -> Mailbox {
-        Mailbox {
-            mail: Mutex::default(),
-            waker,
-            process: process::id(),
-            timeout,
-            has_ended: Signal::new(false),
-        }
+        Mailbox { mail: Mutex::default(), waker, process: process::id(), timeout, has_ended: Signal::new(false) }
     }
 
     /// Whether this process has the thread. In a fork, the thread is gone and may have left any mutex locked.
@@ -154,12 +148,7 @@ impl Mailbox {
     /// Queues a call.
     pub(super) fn submit(self: &Arc<Mailbox>, request: Request) -> Pending {
         let reply = Reply::new(None);
-        let queued = Queued {
-            request,
-            timeout: self.timeout,
-            until: now() + self.timeout,
-            reply: reply.clone(),
-        };
+        let queued = Queued { request, timeout: self.timeout, until: now() + self.timeout, reply: reply.clone() };
         let token = self.post(|mail| {
             if mail.is_closing {
                 return Err(closed());
@@ -169,11 +158,7 @@ impl Mailbox {
             Ok(mail.last_token)
         });
         let token = token.map_err(|failure| reply.with(|reply| *reply = Some(Err(Error::NotDone(failure)))));
-        Pending {
-            mailbox: self.clone(),
-            token: token.ok(),
-            reply,
-        }
+        Pending { mailbox: self.clone(), token: token.ok(), reply }
     }
 
     /// Passes a command to the thread, with a new token that it may use.

@@ -159,8 +159,7 @@ impl Client {
         value: impl Into<Bytes>,
         ttl: impl Into<Ttl>,
     ) -> Result<u64, Error> {
-        self.send(calls::put_with_ttl(key.into(), value.into(), ttl.into()))
-            .await
+        self.send(calls::put_with_ttl(key.into(), value.into(), ttl.into())).await
     }
 
     /// Sets `key` to `value` until it expires, if it is absent. Returns whether it was absent.

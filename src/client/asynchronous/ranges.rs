@@ -31,12 +31,7 @@ impl Client {
     /// The entries of a range in order, fetched page by page as the stream is read. Later pages may show later writes;
     /// [`Client::scan`] returns all entries as of one moment.
     pub fn entries(&self, range: Range) -> Entries {
-        Entries {
-            client: self.clone(),
-            next: Some(Query::Range(range)),
-            pending: None,
-            page: Vec::new().into_iter(),
-        }
+        Entries { client: self.clone(), next: Some(Query::Range(range)), pending: None, page: Vec::new().into_iter() }
     }
 
     /// All entries of a range as of one revision, in memory.
@@ -66,8 +61,7 @@ impl Client {
         while let Some(op) = task.next_op() {
             let is_write = op.write().is_some();
             let served = self.call(op).await?;
-            task.receive(served)
-                .map_err(|failure| calls::task_error(failure, is_write))?;
+            task.receive(served).map_err(|failure| calls::task_error(failure, is_write))?;
         }
         Ok(())
     }
@@ -93,9 +87,7 @@ impl Stream for Entries {
                 return Poll::Ready(None);
             };
             let request = || Request::Run(RequestOp::Query(query.clone()));
-            let pending = this
-                .pending
-                .get_or_insert_with(|| this.client.mailbox().submit(request()));
+            let pending = this.pending.get_or_insert_with(|| this.client.mailbox().submit(request()));
             let served = ready!(Pin::new(pending).poll(context));
             let (query, _) = (this.next.take(), this.pending.take());
             let (_, page) = page_of(served?).map_err(Error::NotDone)?;

@@ -44,11 +44,7 @@ impl<T> Clone for Signal<T> {
 impl<T> Signal<T> {
     pub(super) fn new(value: T) -> Signal<T> {
         let (wakers, last_wait) = (BTreeMap::new(), POLLED);
-        Signal(Arc::new(Mutex::new(Inner {
-            value,
-            wakers,
-            last_wait,
-        })))
+        Signal(Arc::new(Mutex::new(Inner { value, wakers, last_wait })))
     }
 
     /// Uses the value without waking anybody.

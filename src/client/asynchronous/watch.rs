@@ -100,25 +100,14 @@ impl Client {
             Some(after) => after,
             None => self.revision().await?,
         };
-        Ok(Watch {
-            subscription: Subscription::new(self.mailbox().clone(), range, after),
-            _client: self.clone(),
-        })
+        Ok(Watch { subscription: Subscription::new(self.mailbox().clone(), range, after), _client: self.clone() })
     }
 }
 
 impl Subscription {
     pub(super) fn new(mailbox: Arc<Mailbox>, range: Range, after: u64) -> Subscription {
-        let backlog = Backlog {
-            received: after,
-            ..Backlog::default()
-        };
-        let mut subscription = Subscription {
-            mailbox,
-            range,
-            token: 0,
-            backlog: Signal::new(backlog),
-        };
+        let backlog = Backlog { received: after, ..Backlog::default() };
+        let mut subscription = Subscription { mailbox, range, token: 0, backlog: Signal::new(backlog) };
         subscription.start();
         subscription
     }
@@ -155,12 +144,7 @@ impl Watch {
 
     /// Every change up to this revision was returned. Another watch can continue after it.
     pub fn revision(&self) -> u64 {
-        let unread = |backlog: &mut Backlog| {
-            backlog
-                .changes
-                .front()
-                .map_or(backlog.received, |next| next.revision - 1)
-        };
+        let unread = |backlog: &mut Backlog| backlog.changes.front().map_or(backlog.received, |next| next.revision - 1);
         self.subscription.backlog.with(unread)
     }
 
@@ -168,10 +152,7 @@ impl Watch {
     pub async fn outage(&self) -> Option<Outage> {
         let Subscription { mailbox, token, .. } = &self.subscription;
         let reply = Signal::new(None);
-        let command = Command::Outage {
-            token: *token,
-            reply: reply.clone(),
-        };
+        let command = Command::Outage { token: *token, reply: reply.clone() };
         mailbox.command(|_| command).ok()?;
         reply.wait(Option::take).await
     }

@@ -104,11 +104,7 @@ impl Client {
         let id = client.grant_lease(prefix, ttl)?;
         client.interrupt = None;
         let renewed = Renewed::new(Renewal::new(id.clone(), ttl, sent));
-        Ok(Lease {
-            client,
-            held: HeldLease { id, renewed },
-            is_revoked: false,
-        })
+        Ok(Lease { client, held: HeldLease { id, renewed }, is_revoked: false })
     }
 
     fn list_leases(&mut self, query: LeaseQuery) -> Result<Listing, Error> {

@@ -133,11 +133,7 @@ impl Client {
             return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
         };
         let renewed = Renewed::new(hold.to_renewal());
-        Ok(Once::Held(Box::new(Lock {
-            client,
-            held: Held { hold, renewed },
-            is_released: false,
-        })))
+        Ok(Once::Held(Box::new(Lock { client, held: Held { hold, renewed }, is_released: false })))
     }
 
     fn wait_for_lock(

@@ -209,13 +209,9 @@ impl<'a> Goal<'a> {
             MembersOp::Leader(_) => return Stage::Switching,
             MembersOp::Change { add, remove } => {
                 // The address is not compared: the one that the node advertises may replace it.
-                let are_added = add
-                    .iter()
-                    .all(|new| member(new.node).is_some_and(|found| found.target == Some(new.role)));
-                let are_removed = remove
-                    .iter()
-                    .filter_map(|node| member(*node))
-                    .all(|old| old.target.is_none());
+                let are_added =
+                    add.iter().all(|new| member(new.node).is_some_and(|found| found.target == Some(new.role)));
+                let are_removed = remove.iter().filter_map(|node| member(*node)).all(|old| old.target.is_none());
                 let named = add.iter().map(|new| new.node).chain(remove.iter().copied());
                 (are_added && are_removed, named.filter_map(member).any(is_changing))
             }
@@ -275,16 +271,9 @@ impl<'a> Goal<'a> {
         }
         let gone = self.before.members.iter();
         let gone = gone.filter(|old| old.role == MemberRole::Learner && !lists(view, old.node));
-        let add = gone.map(|old| NewMember {
-            node: old.node,
-            address: old.address.clone(),
-            role: old.role,
-        });
+        let add = gone.map(|old| NewMember { node: old.node, address: old.address.clone(), role: old.role });
         let added = self.added(view).map(|new| new.node);
-        MembersOp::Change {
-            add: add.collect(),
-            remove: added.filter(|node| !lists(self.before, *node)).collect(),
-        }
+        MembersOp::Change { add: add.collect(), remove: added.filter(|node| !lists(self.before, *node)).collect() }
     }
 
     fn waits_for(self, view: &MembersView) -> String {
@@ -329,10 +318,7 @@ fn overridden(is_cancelled: bool) -> Error {
 }
 
 fn failure(cause: Cause, detail: String) -> Failure {
-    Failure {
-        tries: 1,
-        ..Failure::new(cause, detail)
-    }
+    Failure { tries: 1, ..Failure::new(cause, detail) }
 }
 
 #[cfg(test)]
@@ -365,10 +351,7 @@ mod tests {
     /// `4+` adds a voter, `7r` adds a read replica, and `3-` removes a member.
     fn change(words: &str) -> MembersOp {
         let (mut add, mut remove) = (Vec::new(), Vec::new());
-        for MemberView {
-            node, address, target, ..
-        } in view(words, true).members
-        {
+        for MemberView { node, address, target, .. } in view(words, true).members {
             match target {
                 Some(role) => add.push(NewMember { node, address, role }),
                 None => remove.push(node),
@@ -408,21 +391,14 @@ mod tests {
             assert_eq!(inverse, expected, "{case}");
             let undo = Goal::undo(&inverse, &after);
             assert_eq!(undo.stage(&before), Stage::Complete, "{case}");
-            assert_eq!(
-                (undo.refusal(&before), undo.absent_replica(&before)),
-                (None, None),
-                "{case}"
-            );
+            assert_eq!((undo.refusal(&before), undo.absent_replica(&before)), (None, None), "{case}");
         }
     }
 
     #[test]
     fn a_change_waits_for_a_move_but_not_for_an_address_that_is_only_advertised() {
         let (op, before, mut after) = (change("4+"), view("1", true), view("1 4", true));
-        for (problem, expected) in [
-            ("has moved to x:1", Stage::Switching),
-            ("advertises x:1", Stage::Complete),
-        ] {
+        for (problem, expected) in [("has moved to x:1", Stage::Switching), ("advertises x:1", Stage::Complete)] {
             after.members[1].problem = problem.into();
             assert_eq!(Goal::new(&op, &before).stage(&after), expected, "{problem}");
         }
@@ -437,13 +413,7 @@ mod tests {
             (&replace, "1 2 3- 4+", false, Stage::Staged, "n4 catches up"),
             (&replace, "1 2 4", false, Stage::Switching, "n3 may hold the only copy"),
             (&replace, "1 2 4", true, Stage::Complete, "done"),
-            (
-                &replace,
-                "1 2 4 5+",
-                false,
-                Stage::Complete,
-                "the next change has begun",
-            ),
+            (&replace, "1 2 4 5+", false, Stage::Complete, "the next change has begun"),
             (&replace, "1 2 3", true, Stage::Absent, "cancelled"),
             (&replace, "1 2 3 4", true, Stage::Absent, "n3 has stayed"),
             (&cancel, "1 2 3", true, Stage::Complete, "cancelled"),

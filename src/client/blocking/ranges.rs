@@ -34,11 +34,7 @@ impl Client {
     /// shows every write that was acknowledged before it, and later pages may show later writes. [`Client::scan`] returns
     /// all entries as of one moment.
     pub fn entries(&mut self, range: Range) -> Entries<'_> {
-        Entries {
-            client: self,
-            next: Some(Query::Range(range)),
-            page: Vec::new().into_iter(),
-        }
+        Entries { client: self, next: Some(Query::Range(range)), page: Vec::new().into_iter() }
     }
 
     /// All entries of a range as of one revision, whatever its size. They are in memory together; [`Client::updates`]
@@ -49,20 +45,14 @@ impl Client {
     pub fn scan(&mut self, range: Range) -> Result<Snapshot, Error> {
         let mut scan = SortedScan::new(range);
         self.run_task(&mut scan)?;
-        Ok(scan
-            .into_snapshot()
-            .expect("a task without a next operation is complete"))
+        Ok(scan.into_snapshot().expect("a task without a next operation is complete"))
     }
 
     /// The same scan as a stream, for a caller that can correct what it has received, such as one that fills a table. After
     /// the last step, the caller has all entries as of [`Updates::revision`]. A limit bounds the entries that are read, and
     /// corrections may remove some of these.
     pub fn updates(&mut self, range: Range) -> Updates<'_> {
-        Updates {
-            client: self,
-            scan: Scan::new(range),
-            has_failed: false,
-        }
+        Updates { client: self, scan: Scan::new(range), has_failed: false }
     }
 
     /// The number of keys in a range, exact at one moment.
@@ -96,8 +86,7 @@ impl Client {
         while let Some(op) = task.next_op() {
             let is_write = op.write().is_some();
             let served = self.call(op)?;
-            task.receive(served)
-                .map_err(|failure| calls::task_error(failure, is_write))?;
+            task.receive(served).map_err(|failure| calls::task_error(failure, is_write))?;
         }
         Ok(())
     }

@@ -24,10 +24,7 @@ pub(super) struct Renewed {
 
 impl Renewed {
     pub(super) fn new(renewal: Renewal) -> Renewed {
-        Renewed {
-            renewal: Mutex::new(renewal),
-            process: process::id(),
-        }
+        Renewed { renewal: Mutex::new(renewal), process: process::id() }
     }
 
     pub(super) fn renewal(&self) -> MutexGuard<'_, Renewal> {
@@ -72,9 +69,7 @@ impl Renewed {
         thread::scope(|scope| {
             let _end = end; // dropped after the work, also if that panics
             let renewals = move || self.keep_renewed(client, &is_ended);
-            thread::Builder::new()
-                .name("renewals".into())
-                .spawn_scoped(scope, renewals)?;
+            thread::Builder::new().name("renewals".into()).spawn_scoped(scope, renewals)?;
             Ok(work())
         })
     }

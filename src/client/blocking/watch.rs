@@ -48,13 +48,7 @@ impl Client {
         let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
         let mut pool = pool(self.new_machine(options), &self.security).map_err(Error::Io)?;
         pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
-        Ok(Watch {
-            pool,
-            waiting: VecDeque::new(),
-            received: after,
-            has_ended: false,
-            error: None,
-        })
+        Ok(Watch { pool, waiting: VecDeque::new(), received: after, has_ended: false, error: None })
     }
 
     /// The revision of the last change in the store.

@@ -10,24 +10,15 @@ use synod_proto::kv::{Action, ActionAnswer, ActionError, Entry, LeaseInfo, Lease
 use synod_proto::wire::{RequestOp, Served};
 
 pub(crate) fn grant(id: Bytes, ttl: Duration) -> Call<()> {
-    Call {
-        op: super::grant(id, ttl),
-        decode: |served| action_done(served).map(drop),
-    }
+    Call { op: super::grant(id, ttl), decode: |served| action_done(served).map(drop) }
 }
 
 pub(crate) fn keep_alive(id: Bytes) -> Call<Option<Duration>> {
-    Call {
-        op: super::keep_alive(id),
-        decode: |served| Ok(number(served)?.map(Duration::from_millis)),
-    }
+    Call { op: super::keep_alive(id), decode: |served| Ok(number(served)?.map(Duration::from_millis)) }
 }
 
 pub(crate) fn revoke(id: Bytes) -> Call<Option<u64>> {
-    Call {
-        op: super::revoke(id),
-        decode: number,
-    }
+    Call { op: super::revoke(id), decode: number }
 }
 
 pub(crate) fn put(key: Bytes, value: Bytes, lease: Bytes) -> Call<u64> {
@@ -55,10 +46,7 @@ pub(crate) struct Listing {
 
 impl Listing {
     pub(crate) fn new(query: LeaseQuery) -> Listing {
-        Listing {
-            next: Some(query.into()),
-            entries: Vec::new(),
-        }
+        Listing { next: Some(query.into()), entries: Vec::new() }
     }
 
     pub(crate) fn into_leases(self) -> Result<Vec<LeaseInfo>, Error> {

@@ -159,16 +159,9 @@ pub fn notice(ttl: Duration) -> Duration {
 /// Whether a renewal or revocation found its lease or lock; `None`: there is no answer.
 pub fn was_there(end: &End) -> Option<bool> {
     match end {
-        End::Done(Served::Done(Done {
-            answer: Answer::Txn(txn),
-            ..
-        })) => Some(
-            txn.held
-                && !matches!(
-                    txn.answers.first(),
-                    Some(ActionAnswer::Failed(_) | ActionAnswer::Absent)
-                ),
-        ),
+        End::Done(Served::Done(Done { answer: Answer::Txn(txn), .. })) => {
+            Some(txn.held && !matches!(txn.answers.first(), Some(ActionAnswer::Failed(_) | ActionAnswer::Absent)))
+        }
         _ => None,
     }
 }

@@ -182,10 +182,7 @@ impl Claim {
             (State::Confirming(hold), _) => hold.renewal(),
             (State::Searching(search), _) => RequestOp::Query(search.query.clone()),
             (State::Joining, Some(place)) => {
-                let join = place
-                    .create(self.value())
-                    .into_iter()
-                    .chain([place.get(), self.lock.get()]);
+                let join = place.create(self.value()).into_iter().chain([place.get(), self.lock.get()]);
                 let txn = Txn::when([Condition::absent(place.key.clone())]).then(join);
                 write(txn.otherwise(self.look()))
             }
@@ -287,16 +284,8 @@ impl Claim {
     }
 
     fn on_transaction(&mut self, (sent, now): (Time, Time), served: Served) -> Result<(), Failure> {
-        let Served::Done(Done {
-            revision,
-            answer: Answer::Txn(TxnAnswer { held, mut answers }),
-            ..
-        }) = served
-        else {
-            return Err(Failure::new(
-                Cause::Protocol,
-                "another answer than that of a transaction",
-            ));
+        let Served::Done(Done { revision, answer: Answer::Txn(TxnAnswer { held, mut answers }), .. }) = served else {
+            return Err(Failure::new(Cause::Protocol, "another answer than that of a transaction"));
         };
         if held && matches!(self.state, State::Creating) {
             if let Some(ActionAnswer::Failed(error)) = answers.last() {

@@ -33,16 +33,8 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn new(place: &Bytes, ticket: u64) -> Search {
-        let range = Range {
-            content: RangeContent::Keys,
-            ..Range::of_prefix(place.slice(..place.len() - ID_DIGITS))
-        };
-        Search {
-            query: Query::Range(range),
-            key_bytes: place.len(),
-            ticket,
-            ahead: None,
-        }
+        let range = Range { content: RangeContent::Keys, ..Range::of_prefix(place.slice(..place.len() - ID_DIGITS)) };
+        Search { query: Query::Range(range), key_bytes: place.len(), ticket, ahead: None }
     }
 
     /// Reads a page, and returns whether it was the last one. Pages may be from different revisions, because no waiter can
@@ -51,11 +43,7 @@ impl Search {
         let next = self.query.after(&page);
         let ahead = page.entries.into_iter().filter(|entry| self.is_ahead(entry));
         let nearest = ahead.max_by_key(|entry| entry.value.created);
-        let both = self
-            .ahead
-            .take()
-            .into_iter()
-            .chain(nearest.map(|entry| (entry, revision)));
+        let both = self.ahead.take().into_iter().chain(nearest.map(|entry| (entry, revision)));
         self.ahead = both.max_by_key(|(entry, _)| entry.value.created);
         next.map(|query| self.query = query).is_none()
     }

@@ -50,11 +50,7 @@ impl ClientMachine {
     }
 
     pub(super) fn refresh_members(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if let Some(current) = self
-            .links
-            .up()
-            .filter(|_| self.members_due().is_some_and(|due| due <= now))
-        {
+        if let Some(current) = self.links.up().filter(|_| self.members_due().is_some_and(|due| due <= now)) {
             self.ask_for_members(now, current, effects);
         }
     }

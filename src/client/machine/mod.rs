@@ -133,10 +133,7 @@ impl ClientMachine {
             .map(|(grace, since)| since + grace);
         let closing = self.closing.filter(|_| !self.closed);
         let links = self.links.deadline(!self.operations.is_empty());
-        [self.operations.wake(), links, unreachable, closing, self.members_due()]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.operations.wake(), links, unreachable, closing, self.members_due()].into_iter().flatten().min()
     }
 
     /// Handles one input and appends the effects. Never blocks or fails. The same seed and inputs give the same
@@ -159,11 +156,7 @@ impl ClientMachine {
             Input::Garbled { endpoint, detail } => {
                 self.drop_link(now, endpoint, Trouble::lasting(detail), effects);
             }
-            Input::Frame {
-                endpoint,
-                request_id,
-                frame,
-            } => self.on_frame(now, endpoint, request_id, frame, effects),
+            Input::Frame { endpoint, request_id, frame } => self.on_frame(now, endpoint, request_id, frame, effects),
             Input::Deadline => self.on_deadline(now, effects),
             Input::Close { deadline } => self.closing = Some(deadline),
         }
@@ -225,11 +218,7 @@ impl ClientMachine {
             Frame::Reply(reply) if self.links.is_up(endpoint) => {
                 self.on_reply(now, endpoint, request_id, reply, effects);
             }
-            Frame::Ping { nonce } => effects.push(Effect::Send {
-                endpoint,
-                request_id,
-                frame: Frame::Pong { nonce },
-            }),
+            Frame::Ping { nonce } => effects.push(Effect::Send { endpoint, request_id, frame: Frame::Pong { nonce } }),
             Frame::Pong { .. } => {}
             Frame::Reply(_)
             | Frame::Request(_)
@@ -292,12 +281,7 @@ impl ClientMachine {
     fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.links.pass_over_slow(now);
         for endpoint in self.links.overdue(now) {
-            self.drop_link(
-                now,
-                endpoint,
-                Trouble::passing("no answer to the dial in time"),
-                effects,
-            );
+            self.drop_link(now, endpoint, Trouble::passing("no answer to the dial in time"), effects);
         }
         self.check_keepalives(now, effects);
         if self.operations.wake().is_some_and(|wake| wake <= now) {
@@ -367,10 +351,7 @@ impl ClientMachine {
 
     /// Why an operation without any failure of its own was not done.
     fn reason(&self, serial: u64) -> Failure {
-        let waits_for_session = self
-            .operations
-            .get(serial)
-            .is_some_and(|operation| operation.wait == Wait::Session);
+        let waits_for_session = self.operations.get(serial).is_some_and(|operation| operation.wait == Wait::Session);
         if waits_for_session
             && let Some(open) = self.writes.opening()
             && let Some(failure) = self.operations.get(open).and_then(Operation::failure)

@@ -55,9 +55,8 @@ impl ClientMachine {
         let Some(operation) = self.operations.get_mut(serial) else {
             return; // its deadline has passed, or another attempt was answered
         };
-        let is_awaited = operation
-            .attempt()
-            .is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
+        let is_awaited =
+            operation.attempt().is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
         let is_watch = operation.is_watch();
         if let Some(tags) = &mut operation.tags {
             let are_missing = match &mut reply.outcome {
@@ -111,23 +110,15 @@ impl ClientMachine {
             }
             // Any other outcome belongs to its attempt. An attempt that is no longer awaited was counted as lost.
             Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
-            Outcome::NotDone {
-                code,
-                retry_after_ms,
-                detail,
-            } => {
+            Outcome::NotDone { code, retry_after_ms, detail } => {
                 self.links.answered(endpoint);
                 // The cluster keeps every reply from the low mark on, so an unknown write would block all later ones.
                 if Detail::of(code, &detail) == Detail::RepliesFull {
                     self.writes.release_unknown();
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
-                let refusal = Refusal {
-                    endpoint,
-                    code,
-                    retry_after: Duration::from_millis(retry_after_ms.into()),
-                    other_way,
-                };
+                let refusal =
+                    Refusal { endpoint, code, retry_after: Duration::from_millis(retry_after_ms.into()), other_way };
                 self.on_refused(now, serial, refusal, effects);
             }
             Outcome::Unknown { code } => {
@@ -262,9 +253,5 @@ impl ClientMachine {
 
 /// The answer of a `settle` that came too late to have one, which proves that the write never ran and never will.
 fn never() -> End {
-    End::Done(Served::Done(Done {
-        slot: Slot::ZERO,
-        revision: 0,
-        answer: Answer::Never,
-    }))
+    End::Done(Served::Done(Done { slot: Slot::ZERO, revision: 0, answer: Answer::Never }))
 }

@@ -70,20 +70,13 @@ impl ClientMachine {
     }
 
     fn send(&mut self, now: Time, serial: u64, endpoint: usize, effects: &mut Vec<Effect>) {
-        let operation = self
-            .operations
-            .get_mut(serial)
-            .expect("taken from the queue, still there");
+        let operation = self.operations.get_mut(serial).expect("taken from the queue, still there");
         let timeout = self.options.attempt_timeout;
         let (attempt, request) = begin_attempt(now, (serial, operation), endpoint, timeout, &mut self.writes);
         if operation.is_watch() {
             self.links.start_keepalive(endpoint, now);
         }
-        effects.push(Effect::Send {
-            endpoint,
-            request_id: attempt.request_id,
-            frame: Frame::Request(request),
-        });
+        effects.push(Effect::Send { endpoint, request_id: attempt.request_id, frame: Frame::Request(request) });
         self.operations.wake_at(attempt.until);
         self.links.sent(endpoint, now);
     }
@@ -139,9 +132,7 @@ pub(super) fn prepare(
     let (is_bound, clock) = (operation.is_in_doubt() || operation.is_settle(), links.clock());
     // A node that could not serve the write may have given a wrong reading, such as one that waits to be added.
     if let Some(name) = operation.name.filter(|_| !is_bound)
-        && name
-            .valid_until
-            .is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
+        && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
     {
         operation.forget_name();
         writes.end(&name, None);

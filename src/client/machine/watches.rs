@@ -34,11 +34,7 @@ impl ClientMachine {
         let duration = now.since(operation.unserved_since?);
         let refusal = operation.failure().filter(|_| self.links.trouble().is_none());
         let Failure { cause, detail, .. } = refusal.cloned().unwrap_or_else(|| self.reason(serial));
-        Some(Outage {
-            duration,
-            cause,
-            detail,
-        })
+        Some(Outage { duration, cause, detail })
     }
 
     /// Bytes have arrived, perhaps only part of a frame. A long list may take longer than a PING is waited for.
@@ -59,11 +55,7 @@ impl ClientMachine {
                 continue;
             }
             self.links.pinged(endpoint, now, &self.options);
-            effects.push(Effect::Send {
-                endpoint,
-                request_id: 0,
-                frame: Frame::Ping { nonce: now.0 },
-            });
+            effects.push(Effect::Send { endpoint, request_id: 0, frame: Frame::Ping { nonce: now.0 } });
         }
     }
 

@@ -29,10 +29,7 @@ impl ClientMachine {
     /// A client inside the node that answers it. Its one connection is always open, and it dials no leader: the node
     /// forwards requests.
     pub fn within_node(options: Options) -> ClientMachine {
-        let options = Options {
-            follow_leader: false,
-            ..options
-        };
+        let options = Options { follow_leader: false, ..options };
         let mut client = ClientMachine::new(vec!["this node".into()], options);
         client.links.connect_within_node();
         client
@@ -64,12 +61,8 @@ impl ClientMachine {
         };
         let (serial, timeout) = (self.operations.next_serial(), self.options.attempt_timeout);
         let (attempt, request) = begin_attempt(now, (serial, &mut operation), ENDPOINT, timeout, &mut self.writes);
-        let first = FirstAttempt {
-            serial,
-            operation,
-            request_id: attempt.request_id,
-            deadline: attempt.until.min(deadline),
-        };
+        let first =
+            FirstAttempt { serial, operation, request_id: attempt.request_id, deadline: attempt.until.min(deadline) };
         Ok((first, request))
     }
 

@@ -112,8 +112,7 @@ impl Censuses {
         now: Time,
         is_waiting: impl Fn(usize) -> bool,
     ) -> Option<(Verdict, BTreeSet<usize>)> {
-        self.running
-            .retain(|running| running.clients.iter().any(|client| is_waiting(*client)));
+        self.running.retain(|running| running.clients.iter().any(|client| is_waiting(*client)));
         let mut all = self.running.iter().enumerate();
         let (place, verdict) = all.find_map(|(place, running)| Some((place, running.census.verdict(now)?)))?;
         Some((verdict, std::mem::take(&mut self.running.swap_remove(place).clients)))

@@ -378,11 +378,7 @@ impl Pool {
             }
             let input = match next {
                 Ok(None) => return,
-                Ok(Some((request_id, frame))) => Input::Frame {
-                    endpoint,
-                    request_id,
-                    frame,
-                },
+                Ok(Some((request_id, frame))) => Input::Frame { endpoint, request_id, frame },
                 Err(detail) => Input::Garbled { endpoint, detail },
             };
             self.step(client, now, input);
@@ -442,11 +438,7 @@ impl Pool {
                 continue; // a later alarm has replaced it
             }
             self.members[client].alarm = None;
-            if self.members[client]
-                .machine
-                .deadline()
-                .is_some_and(|deadline| deadline <= now)
-            {
+            if self.members[client].machine.deadline().is_some_and(|deadline| deadline <= now) {
                 self.step(client, now, Input::Deadline);
                 self.flush(); // the time for an answer is running, and the caller's next turn may be late
             } else {
@@ -492,11 +484,8 @@ impl Pool {
         if let Some(cluster) = machine.cluster_id() {
             self.security.share_cluster(cluster);
         } else if machine.needs_census() {
-            let mut network = Network {
-                registry: self.poll.registry(),
-                names: &mut self.names,
-                security: &self.security,
-            };
+            let mut network =
+                Network { registry: self.poll.registry(), names: &mut self.names, security: &self.security };
             self.censuses.join(now, client, machine, &mut network);
         }
         if !self.members[client].is_stepped {
@@ -508,11 +497,7 @@ impl Pool {
     fn carry_out(&mut self, client: usize, now: Time, effect: Effect) {
         match effect {
             Effect::Connect { endpoint } => self.connect(client, endpoint),
-            Effect::Send {
-                endpoint,
-                request_id,
-                frame,
-            } => {
+            Effect::Send { endpoint, request_id, frame } => {
                 let frame = self.security.identify(frame);
                 let place = self.members[client].lines[endpoint].place;
                 if let Some((place, connection)) =
@@ -529,12 +514,7 @@ impl Pool {
                     *first = first.wrapping_add(1);
                 }
             }
-            Effect::Finished { token, end } => self.completions.push(Completion {
-                client,
-                token,
-                ended: now,
-                end,
-            }),
+            Effect::Finished { token, end } => self.completions.push(Completion { client, token, ended: now, end }),
             Effect::Closed => self.members[client].closed = true,
         }
     }
@@ -542,9 +522,7 @@ impl Pool {
     fn connect(&mut self, client: usize, endpoint: usize) {
         let Member { machine, lines, .. } = &mut self.members[client];
         lines.resize(lines.len().max(endpoint + 1), Line::default());
-        let addresses = self
-            .names
-            .ask(machine.address(endpoint), (client, endpoint), self.poll.registry());
+        let addresses = self.names.ask(machine.address(endpoint), (client, endpoint), self.poll.registry());
         match addresses {
             None => lines[endpoint].is_looked_up = true,
             Some(addresses) => {
@@ -559,17 +537,9 @@ impl Pool {
     /// Continues the dials whose names were looked up.
     fn take_names(&mut self) {
         while let Some(found) = self.names.next() {
-            let Found {
-                name,
-                addresses,
-                mut dials,
-            } = found;
+            let Found { name, addresses, mut dials } = found;
             let now = self.now();
-            let network = Network {
-                registry: self.poll.registry(),
-                names: &mut self.names,
-                security: &self.security,
-            };
+            let network = Network { registry: self.poll.registry(), names: &mut self.names, security: &self.security };
             let is_only_for_census =
                 self.censuses.on_name(now, &name, &addresses, &network) && dials == [census::NO_LINE];
             // The place of a learned endpoint may have gone to another address meanwhile.
@@ -650,10 +620,7 @@ impl Pool {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a shell of the client reads the clock for its machines"
-)]
+#[expect(clippy::disallowed_methods, reason = "a shell of the client reads the clock for its machines")]
 fn clock() -> Instant {
     Instant::now()
 }

@@ -202,10 +202,7 @@ impl Contact {
 
     fn call(&mut self, frame: &Frame) -> Result<Frame, ContactError> {
         let error = match self.source.as_mut().map_err(|error| error.clone())?.call(frame) {
-            Ok(Frame::Error {
-                code: ErrorCode::NotAllowed,
-                detail,
-            }) => denied(detail),
+            Ok(Frame::Error { code: ErrorCode::NotAllowed, detail }) => denied(detail),
             Ok(Frame::Error { code, detail }) => invalid(format!("{code}: {detail}")),
             Ok(frame) => return Ok(frame),
             Err(error) => error.into(),

@@ -95,10 +95,7 @@ impl ReplyEnd {
         let mut next = || String::from_utf8_lossy(words.next().unwrap_or_default()).into_owned();
         match first {
             b"OK" => Some(ReplyEnd::Ok),
-            b"ERR" => Some(ReplyEnd::Err {
-                code: next(),
-                message: next(),
-            }),
+            b"ERR" => Some(ReplyEnd::Err { code: next(), message: next() }),
             _ => None,
         }
     }
@@ -118,12 +115,7 @@ pub struct DebugPort {
 
 impl DebugPort {
     pub(super) fn new(node: NodeId, stream: Stream) -> DebugPort {
-        DebugPort {
-            node,
-            via: None,
-            reader: BufReader::new(stream),
-            line: Vec::new(),
-        }
+        DebugPort { node, via: None, reader: BufReader::new(stream), line: Vec::new() }
     }
 
     /// From now on, the connected node passes all commands on to `node`.
@@ -247,9 +239,7 @@ fn send_line(stream: &mut Stream, line: &[u8]) -> io::Result<()> {
 
 /// Appends the rest of a line. `false`: the connection closed before its end, or the line is too long.
 fn read_line(reader: &mut BufReader<Stream>, line: &mut Vec<u8>) -> io::Result<bool> {
-    reader
-        .take((LINE_BYTES_MAX - line.len()) as u64)
-        .read_until(b'\n', line)?;
+    reader.take((LINE_BYTES_MAX - line.len()) as u64).read_until(b'\n', line)?;
     Ok(line.ends_with(b"\n"))
 }
 

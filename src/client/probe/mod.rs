@@ -100,12 +100,8 @@ impl Security {
     ) -> io::Result<Vec<Result<Value, NoStatus>>> {
         let mut pool = Pool::with_security(self.for_any_cluster())?;
         for (seed, endpoint) in (0..).zip(endpoints) {
-            let options = Options {
-                follow_leader: false,
-                give_up_unreachable: Some(REFUSED_GRACE),
-                seed,
-                ..options.clone()
-            };
+            let options =
+                Options { follow_leader: false, give_up_unreachable: Some(REFUSED_GRACE), seed, ..options.clone() };
             let client = pool.add(ClientMachine::new(vec![endpoint.clone()], options));
             pool.submit(pool.now(), client, 0, RequestOp::Status, timeout);
         }

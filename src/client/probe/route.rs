@@ -149,10 +149,7 @@ mod tests {
 
     #[test]
     fn a_debug_port_must_have_the_id_and_the_cluster_of_the_node() {
-        let cluster = Cluster {
-            name: "synod".into(),
-            id: 7,
-        };
+        let cluster = Cluster { name: "synod".into(), id: 7 };
         for (id, cluster_id, is_same) in [(1, 7, false), (2, 8, false), (2, 7, true)] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let address = listener.local_addr().unwrap().to_string();

@@ -202,14 +202,11 @@ impl Survey {
     /// As [`Survey::complete`].
     pub fn statuses(mut self) -> io::Result<Vec<NodeStatus>> {
         self.complete()?;
-        let answers = in_parallel(&mut self.probes, |probe| {
-            probe.contact.as_mut().map_err(|error| error.clone())?.status()
-        })?;
+        let answers =
+            in_parallel(&mut self.probes, |probe| probe.contact.as_mut().map_err(|error| error.clone())?.status())?;
         let mut rows = self.rows(answers);
         let unreached = rows.iter_mut().filter_map(|row| {
-            let node = row
-                .id
-                .filter(|node| row.stray.is_none() && self.probe_of(*node).is_none())?;
+            let node = row.id.filter(|node| row.stray.is_none() && self.probe_of(*node).is_none())?;
             Some((self.routes(node), row))
         });
         for group in unreached.collect::<Vec<_>>().chunks_mut(RELAYS_MAX) {
@@ -234,9 +231,7 @@ impl Survey {
                     .into_iter()
                     .find(|node| self.members[node] == probe.address && self.probe_of(*node).is_none()),
             };
-            let is_first_way = id
-                .and_then(|id| self.probe_of(id))
-                .is_some_and(|first| std::ptr::eq(first, probe));
+            let is_first_way = id.and_then(|id| self.probe_of(id)).is_some_and(|first| std::ptr::eq(first, probe));
             let stray = self.why_stray(probe);
             if probe.is_endpoint || (is_first_way && stray.is_none()) {
                 // A name for several nodes stands for none of them. Another cluster may advertise the same names.
@@ -248,10 +243,7 @@ impl Survey {
                     }
                     _ => probe.place(),
                 };
-                rows.push(NodeStatus {
-                    stray,
-                    ..NodeStatus::new(id, &address, answer)
-                });
+                rows.push(NodeStatus { stray, ..NodeStatus::new(id, &address, answer) });
             }
         }
         for (node, address) in &self.members {
@@ -358,8 +350,7 @@ impl Survey {
 
     /// The cluster at each endpoint that has answered.
     fn clusters(&self) -> impl DoubleEndedIterator<Item = (String, &Cluster)> {
-        self.endpoints()
-            .filter_map(|probe| Some((probe.place(), &probe.contact.as_ref().ok()?.cluster)))
+        self.endpoints().filter_map(|probe| Some((probe.place(), &probe.contact.as_ref().ok()?.cluster)))
     }
 
     /// The pinned cluster, or else the founded cluster of most endpoints; in a tie, the first.
@@ -423,10 +414,7 @@ impl Survey {
         }
         let first = self.probe_of(hello.node)?;
         if first.contact.as_ref().ok()?.hello.start != hello.start {
-            return Some(format!(
-                "a second process with id {id}; the first is at {}",
-                first.place()
-            ));
+            return Some(format!("a second process with id {id}; the first is at {}", first.place()));
         }
         let is_removed = self.config.is_some() && !self.members.contains_key(&hello.node);
         is_removed.then(|| format!("node {id} is not a member"))
@@ -448,10 +436,8 @@ impl Survey {
     }
 
     fn routes(&self, node: NodeId) -> Routes {
-        let entry = |(probe, contact): (&Probe, &Contact)| Entry {
-            address: probe.place(),
-            cluster: contact.cluster.clone(),
-        };
+        let entry =
+            |(probe, contact): (&Probe, &Contact)| Entry { address: probe.place(), cluster: contact.cluster.clone() };
         let direct = self.own().find(|(_, contact)| contact.hello.node == node);
         let can_relay = |(_, contact): &(_, &Contact)| contact.hello.node != node && contact.has_debug_sessions();
         Routes {
@@ -467,20 +453,13 @@ impl Survey {
 impl Probe {
     /// The address that leads to this node.
     fn place(&self) -> String {
-        self.resolved
-            .map_or_else(|| self.address.clone(), |resolved| resolved.to_string())
+        self.resolved.map_or_else(|| self.address.clone(), |resolved| resolved.to_string())
     }
 }
 
 impl NodeStatus {
     fn new(id: Option<NodeId>, address: &str, answer: Result<Value, ContactError>) -> NodeStatus {
-        NodeStatus {
-            id,
-            address: address.to_owned(),
-            answer: answer.map_err(NoStatus::from),
-            via: None,
-            stray: None,
-        }
+        NodeStatus { id, address: address.to_owned(), answer: answer.map_err(NoStatus::from), via: None, stray: None }
     }
 
     /// Asks through another node, because the address has failed.

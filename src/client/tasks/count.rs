@@ -31,18 +31,8 @@ enum Way {
 impl Count {
     /// Counts this range. Its limit is the highest result.
     pub fn new(range: Range) -> Count {
-        let range = Range {
-            content: RangeContent::Count,
-            ..range
-        };
-        Count {
-            way: Way::Counting {
-                scan: Scan::new(range.clone()),
-                keys: 0,
-                begun_at: None,
-            },
-            range,
-        }
+        let range = Range { content: RangeContent::Count, ..range };
+        Count { way: Way::Counting { scan: Scan::new(range.clone()), keys: 0, begun_at: None }, range }
     }
 
     /// The number of keys and the revision at which it is exact; `None`: the task is not complete.
@@ -89,10 +79,8 @@ impl Task for Count {
                 // A key that exists since before the first page was counted once, whatever its value.
                 let is_new = |created: u64| begun_at.is_none_or(|begun_at| created > begun_at);
                 if !page.removed.is_empty() || page.entries.iter().any(|entry| is_new(entry.value.created)) {
-                    self.way = Way::Reading(SortedScan::new(Range {
-                        content: RangeContent::Keys,
-                        ..self.range.clone()
-                    }));
+                    self.way =
+                        Way::Reading(SortedScan::new(Range { content: RangeContent::Keys, ..self.range.clone() }));
                 }
             }
         }

@@ -21,12 +21,7 @@ pub(crate) struct Lookup {
 
 impl Lookup {
     pub(crate) fn new(keys: Vec<Bytes>) -> Lookup {
-        Lookup {
-            next: first_group(&keys),
-            found: Vec::with_capacity(keys.len()),
-            entries: Vec::new(),
-            keys,
-        }
+        Lookup { next: first_group(&keys), found: Vec::with_capacity(keys.len()), entries: Vec::new(), keys }
     }
 
     /// The values, in the order of the keys.
@@ -59,8 +54,7 @@ impl Task for Lookup {
             // The entries have the order of the keys, and absent keys are left out.
             let mut entries = self.entries.drain(..).peekable();
             let group = self.keys[self.found.len()..].iter().take(KEYS_MAX);
-            self.found
-                .extend(group.map(|key| entries.next_if(|entry| entry.key == *key)));
+            self.found.extend(group.map(|key| entries.next_if(|entry| entry.key == *key)));
             self.next = first_group(&self.keys[self.found.len()..]);
         }
         Ok(())

@@ -34,11 +34,7 @@ pub trait Task {
 /// The page in the answer to a query, and the revision of its read.
 pub(super) fn page_of(served: Served) -> Result<(u64, Page), Failure> {
     match served {
-        Served::Done(Done {
-            revision,
-            answer: Answer::Page(page),
-            ..
-        }) => Ok((revision, *page)),
+        Served::Done(Done { revision, answer: Answer::Page(page), .. }) => Ok((revision, *page)),
         _ => Err(Failure::new(Cause::Protocol, "another answer than a page to a query")),
     }
 }

@@ -24,10 +24,7 @@ impl Removal {
     /// Deletes this range. Its limit is the highest number of keys to delete.
     pub fn new(range: Range) -> Removal {
         Removal {
-            next: Some(Query::Range(Range {
-                content: RangeContent::Keys,
-                ..range
-            })),
+            next: Some(Query::Range(Range { content: RangeContent::Keys, ..range })),
             keys: VecDeque::new(),
             removed: 0,
         }
@@ -58,15 +55,8 @@ impl Task for Removal {
             self.keys = page.entries.into_iter().map(|entry| entry.key).collect();
             return Ok(());
         }
-        let Served::Done(Done {
-            answer: Answer::Txn(txn),
-            ..
-        }) = served
-        else {
-            return Err(Failure::new(
-                Cause::Protocol,
-                "another answer than that of a transaction",
-            ));
+        let Served::Done(Done { answer: Answer::Txn(txn), .. }) = served else {
+            return Err(Failure::new(Cause::Protocol, "another answer than that of a transaction"));
         };
         let removed = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done);
         self.removed += removed.count() as u64;

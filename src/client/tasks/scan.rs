@@ -85,10 +85,7 @@ impl Scan {
     /// The next read; `None`: everything is exact at [`Scan::revision`].
     pub fn next_op(&self) -> Option<RequestOp> {
         let query = match &self.state {
-            State::Reading => Query::Range(Range {
-                limit: self.wanted.unwrap_or(0),
-                ..self.unread.clone()?
-            }),
+            State::Reading => Query::Range(Range { limit: self.wanted.unwrap_or(0), ..self.unread.clone()? }),
             State::Correcting { query, .. } => query.clone(),
             State::Exact => return None,
         };
@@ -143,10 +140,7 @@ impl Scan {
             let words = "the store changes faster than the range can be read";
             return Err(Failure::new(Cause::Code(Code::Busy), words));
         }
-        *self = Scan {
-            restarts,
-            ..Scan::new(self.range.clone())
-        };
+        *self = Scan { restarts, ..Scan::new(self.range.clone()) };
         Ok(Update::Restart)
     }
 
@@ -188,11 +182,7 @@ impl Scan {
     /// Begins a round of changes of everything that was read.
     fn correct(&mut self, after: u64) {
         self.pages_behind = 0;
-        let mut range = Range {
-            limit: 0,
-            reverse: false,
-            ..self.range.clone()
-        };
+        let mut range = Range { limit: 0, reverse: false, ..self.range.clone() };
         match &self.unread {
             Some(unread) if self.range.reverse => range.start = unread.end.clone(),
             Some(unread) => range.end = unread.start.clone(),
@@ -201,10 +191,7 @@ impl Scan {
         if range.content == RangeContent::Count {
             range.content = RangeContent::Keys;
         }
-        self.state = State::Correcting {
-            query: Query::Changes { range, after },
-            begun_at: None,
-        };
+        self.state = State::Correcting { query: Query::Changes { range, after }, begun_at: None };
     }
 }
 

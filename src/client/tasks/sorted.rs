@@ -48,10 +48,7 @@ impl SortedScan {
 
     /// The result; `None`: the scan is not complete.
     pub fn into_snapshot(self) -> Option<Snapshot> {
-        Some(Snapshot {
-            revision: self.scan.revision()?,
-            entries: self.entries,
-        })
+        Some(Snapshot { revision: self.scan.revision()?, entries: self.entries })
     }
 
     /// Applies the changes to the entries.
@@ -90,8 +87,7 @@ impl Task for SortedScan {
                 let removed = page.removed.into_iter().map(|key| (key, None));
                 self.changed.extend(removed);
                 let entries = page.entries.into_iter();
-                self.changed
-                    .extend(entries.map(|entry| (entry.key.clone(), Some(entry))));
+                self.changed.extend(entries.map(|entry| (entry.key.clone(), Some(entry))));
             }
             Update::Restart => {
                 self.entries.clear();

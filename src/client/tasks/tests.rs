@@ -53,15 +53,11 @@ impl Cluster {
     fn write(&mut self, op: Op) -> Done {
         let after = self.log.state.revision();
         let done = self.log.write(op);
-        let range = Range {
-            content: RangeContent::Keys,
-            ..Range::default()
-        };
+        let range = Range { content: RangeContent::Keys, ..Range::default() };
         let changes = self.log.state.query(&Query::Changes { range, after }, LogTime(0));
         let revision = self.log.state.revision();
         let set = changes.entries.into_iter();
-        self.history
-            .extend(set.map(|entry| (revision, entry.key, Some(entry.value.version))));
+        self.history.extend(set.map(|entry| (revision, entry.key, Some(entry.value.version))));
         let removed = changes.removed.into_iter();
         self.history.extend(removed.map(|key| (revision, key, None)));
         done
@@ -96,10 +92,7 @@ impl Cluster {
             RequestOp::Query(query) => {
                 let is_forgotten = matches!(query, Query::Changes { .. }) && self.rng.u8(0..100) < self.forgotten;
                 let page = match is_forgotten {
-                    true => Page {
-                        is_compacted: true,
-                        ..Page::default()
-                    },
+                    true => Page { is_compacted: true, ..Page::default() },
                     false => self.log.state.query(&query, LogTime(0)),
                 };
                 self.page(page)
@@ -164,13 +157,7 @@ fn ranges() -> Vec<Range> {
     for (start, end) in bounds {
         for limit in [0, 1, 90] {
             for reverse in [false, true] {
-                ranges.push(Range {
-                    start: start.into(),
-                    end: end.into(),
-                    limit,
-                    reverse,
-                    ..Range::default()
-                });
+                ranges.push(Range { start: start.into(), end: end.into(), limit, reverse, ..Range::default() });
             }
         }
     }
@@ -184,11 +171,7 @@ fn a_scan_is_exact_at_its_revision_whatever_changes_meanwhile() {
         cluster.writes = [0, 3, 40][seed as usize % 3];
         cluster.forgotten = if seed % 2 == 0 { 30 } else { 0 };
         let found = cluster.scan(range.clone());
-        assert_eq!(
-            versions(&found.entries),
-            cluster.as_of(found.revision, &range),
-            "seed {seed}: {range:?}"
-        );
+        assert_eq!(versions(&found.entries), cluster.as_of(found.revision, &range), "seed {seed}: {range:?}");
     }
 }
 
@@ -230,15 +213,10 @@ fn reads(revisions: u64) -> String {
         let is_page = matches!(op, RequestOp::Query(Query::Range(_)));
         reads.push(if is_page { 'r' } else { 'c' });
         let pages = reads.matches('r').count();
-        let page = Page {
-            next: (is_page && pages < 18).then(|| Bytes::from(format!("{pages:02}"))),
-            ..Page::default()
-        };
-        let done = Done {
-            slot: Slot(1),
-            revision: 1 + revisions * reads.len() as u64,
-            answer: Answer::Page(page.into()),
-        };
+        let page =
+            Page { next: (is_page && pages < 18).then(|| Bytes::from(format!("{pages:02}"))), ..Page::default() };
+        let done =
+            Done { slot: Slot(1), revision: 1 + revisions * reads.len() as u64, answer: Answer::Page(page.into()) };
         scan.receive(Served::Done(done)).expect("it goes on");
     }
     reads
@@ -267,11 +245,7 @@ fn a_count_is_exact_at_its_revision() {
         let mut count = Count::new(range.clone());
         cluster.run(&mut count).expect("it ends");
         let (keys, revision) = count.into_count().expect("it is complete");
-        assert_eq!(
-            keys as usize,
-            cluster.as_of(revision, &range).len(),
-            "seed {seed}: {range:?}"
-        );
+        assert_eq!(keys as usize, cluster.as_of(revision, &range).len(), "seed {seed}: {range:?}");
     }
 }
 
@@ -288,28 +262,13 @@ fn a_range_is_deleted_in_transactions() {
     let mut removal = Removal::new(Range::of_prefix("tmp/"));
     cluster.run(&mut removal).expect("it ends");
     assert_eq!((removal.removed(), cluster.log.state.keys()), (2_500, 1));
-    assert_eq!(
-        cluster.log.state.revision() - before,
-        3,
-        "one revision for each transaction"
-    );
+    assert_eq!(cluster.log.state.revision() - before, 3, "one revision for each transaction");
 }
 
 #[test]
 fn an_answer_of_another_kind_ends_a_task() {
     let wrong = || Served::Status("{}".into());
-    let keys = Range {
-        content: RangeContent::Keys,
-        ..Range::default()
-    };
-    assert_eq!(
-        SortedScan::new(keys.clone())
-            .receive(wrong())
-            .map_err(|failure| failure.cause),
-        Err(Cause::Protocol)
-    );
-    assert_eq!(
-        Removal::new(keys).receive(wrong()).map_err(|failure| failure.cause),
-        Err(Cause::Protocol)
-    );
+    let keys = Range { content: RangeContent::Keys, ..Range::default() };
+    assert_eq!(SortedScan::new(keys.clone()).receive(wrong()).map_err(|failure| failure.cause), Err(Cause::Protocol));
+    assert_eq!(Removal::new(keys).receive(wrong()).map_err(|failure| failure.cause), Err(Cause::Protocol));
 }

@@ -33,10 +33,7 @@ pub(super) fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
         }
         let parked = synod_platform::boottime();
         thread::park_timeout(PATIENCE);
-        assert!(
-            synod_platform::boottime() - parked < PATIENCE,
-            "nothing woke the future"
-        );
+        assert!(synod_platform::boottime() - parked < PATIENCE, "nothing woke the future");
     }
 }
 
@@ -55,10 +52,7 @@ fn connect(options: Options) -> (FakeNode, Client) {
 
 /// Options for a node that is silent for a while.
 fn persistent() -> Options {
-    Options {
-        attempt_timeout: Duration::from_millis(200),
-        ..options()
-    }
+    Options { attempt_timeout: Duration::from_millis(200), ..options() }
 }
 
 fn cause<T: std::fmt::Debug>(result: Result<T, Error>) -> Cause {
@@ -126,9 +120,7 @@ fn calls_beyond_the_limit_wait_in_line_and_only_those_can_be_withdrawn() {
     let mut sent: Vec<_> = (0..CALLS_MAX).map(|_| start(client.incr("sent", 1))).collect();
     let waiting: Vec<_> = (0..10).map(|_| start(client.incr("waiting", 1))).collect();
     let withdrawn = start(client.incr("withdrawn", 1));
-    wait_until("all were sent", || {
-        node.conduct.requests.load(SeqCst) >= CALLS_MAX as u64
-    });
+    wait_until("all were sent", || node.conduct.requests.load(SeqCst) >= CALLS_MAX as u64);
     assert_eq!(node.state.lock().unwrap().get(b"waiting"), None);
     drop(withdrawn);
     sent.truncate(10);
@@ -165,9 +157,7 @@ fn an_unknown_write_is_settled_by_the_token_in_its_error() {
     let write = std::iter::repeat_with(|| block_on(client.put("k", "1")).unwrap_err())
         .find_map(|error| error.unknown_write())
         .unwrap();
-    wait_until("the node has the write", || {
-        node.state.lock().unwrap().get(b"k").is_some()
-    });
+    wait_until("the node has the write", || node.state.lock().unwrap().get(b"k").is_some());
     node.conduct.is_silent.store(false, SeqCst);
     let other = Client::connect(&[&node.address], options()).unwrap();
     assert!(matches!(block_on(other.settle(write)), Ok(Settled::Done(_))));

@@ -57,16 +57,12 @@ fn a_program_puts_gets_compares_and_deletes() {
     assert!(!client.put_if_absent("k", "b").expect("put"));
     let swapped = client.cas("k", Expect::Version(version), "c").expect("cas");
     assert!(matches!(swapped, Cas::Swapped { version: next } if next > version));
-    let missed = client
-        .cas("k", Expect::Value(Bytes::from_static(b"a")), "d")
-        .expect("cas");
+    let missed = client.cas("k", Expect::Value(Bytes::from_static(b"a")), "d").expect("cas");
     assert!(matches!(missed, Cas::Mismatch(Some(current)) if current.value == "c"));
     assert!(client.del("k").expect("del"));
     assert!(!client.del("k").expect("del"));
     client.close().expect("closes");
-    wait_until("the session is closed", || {
-        nodes[0].state.lock().expect("state").sessions() == 0
-    });
+    wait_until("the session is closed", || nodes[0].state.lock().expect("state").sessions() == 0);
 }
 
 #[test]
@@ -79,9 +75,7 @@ fn a_write_of_a_new_process_is_one_log_entry() {
         let mut client = Client::connect(&addresses, options()).expect("a client");
         client.put("k", "v").expect("put");
         client.close().expect("closes");
-        wait_until("the node has read all", || {
-            nodes[0].conduct.connections.load(Ordering::SeqCst) == 0
-        });
+        wait_until("the node has read all", || nodes[0].conduct.connections.load(Ordering::SeqCst) == 0);
         assert_eq!(applied() - before, entries, "version {version}");
     }
 }
@@ -98,10 +92,7 @@ fn a_program_watches_keys_until_the_nodes_have_forgotten_changes() {
     assert_eq!(first.map(|change| change.revision), Some(1));
     assert_eq!(watch.revision(), 2, "the change at 3 was not returned yet");
     // What has arrived needs no time.
-    let second = watch
-        .next_within(Duration::ZERO)
-        .expect("it goes on")
-        .expect("a change");
+    let second = watch.next_within(Duration::ZERO).expect("it goes on").expect("a change");
     assert_eq!((second.revision, second.value), (3, Some(Bytes::from_static(b"z"))));
     assert_eq!(watch.next_within(Duration::from_millis(1)).expect("it goes on"), None);
     assert_eq!(watch.revision(), 3);
@@ -139,9 +130,7 @@ fn a_program_uses_times_to_live_and_counters() {
     let text = "not done: not_a_number: the value is not a whole number; 1 attempt";
     assert_eq!(error.to_string(), text);
     assert!(!error.is_maybe_done() && !error.is_retryable());
-    let error = client
-        .put_with_ttl("k", "v", Duration::ZERO)
-        .expect_err("no time at all");
+    let error = client.put_with_ttl("k", "v", Duration::ZERO).expect_err("no time at all");
     assert!(error.to_string().contains("a time to live of zero"), "{error}");
     assert_eq!(client.finish_upgrade().expect("it is finished"), 2);
 }
@@ -176,11 +165,7 @@ fn a_program_reads_counts_and_deletes_ranges() {
     let snapshot = client.scan(range.clone()).expect("scan");
     assert_eq!((snapshot.revision, snapshot.entries.len()), (5, 4));
     let mut updates = client.updates(range.clone());
-    assert_eq!(
-        updates.by_ref().filter(Result::is_ok).count(),
-        2,
-        "two pages, nothing to correct"
-    );
+    assert_eq!(updates.by_ref().filter(Result::is_ok).count(), 2, "two pages, nothing to correct");
     assert_eq!(updates.revision(), Some(5));
     assert_eq!(client.count(range.clone()).expect("count"), 4);
     let found = client.get_many(["b", "none", "a/1", "b"]).expect("values");
@@ -208,17 +193,12 @@ fn an_unknown_write_is_named_and_another_client_settles_it() {
         assert!(matches!(&error, Error::Unknown(_)), "{error}");
         assert!(error.to_string().contains(&write.to_string()), "{error}");
         drop(client);
-        wait_until("the node has read all", || {
-            conduct.connections.load(Ordering::SeqCst) == 1
-        });
+        wait_until("the node has read all", || conduct.connections.load(Ordering::SeqCst) == 1);
         conduct.is_silent.store(false, Ordering::SeqCst);
         conduct.is_deaf.store(false, Ordering::SeqCst);
 
         let settled = other.settle(write).expect("it is decided");
-        assert_eq!(
-            matches!(&settled, Settled::Done(done) if matches!(done.answer, Answer::Written { .. })),
-            applied
-        );
+        assert_eq!(matches!(&settled, Settled::Done(done) if matches!(done.answer, Answer::Written { .. })), applied);
         assert_eq!(settled == Settled::Never, !applied);
         let found = other.get("k").expect("get").expect("there");
         assert_eq!(found.value, if applied { "1" } else { "0" });
@@ -260,9 +240,7 @@ fn an_operation_is_interrupted_and_the_client_goes_on() {
         let (interrupt, conduct) = (interrupt.clone(), nodes[0].conduct.clone());
         let before = conduct.requests.load(Ordering::SeqCst);
         move || {
-            wait_until("the write was sent", || {
-                conduct.requests.load(Ordering::SeqCst) > before
-            });
+            wait_until("the write was sent", || conduct.requests.load(Ordering::SeqCst) > before);
             interrupt.store(true, Ordering::SeqCst);
         }
     });
@@ -321,10 +299,7 @@ fn a_port_that_speaks_another_protocol_is_named_at_once() {
     });
     let mut client = Client::connect(&[address], options()).expect("a client");
     let error = client.get("k").expect_err("no node");
-    assert!(
-        matches!(&error, Error::NotDone(failure) if failure.cause == Cause::Protocol),
-        "{error}"
-    );
+    assert!(matches!(&error, Error::NotDone(failure) if failure.cause == Cause::Protocol), "{error}");
     thread.join().expect("the server");
 }
 
@@ -374,11 +349,7 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
 
 #[test]
 fn a_write_of_a_client_that_is_turned_away_is_not_done() {
-    for code in [
-        ErrorCode::NotAllowed,
-        ErrorCode::TooManyConnections,
-        ErrorCode::ShuttingDown,
-    ] {
+    for code in [ErrorCode::NotAllowed, ErrorCode::TooManyConnections, ErrorCode::ShuttingDown] {
         let (nodes, addresses) = cluster_of_version(2, 1);
         *nodes[0].conduct.turns_away.lock().expect("no thread panicked") = Some(code);
         let timeout = Duration::from_millis(300);

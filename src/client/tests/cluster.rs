@@ -76,11 +76,7 @@ fn a_pinned_client_names_both_clusters_and_the_next_step() {
         script.connected("a");
         script.frame("a", 0, answer);
         assert_eq!(script.did(), "connect a; a< HELLO; close a; 1: not_done protocol");
-        for words in [
-            "00000000000000c1",
-            "00000000000000c2",
-            "it has a new id, so pin that one",
-        ] {
+        for words in ["00000000000000c1", "00000000000000c2", "it has a new id, so pin that one"] {
             assert!(script.detail().contains(words), "{}", script.detail());
         }
     }
@@ -123,12 +119,7 @@ fn a_stale_read_binds_a_client_too() {
     let mut script = Script::new(&["a"]);
     script.submit(1, get());
     script.greets("a", CLUSTER);
-    let stale = Served::Stale {
-        slot: Slot(1),
-        revision: 1,
-        age_ms: u32::MAX,
-        found: None,
-    };
+    let stale = Served::Stale { slot: Slot(1), revision: 1, age_ms: u32::MAX, found: None };
     script.answer("a", Outcome::Done(stale));
     script.lost("a");
     script.wait(60_000);
@@ -268,8 +259,7 @@ fn a_lookup_that_outlasts_the_connect_timeout_is_awaited_and_not_repeated() {
         pool.names_after(PATIENCE);
         pool.turn(Some(pool.now()), &mut completions).expect("a turn");
         let addresses = nodes.iter().map(|node| node.address.parse().expect("an address"));
-        pool.names_after(Duration::ZERO)
-            .answer("db.test:1", addresses.collect());
+        pool.names_after(Duration::ZERO).answer("db.test:1", addresses.collect());
         pool.turn(Some(pool.now()), &mut completions).expect("a turn");
         while completions.is_empty() {
             assert_eq!(pool.names_after(Duration::ZERO).held, Some(1), "lookups");
@@ -315,9 +305,8 @@ fn a_survey_shows_every_cluster_behind_a_name() {
     };
     let rows = |addresses: &[&str], security: &Security| {
         let rows = survey(addresses, security).statuses().expect("threads").into_iter();
-        let (strays, own): (Vec<_>, Vec<_>) = rows
-            .filter(|row| !row.address.is_empty())
-            .partition(|row| row.stray.is_some());
+        let (strays, own): (Vec<_>, Vec<_>) =
+            rows.filter(|row| !row.address.is_empty()).partition(|row| row.stray.is_some());
         (own.len(), strays.into_iter().map(|row| row.address).collect::<Vec<_>>())
     };
     let (free, pinned) = (Security::default(), Security::default().with_cluster_id(id(CLUSTER)));

@@ -24,10 +24,7 @@ fn a_write_opens_its_session_first_and_names_it() {
     script.answer("a", opened(7));
     assert_eq!(script.did(), "a< put#1 low=1");
     let (.., request) = script.requests.last().expect("sent");
-    let session = SessionRef {
-        id: 0x5e55,
-        opened: Slot(7),
-    };
+    let session = SessionRef { id: 0x5e55, opened: Slot(7) };
     assert_eq!(request.session, session);
     script.answer("a", written(8));
     assert_eq!(script.did(), "1: done");
@@ -107,11 +104,7 @@ fn a_lost_reply_is_asked_for_again_under_the_same_session_and_number() {
 
 #[test]
 fn a_refusal_after_an_attempt_without_a_word_leaves_the_operation_unknown() {
-    for (code, ends_at_once) in [
-        (Code::SessionExpired, true),
-        (Code::Busy, false),
-        (Code::NoLeader, false),
-    ] {
+    for (code, ends_at_once) in [(Code::SessionExpired, true), (Code::Busy, false), (Code::NoLeader, false)] {
         let mut script = Script::with_session();
         script.put(2);
         script.lost("a");
@@ -168,14 +161,7 @@ fn a_session_that_was_idle_for_long_is_not_used_again() {
 fn a_refused_attempt_is_made_again_and_then_done() {
     let mut script = Script::with_session();
     script.put(2);
-    script.answer(
-        "a",
-        Outcome::NotDone {
-            code: Code::Busy,
-            retry_after_ms: 100,
-            detail: String::new(),
-        },
-    );
+    script.answer("a", Outcome::NotDone { code: Code::Busy, retry_after_ms: 100, detail: String::new() });
     script.did();
     script.wait(99);
     assert_eq!(script.did(), "");
@@ -289,11 +275,7 @@ fn reads_from_any_node_stay_at_their_own_while_writes_go_to_the_leader() {
     script.up("b", 2);
     script.submit(2, get());
     script.put(3);
-    assert_eq!(
-        script.did(),
-        "connect b; 1: done; b< HELLO; a< get; b< open",
-        "the hint moves writes alone"
-    );
+    assert_eq!(script.did(), "connect b; 1: done; b< HELLO; a< get; b< open", "the hint moves writes alone");
     // If a node can no longer serve reads, the next one gets them.
     script.answer("a", not_done(Code::NoLeader));
     script.wait_until_it_acts();
@@ -378,10 +360,7 @@ fn a_hasty_caller_gives_up_when_nobody_is_there() {
 
 #[test]
 fn a_deadline_that_passes_in_flight_is_unknown_for_writes_and_not_done_for_reads() {
-    for (op, expected) in [
-        (put(), "2: unknown deadline_passed"),
-        (get(), "2: not_done deadline_passed"),
-    ] {
+    for (op, expected) in [(put(), "2: unknown deadline_passed"), (get(), "2: not_done deadline_passed")] {
         let mut script = Script::with_session();
         let deadline = script.now + Duration::from_millis(500);
         script.step(Input::Submit { token: 2, op, deadline });
@@ -413,10 +392,7 @@ fn a_slow_answer_still_counts_while_its_connection_lives() {
     assert_eq!(script.did(), "a< put#2 low=2; a< PONG");
     script.wait(600);
     assert_eq!(script.did(), "a< put#2 low=2");
-    let reply = Reply {
-        outcome: written(9),
-        leader: None,
-    };
+    let reply = Reply { outcome: written(9), leader: None };
     script.frame("a", first, Frame::Reply(reply));
     assert_eq!(script.did(), "2: done");
 }
@@ -430,10 +406,7 @@ fn nodes_that_cannot_be_understood_end_operations_at_once() {
     let code = ErrorCode::BadVersion;
     script.frame("a", 0, Frame::Error { code, detail });
     script.connected("b");
-    script.step(Input::Garbled {
-        endpoint: 1,
-        detail: "bad checksum".into(),
-    });
+    script.step(Input::Garbled { endpoint: 1, detail: "bad checksum".into() });
     assert!(script.did().ends_with("close b; 1: not_done protocol"));
 }
 
@@ -483,11 +456,7 @@ fn a_client_belongs_to_the_cluster_that_serves_it_not_to_the_first_that_greets()
     script.wait_until_it_acts();
     assert_eq!(script.did(), "b< open");
     script.answer("b", opened(7));
-    assert_eq!(
-        script.did(),
-        "close a; b< put#1 low=1",
-        "no attempt of the write can reach it"
-    );
+    assert_eq!(script.did(), "close a; b< put#1 low=1", "no attempt of the write can reach it");
     script.lost("b");
     assert_eq!(script.did(), "connect c");
     script.up("c", 3);
@@ -522,18 +491,11 @@ fn no_more_than_256_writes_are_in_flight_behind_the_lowest() {
     for token in 2..=300 {
         script.put(token);
     }
-    let sent = script
-        .requests
-        .iter()
-        .filter(|(.., request)| request.number > 1)
-        .count();
+    let sent = script.requests.iter().filter(|(.., request)| request.number > 1).count();
     assert_eq!(sent, 256);
     assert!(script.did().ends_with("a< put#257 low=2"));
     let (.., lowest, _) = script.requests[2].clone();
-    let reply = Reply {
-        outcome: written(9),
-        leader: None,
-    };
+    let reply = Reply { outcome: written(9), leader: None };
     script.frame("a", lowest, Frame::Reply(reply));
     assert_eq!(script.did(), "2: done; a< put#258 low=3");
 }
@@ -578,15 +540,7 @@ fn more_operations_than_a_client_holds_are_refused() {
 fn what_no_cluster_would_take_is_refused_before_anybody_is_dialled() {
     let mut script = Script::new(&["a"]);
     script.submit(1, RequestOp::Get { key: Bytes::new() });
-    script.submit(
-        2,
-        RequestOp::Get {
-            key: Bytes::from(vec![b'k'; 1025]),
-        },
-    );
+    script.submit(2, RequestOp::Get { key: Bytes::from(vec![b'k'; 1025]) });
     script.submit(3, RequestOp::Write(Op::Open));
-    assert_eq!(
-        script.did(),
-        "1: not_done bad_request; 2: not_done too_large; 3: not_done bad_request"
-    );
+    assert_eq!(script.did(), "1: not_done bad_request; 2: not_done too_large; 3: not_done bad_request");
 }

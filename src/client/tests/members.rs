@@ -60,11 +60,7 @@ fn the_list_is_requested_after_connecting_and_every_30_seconds() {
     let mut script = Script::at_a(&["a"]);
     for expected in ["a< get", "a< nodes; a< get", "a< get"] {
         script.wait(20_000);
-        assert_eq!(
-            (script.did().as_str(), script.client.deadline()),
-            ("", None),
-            "an idle client rests"
-        );
+        assert_eq!((script.did().as_str(), script.client.deadline()), ("", None), "an idle client rests");
         script.submit(2, get());
         assert_eq!(script.did(), expected);
         script.answer("a", done(1, Answer::NotFound));
@@ -193,11 +189,7 @@ fn retries_are_quick_for_as_long_as_a_handover_takes() {
             return;
         }
         assert!((5..=10).contains(&waited_ms), "{waited_ms} ms");
-        let no_leader = Outcome::NotDone {
-            code: Code::NoLeader,
-            retry_after_ms: 50,
-            detail: String::new(),
-        };
+        let no_leader = Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new() };
         script.answer("a", no_leader);
     }
 }

@@ -86,16 +86,9 @@ impl FakeNode {
                     Err(_) => thread::sleep(Duration::from_millis(1)),
                 }
             }
-            served
-                .into_iter()
-                .for_each(|thread| thread.join().expect("a serving thread"));
+            served.into_iter().for_each(|thread| thread.join().expect("a serving thread"));
         });
-        FakeNode {
-            address,
-            state,
-            conduct,
-            thread: Some(thread),
-        }
+        FakeNode { address, state, conduct, thread: Some(thread) }
     }
 }
 
@@ -150,10 +143,7 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                         let state = state.lock().expect("no thread panicked");
                         let forgotten = conduct.is_forgetful.load(Ordering::SeqCst);
                         let forgotten = forgotten.then_some(Outcome::Done(Served::Compacted { after: 7 }));
-                        for outcome in [Some(store::changes(&state, range, *after)), forgotten]
-                            .into_iter()
-                            .flatten()
-                        {
+                        for outcome in [Some(store::changes(&state, range, *after)), forgotten].into_iter().flatten() {
                             let reply = Reply { outcome, leader: None };
                             frame::encode(&Frame::Reply(reply), header.request_id, &mut out);
                         }

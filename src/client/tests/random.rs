@@ -111,22 +111,14 @@ impl World {
                         self.after(1, Event::Arrives(endpoint, life, Box::new(refused)));
                     }
                 } else {
-                    self.after(
-                        1,
-                        Event::Arrives(endpoint, life, Box::new(Input::Connected { endpoint })),
-                    );
+                    self.after(1, Event::Arrives(endpoint, life, Box::new(Input::Connected { endpoint })));
                 }
             }
             Effect::Close { endpoint } => self.lives[endpoint] = 0,
-            Effect::Send {
-                frame: Frame::Request(request),
-                ..
-            } if request.op == RequestOp::Nodes => {}
-            Effect::Send {
-                endpoint,
-                request_id,
-                frame: Frame::Request(request),
-            } => self.on_request(endpoint, request_id, request),
+            Effect::Send { frame: Frame::Request(request), .. } if request.op == RequestOp::Nodes => {}
+            Effect::Send { endpoint, request_id, frame: Frame::Request(request) } => {
+                self.on_request(endpoint, request_id, request)
+            }
             Effect::Send { endpoint, .. } => {
                 let input = Input::Frame {
                     endpoint,
@@ -165,11 +157,7 @@ impl World {
                 let codes: Vec<Code> = Code::ALL.into_iter().filter(|code| !code.is_unknown()).collect();
                 let codes: Vec<Code> = codes.into_iter().filter(|code| code.is_retryable()).collect();
                 let code = codes[self.rng.usize(0..codes.len())];
-                let outcome = Outcome::NotDone {
-                    code,
-                    retry_after_ms: self.rng.u32(0..50),
-                    detail: String::new(),
-                };
+                let outcome = Outcome::NotDone { code, retry_after_ms: self.rng.u32(0..50), detail: String::new() };
                 self.reply(endpoint, life, request_id, outcome);
             }
             _ => {
@@ -182,18 +170,11 @@ impl World {
 
     fn reply(&mut self, endpoint: usize, life: u64, request_id: u64, outcome: Outcome) {
         let hinted = self.rng.u16(1..=NODES as u16 + 1);
-        let leader = self
-            .rng
-            .bool()
-            .then(|| (NodeId(hinted), format!("node{hinted}").into()));
+        let leader = self.rng.bool().then(|| (NodeId(hinted), format!("node{hinted}").into()));
         // A fourth node does not exist.
         let leader = leader.filter(|(node, _)| usize::from(node.0) <= NODES);
         let frame = Frame::Reply(Reply { outcome, leader });
-        let input = Input::Frame {
-            endpoint,
-            request_id,
-            frame,
-        };
+        let input = Input::Frame { endpoint, request_id, frame };
         self.after(1, Event::Arrives(endpoint, life, Box::new(input)));
     }
 
@@ -275,10 +256,7 @@ impl World {
     /// Checks that every outcome is true.
     fn check(&self, operations: u64, seed: u64) {
         for token in 1..=operations {
-            let end = self
-                .ends
-                .get(&token)
-                .unwrap_or_else(|| panic!("seed {seed}: {token} has no end"));
+            let end = self.ends.get(&token).unwrap_or_else(|| panic!("seed {seed}: {token} has no end"));
             let found = self.state.get(&key(token));
             let once = found.as_ref().is_none_or(|found| found.created == found.version);
             assert!(once, "seed {seed}: {token} took effect twice");
@@ -290,10 +268,7 @@ impl World {
                 End::Done(_) | End::Unknown(_) => {}
                 End::NotDone(_) => assert!(found.is_none(), "seed {seed}: {token} is certainly not done: {end}"),
             }
-            assert!(
-                token % 4 != 0 || !matches!(end, End::Unknown(_)),
-                "seed {seed}: a read is unknown"
-            );
+            assert!(token % 4 != 0 || !matches!(end, End::Unknown(_)), "seed {seed}: a read is unknown");
         }
     }
 }

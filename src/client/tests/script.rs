@@ -70,11 +70,7 @@ impl Script {
                 self.ends.push((token, end));
                 line
             }
-            Effect::Send {
-                endpoint,
-                request_id,
-                frame,
-            } => {
+            Effect::Send { endpoint, request_id, frame } => {
                 let address = self.client.address(endpoint).to_string();
                 match frame {
                     Frame::Request(request) if request.op == RequestOp::Nodes => {
@@ -177,11 +173,7 @@ impl Script {
 
     pub(super) fn frame(&mut self, name: &str, request_id: u64, frame: Frame) {
         let endpoint = self.endpoint(name);
-        self.step(Input::Frame {
-            endpoint,
-            request_id,
-            frame,
-        });
+        self.step(Input::Frame { endpoint, request_id, frame });
     }
 
     pub(super) fn hello(&mut self, name: &str, node: u16) {
@@ -229,9 +221,7 @@ pub(super) fn put() -> RequestOp {
 }
 
 pub(super) fn get() -> RequestOp {
-    RequestOp::Get {
-        key: Bytes::from_static(b"k"),
-    }
+    RequestOp::Get { key: Bytes::from_static(b"k") }
 }
 
 pub(super) fn node_hello(node: u16) -> Hello {
@@ -267,11 +257,7 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
 }
 
 pub(super) fn done(slot: u64, answer: Answer) -> Outcome {
-    Outcome::Done(Served::Done(Done {
-        slot: Slot(slot),
-        revision: slot,
-        answer,
-    }))
+    Outcome::Done(Served::Done(Done { slot: Slot(slot), revision: slot, answer }))
 }
 
 pub(super) fn opened(slot: u64) -> Outcome {
@@ -284,9 +270,5 @@ pub(super) fn written(slot: u64) -> Outcome {
 }
 
 pub(super) fn not_done(code: Code) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail: String::new(),
-    }
+    Outcome::NotDone { code, retry_after_ms: 0, detail: String::new() }
 }

@@ -30,12 +30,8 @@ pub(crate) fn answer(request: Request, state: &mut State, now: LogTime) -> Outco
     let writer = request.writer();
     match request.op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => {
-            let command = Command {
-                writer: writer.expect("a write has a writer"),
-                number: request.number,
-                low: request.low,
-                op,
-            };
+            let command =
+                Command { writer: writer.expect("a write has a writer"), number: request.number, low: request.low, op };
             apply(command, state, now)
         }
         RequestOp::Status => Outcome::Done(Served::Status("{}".into())),
@@ -67,10 +63,8 @@ fn apply(command: Command, state: &mut State, now: LogTime) -> Outcome {
         return refuse(Code::NotSupported);
     }
     let mut applied = Vec::new();
-    let content = EntryContent::Commands {
-        unix_ms: (state.version() > 1).then_some(1_700_000_000_000),
-        commands: vec![command],
-    };
+    let content =
+        EntryContent::Commands { unix_ms: (state.version() > 1).then_some(1_700_000_000_000), commands: vec![command] };
     state.apply_entry(state.applied().next(), now, &content, &mut applied);
     let code = match applied.remove(0) {
         Applied::Done(done) => return Outcome::Done(Served::Done(done)),
@@ -85,11 +79,7 @@ fn apply(command: Command, state: &mut State, now: LogTime) -> Outcome {
 }
 
 fn refuse(code: Code) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail: String::new(),
-    }
+    Outcome::NotDone { code, retry_after_ms: 0, detail: String::new() }
 }
 
 /// The HELLO of a node whose cluster uses this version of the protocol, and whose log clock shows `log_time`.

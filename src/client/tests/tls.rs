@@ -19,9 +19,7 @@ use synod_proto::wire::{Frame, frame};
 /// A certificate of the cluster `shop`, valid until `year` begins.
 fn certificate(ca: &Authority, holder: &str, year: i32) -> Files {
     let uri = format!("synod://shop/{holder}");
-    ca.issue(&holder.replace('/', "-"), &[&uri], |params| {
-        params.not_after = rcgen::date_time_ymd(year, 1, 1)
-    })
+    ca.issue(&holder.replace('/', "-"), &[&uri], |params| params.not_after = rcgen::date_time_ymd(year, 1, 1))
 }
 
 fn node_files(ca: &Authority) -> Files {
@@ -74,11 +72,7 @@ fn a_client_reads_changed_files_once_they_fit() {
     let node = node(Credentials::load(&node_files(&ca)).unwrap());
     let files = admin_files(&ca);
     let security = security(files.clone());
-    let hello = || {
-        security
-            .hello(&node.address, PATIENCE)
-            .map_err(|error| error.to_string())
-    };
+    let hello = || security.hello(&node.address, PATIENCE).map_err(|error| error.to_string());
     assert!(hello().is_ok());
     std::fs::write(&files.ca, "half of a file").unwrap();
     assert!(hello().is_ok(), "the old files are used");
@@ -98,36 +92,16 @@ fn a_mistake_in_the_setup_is_named() {
     let other = Authority::new();
     let credentials = |files: Files| Credentials::load(&files).unwrap();
     let cases = [
-        (
-            "another CA",
-            admin_files(&shop),
-            credentials(node_files(&other)),
-            "was signed by no CA in",
-        ),
-        (
-            "a user as a node",
-            admin_files(&shop),
-            credentials(admin_files(&shop)),
-            "not of a node",
-        ),
-        (
-            "an expired node",
-            admin_files(&shop),
-            credentials(certificate(&shop, "node/2", 2020)),
-            "expired at",
-        ),
+        ("another CA", admin_files(&shop), credentials(node_files(&other)), "was signed by no CA in"),
+        ("a user as a node", admin_files(&shop), credentials(admin_files(&shop)), "not of a node"),
+        ("an expired node", admin_files(&shop), credentials(certificate(&shop, "node/2", 2020)), "expired at"),
     ];
     for (name, client, server, words) in cases {
         check_refusal(name, &security(client), &node(server).address, words);
     }
     let expired = certificate(&shop, "user/former", 2020);
     let node = node(credentials(node_files(&shop)));
-    check_refusal(
-        "an expired user",
-        &security(expired),
-        &node.address,
-        "has expired, or a clock is wrong",
-    );
+    check_refusal("an expired user", &security(expired), &node.address, "has expired, or a clock is wrong");
 }
 
 #[test]

@@ -124,10 +124,7 @@ fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run(
 #[test]
 fn a_write_in_doubt_is_settled_in_the_last_quarter_of_its_time() {
     // answer to the settle, outcome
-    let table = [
-        (done(9, Answer::Never), "2: not_done leader_lost"),
-        (written(9), "2: done"),
-    ];
+    let table = [(done(9, Answer::Never), "2: not_done leader_lost"), (written(9), "2: done")];
     for (answer, expected) in table {
         let mut script = Script::in_version_2();
         script.put(2);
@@ -139,11 +136,7 @@ fn a_write_in_doubt_is_settled_in_the_last_quarter_of_its_time() {
             script.wait_until_it_acts();
             sent = script.did();
             let is_last_quarter = script.now.since(begun) >= Duration::from_millis(DEADLINE_MS * 3 / 4);
-            let expected = if is_last_quarter {
-                "a< settle!2 low=2"
-            } else {
-                "a< put!2 low=2"
-            };
+            let expected = if is_last_quarter { "a< settle!2 low=2" } else { "a< put!2 low=2" };
             assert_eq!(sent, expected);
             if !is_last_quarter {
                 script.answer("a", Outcome::Unknown { code: Code::LeaderLost });
@@ -175,12 +168,7 @@ fn a_silent_node_does_not_take_the_time_to_settle_a_write() {
             requests.push(format!("{tenths}: {did}"));
         }
     }
-    let expected = [
-        "0: a< put!2 low=2",
-        "10: b< put!2 low=2",
-        "30: c< put!2 low=2",
-        "37: a< settle!2 low=2",
-    ];
+    let expected = ["0: a< put!2 low=2", "10: b< put!2 low=2", "30: c< put!2 low=2", "37: a< settle!2 low=2"];
     assert_eq!(requests, expected);
 }
 
@@ -201,24 +189,14 @@ fn a_write_without_any_answer_is_unknown_and_has_a_name() {
     script.wait(DEADLINE_MS);
     assert!(script.did().contains("2: unknown"));
     let write = script.client.unknown_write(2).expect("it has a name");
-    let expected = WriteId {
-        cluster: CLUSTER,
-        client,
-        number,
-        valid_until,
-    };
+    let expected = WriteId { cluster: CLUSTER, client, number, valid_until };
     assert_eq!(write, expected);
     assert_eq!(script.client.unknown_write(1), None, "its outcome is known");
 }
 
 #[test]
 fn settling_ends_with_the_answer_or_with_never() {
-    let write = WriteId {
-        cluster: CLUSTER,
-        client: 0xabc,
-        number: 7,
-        valid_until: LogTime(5),
-    };
+    let write = WriteId { cluster: CLUSTER, client: 0xabc, number: 7, valid_until: LogTime(5) };
     for (answer, expected) in [
         (written(9), "done"),
         (done(9, Answer::Never), "never"),
@@ -240,12 +218,7 @@ fn settling_ends_with_the_answer_or_with_never() {
 
 #[test]
 fn a_write_is_settled_in_its_own_cluster_only() {
-    let write = WriteId {
-        cluster: CLUSTER + 1,
-        client: 0xabc,
-        number: 7,
-        valid_until: LogTime(5),
-    };
+    let write = WriteId { cluster: CLUSTER + 1, client: 0xabc, number: 7, valid_until: LogTime(5) };
     let mut script = Script::new(&["a"]);
     script.settle(1, write);
     script.up_2("a", 1);
@@ -306,11 +279,7 @@ fn a_cluster_that_has_not_changed_yet_gets_sessions() {
     script.answer("a", opened(7));
     assert_eq!(script.did(), "a< put#1 low=1");
     script.submit(2, txn());
-    assert_eq!(
-        script.did(),
-        "a< txn!1 low=1",
-        "the cluster itself refuses it, and says why"
-    );
+    assert_eq!(script.did(), "a< txn!1 low=1", "the cluster itself refuses it, and says why");
     script.answer("a", not_done(Code::NotSupported));
     assert_eq!(script.did(), "2: not_done not_supported");
 }
@@ -320,27 +289,13 @@ fn the_caller_names_no_writes() {
     let mut script = Script::in_version_2();
     let valid_until = LogTime(LOG_TIME);
     script.submit(2, RequestOp::Write(Op::Settle));
-    script.submit(
-        3,
-        RequestOp::WriteOnce {
-            valid_until,
-            op: Op::Settle,
-        },
-    );
+    script.submit(3, RequestOp::WriteOnce { valid_until, op: Op::Settle });
     assert_eq!(script.did(), "2: not_done bad_request; 3: not_done bad_request");
 }
 
 fn changes(revision: u64, of: &[u64]) -> Outcome {
-    let change = |revision: &u64| KeyChange {
-        revision: *revision,
-        key: "k".into(),
-        value: None,
-    };
-    Outcome::Done(Served::Changes(KeyChanges {
-        revision,
-        age_ms: 0,
-        changes: of.iter().map(change).collect(),
-    }))
+    let change = |revision: &u64| KeyChange { revision: *revision, key: "k".into(), value: None };
+    Outcome::Done(Served::Changes(KeyChanges { revision, age_ms: 0, changes: of.iter().map(change).collect() }))
 }
 
 impl Script {
@@ -368,13 +323,7 @@ impl Script {
 
     fn watched_after(&self) -> u64 {
         match self.requests.last() {
-            Some((
-                ..,
-                Request {
-                    op: RequestOp::Watch { after, .. },
-                    ..
-                },
-            )) => *after,
+            Some((.., Request { op: RequestOp::Watch { after, .. }, .. })) => *after,
             other => panic!("{other:?}"),
         }
     }
@@ -436,25 +385,10 @@ fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags
         let (.., request) = script.requests.last().expect("a request was sent");
         assert!(matches!(&request.op, RequestOp::Query(Query::Range(range)) if range.content == RangeContent::Values));
         let (key, value, created, version, ttl_ms) = ("k".into(), "v".into(), 1, 1, None);
-        let value = Versioned {
-            value,
-            created,
-            version,
-        };
+        let value = Versioned { value, created, version };
         let entries = vec![Entry { key, value, ttl_ms }];
-        script.answer(
-            "a",
-            done(
-                1,
-                Answer::Page(Box::new(Page {
-                    entries,
-                    ..Page::default()
-                })),
-            ),
-        );
-        let [(_, End::Done(served))] = &script.ends[..] else {
-            panic!("{:?}", script.ends)
-        };
+        script.answer("a", done(1, Answer::Page(Box::new(Page { entries, ..Page::default() }))));
+        let [(_, End::Done(served))] = &script.ends[..] else { panic!("{:?}", script.ends) };
         let (_, page) = crate::tasks::page_of(served.clone()).expect("a page");
         assert_eq!(page.entries[0].typed_value(), TypedValue::String("v".into()));
     }

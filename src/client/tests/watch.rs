@@ -14,16 +14,8 @@ const SILENCE_MS: u64 = 25_000;
 
 /// A list with a change of `k` at each of these revisions, which reports everything up to `revision`.
 fn changes(revision: u64, changed_at: &[u64]) -> Outcome {
-    let change = |revision: &u64| KeyChange {
-        revision: *revision,
-        key: Bytes::from_static(b"k"),
-        value: None,
-    };
-    Outcome::Done(Served::Changes(KeyChanges {
-        revision,
-        age_ms: 1,
-        changes: changed_at.iter().map(change).collect(),
-    }))
+    let change = |revision: &u64| KeyChange { revision: *revision, key: Bytes::from_static(b"k"), value: None };
+    Outcome::Done(Served::Changes(KeyChanges { revision, age_ms: 1, changes: changed_at.iter().map(change).collect() }))
 }
 
 fn compacted(after: u64) -> Outcome {
@@ -35,11 +27,7 @@ impl Script {
     fn watching() -> Script {
         let mut script = Script::new(&["a", "b", "c"]);
         let range = Range::of_key("k");
-        script.step(Input::Submit {
-            token: 1,
-            op: RequestOp::Watch { range, after: 5 },
-            deadline: Time(u64::MAX),
-        });
+        script.step(Input::Submit { token: 1, op: RequestOp::Watch { range, after: 5 }, deadline: Time(u64::MAX) });
         script.up("a", 1);
         assert_eq!(script.did(), "connect a; a< HELLO; a< watch");
         script
@@ -59,9 +47,7 @@ impl Script {
     fn reported(&mut self) -> (Vec<u64>, u64) {
         let (mut revisions, mut position) = (Vec::new(), 0);
         for (_, end) in self.ends.drain(..) {
-            let End::Done(Served::Changes(list)) = end else {
-                panic!("{end:?}")
-            };
+            let End::Done(Served::Changes(list)) = end else { panic!("{end:?}") };
             revisions.extend(list.changes.iter().map(|change| change.revision));
             position = list.revision;
         }
@@ -139,10 +125,7 @@ fn a_watch_leaves_a_node_that_has_no_news_and_ignores_what_it_sends_later() {
     script.answer("b", changes(7, &[7]));
     assert_eq!(script.reported(), (vec![6, 7], 7));
     for late in [changes(9, &[8, 9]), compacted(9), not_done(Code::Diverged)] {
-        let reply = Reply {
-            outcome: late,
-            leader: None,
-        };
+        let reply = Reply { outcome: late, leader: None };
         script.frame("a", first, Frame::Reply(reply));
     }
     assert_eq!((script.ends.len(), script.client.open_operations()), (0, 1));
@@ -330,10 +313,7 @@ fn a_cluster_that_has_not_finished_its_upgrade_refuses_a_watch() {
     let mut script = Script::watching();
     script.answer("a", not_done(Code::NotSupported));
     let (_, end) = script.ends.pop().expect("it has ended");
-    assert_eq!(
-        end.failure().map(|failure| failure.cause),
-        Some(Cause::Code(Code::NotSupported))
-    );
+    assert_eq!(end.failure().map(|failure| failure.cause), Some(Cause::Code(Code::NotSupported)));
 }
 
 #[test]
@@ -351,11 +331,7 @@ fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
         other => panic!("{other:?}"),
     };
     let (mut script, range) = (Script::new(&["a", "b"]), Range::of_key("k").with_types());
-    script.step(Input::Submit {
-        token: 1,
-        op: RequestOp::Watch { range, after: 5 },
-        deadline: Time(u64::MAX),
-    });
+    script.step(Input::Submit { token: 1, op: RequestOp::Watch { range, after: 5 }, deadline: Time(u64::MAX) });
     script.up("a", 1);
     let first = script.id_of_last_request();
     script.answer("a", put(6, ""));

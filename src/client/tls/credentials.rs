@@ -112,11 +112,7 @@ impl Credentials {
         let resolver = Arc::new(Resolver(key.map(Arc::new)));
         let cluster = own.as_ref().map_or_else(String::new, |own| own.name.cluster.clone());
         let any = Expected::AnyNode { cluster: String::new() };
-        let accepted = Arc::new(AcceptVerifier {
-            trust: trust.clone(),
-            subjects: trust.roots.subjects(),
-            cluster,
-        });
+        let accepted = Arc::new(AcceptVerifier { trust: trust.clone(), subjects: trust.roots.subjects(), cluster });
         Ok(Credentials {
             shared: Arc::new(Shared {
                 ca_file: files.ca.clone(),
@@ -184,11 +180,7 @@ impl Credentials {
 
     /// `is_old_welcome`: TLS 1.2 will do.
     pub(super) fn to_accept(&self, is_old_welcome: bool) -> Arc<ServerConfig> {
-        if is_old_welcome {
-            self.shared.server_of_old.clone()
-        } else {
-            self.shared.server.clone()
-        }
+        if is_old_welcome { self.shared.server_of_old.clone() } else { self.shared.server.clone() }
     }
 }
 
@@ -213,10 +205,7 @@ fn client_config(
     expected: Expected,
     resolver: &Arc<Resolver>,
 ) -> ClientConfig {
-    let verifier = DialVerifier {
-        trust: trust.clone(),
-        expected,
-    };
+    let verifier = DialVerifier { trust: trust.clone(), expected };
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&version::TLS13])
         .expect("the provider has ciphers of TLS 1.3")
@@ -245,10 +234,7 @@ fn server_config(
 }
 
 pub(super) fn unfit(file: &Path, reason: impl Into<String>) -> LoadError {
-    LoadError::Unfit {
-        file: file.into(),
-        reason: reason.into(),
-    }
+    LoadError::Unfit { file: file.into(), reason: reason.into() }
 }
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
@@ -259,16 +245,11 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadErr
                       elsewhere, and give this process the certificate alone";
         return Err(unfit(file, reason));
     }
-    let names = authorities
-        .iter()
-        .filter_map(|found| EndEntityCert::try_from(found).ok());
+    let names = authorities.iter().filter_map(|found| EndEntityCert::try_from(found).ok());
     if let Some(name) = names.filter_map(|found| name_in(&found).ok()).next() {
         return Err(unfit(
             file,
-            format!(
-                "is the certificate of {}, and that of the CA is needed here: ca.crt",
-                name.who
-            ),
+            format!("is the certificate of {}, and that of the CA is needed here: ca.crt", name.who),
         ));
     }
     Ok(authorities)
@@ -280,10 +261,7 @@ fn trusted(authorities: &[CertificateDer<'_>], file: &Path, provider: &CryptoPro
         let added = roots.add(authority.clone());
         added.map_err(|_| unfit(file, "holds a certificate that is not valid X.509"))?;
     }
-    Ok(Trust {
-        roots,
-        algorithms: provider.signature_verification_algorithms,
-    })
+    Ok(Trust { roots, algorithms: provider.signature_verification_algorithms })
 }
 
 /// The own certificate with its key.
@@ -306,10 +284,9 @@ fn read_key(
                           the key of its own certificate";
             Err(unfit(key, reason))
         }
-        Err(rustls::Error::InconsistentKeys(_)) => Err(unfit(
-            key,
-            format!("is not the key to the certificate in {}", certificate.display()),
-        )),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err(unfit(key, format!("is not the key to the certificate in {}", certificate.display())))
+        }
         Err(_) => {
             let error = EndEntityCert::try_from(&chain[0]).err();
             Err(unfit(certificate, defect(&error.unwrap_or(webpki::Error::BadDer))))

@@ -49,10 +49,7 @@ fn flaw(error: &CertificateError, ca: &Path) -> String {
             )
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!(
-                "is valid from {}, or the clock of this machine is wrong",
-                date(time(*not_before))
-            )
+            format!("is valid from {}, or the clock of this machine is wrong", date(time(*not_before)))
         }
         CertificateError::Other(OtherError(cause)) if cause.is::<Unfit>() => cause.to_string(),
         CertificateError::BadSignature => "does not belong to the key with which it signed the handshake".into(),
@@ -65,16 +62,10 @@ pub(super) fn defect(error: &webpki::Error) -> String {
     use webpki::Error as E;
     let words = match error {
         E::CertExpired { not_after, .. } => {
-            return format!(
-                "has a certificate in its chain that expired at {}",
-                date(time(*not_after))
-            );
+            return format!("has a certificate in its chain that expired at {}", date(time(*not_after)));
         }
         E::CertNotValidYet { not_before, .. } => {
-            return format!(
-                "has a certificate in its chain that is valid from {}",
-                date(time(*not_before))
-            );
+            return format!("has a certificate in its chain that is valid from {}", date(time(*not_before)));
         }
         E::RequiredEkuNotFoundContext(_) | E::EmptyEkuExtension => {
             "lacks an extended key usage: a node needs serverAuth and clientAuth, a user needs clientAuth, and \

@@ -193,11 +193,7 @@ impl Session {
         if count > 0 {
             return Ok(count);
         }
-        let when = if self.is_handshaking() {
-            "during the TLS handshake"
-        } else {
-            "without an end of TLS"
-        };
+        let when = if self.is_handshaking() { "during the TLS handshake" } else { "without an end of TLS" };
         let why = format!("the other side closed the connection {when}");
         Err(io::Error::new(ErrorKind::UnexpectedEof, why))
     }
@@ -284,9 +280,6 @@ fn discard(socket: &mut impl Read, out: &mut [u8]) -> io::Result<usize> {
 
 impl Debug for Session {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session")
-            .field("peer", &self.peer)
-            .field("is_handshaking", &self.is_handshaking())
-            .finish()
+        f.debug_struct("Session").field("peer", &self.peer).field("is_handshaking", &self.is_handshaking()).finish()
     }
 }

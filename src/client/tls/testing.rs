@@ -32,11 +32,7 @@ impl Authority {
         let intermediate = Authority::of(issuer.unwrap());
         let (leaf, key) = intermediate.issue(name, &[uri], |_| {}).own.unwrap();
         let files = [format!("{name}.crt"), format!("{name}.key")].map(|file| self.path(&file));
-        fs::write(
-            &files[0],
-            fs::read_to_string(leaf).unwrap() + &intermediate.issuer.pem(),
-        )
-        .unwrap();
+        fs::write(&files[0], fs::read_to_string(leaf).unwrap() + &intermediate.issuer.pem()).unwrap();
         fs::copy(key, &files[1]).unwrap();
         self.files(&files[0], &files[1])
     }
@@ -69,10 +65,7 @@ impl Authority {
     }
 
     pub(crate) fn files(&self, certificate: &Path, key: &Path) -> Files {
-        Files {
-            ca: self.path("ca.crt"),
-            own: Some((certificate.into(), key.into())),
-        }
+        Files { ca: self.path("ca.crt"), own: Some((certificate.into(), key.into())) }
     }
 
     /// Credentials for one URI.

@@ -23,16 +23,11 @@ struct Pair {
 }
 
 fn node(node: u16) -> Expected {
-    Expected::Node {
-        cluster: "test".into(),
-        node: NodeId(node),
-    }
+    Expected::Node { cluster: "test".into(), node: NodeId(node) }
 }
 
 fn any_node(cluster: &str) -> Expected {
-    Expected::AnyNode {
-        cluster: cluster.into(),
-    }
+    Expected::AnyNode { cluster: cluster.into() }
 }
 
 /// What one side finds: nothing yet, or why it ended.
@@ -52,10 +47,7 @@ impl Pair {
         for socket in [&near, &far] {
             socket.set_nonblocking(true).unwrap();
         }
-        Pair {
-            dialled: (Session::dial(dials, expected), near),
-            accepted: (Session::accept(accepts), far),
-        }
+        Pair { dialled: (Session::dial(dials, expected), near), accepted: (Session::accept(accepts), far) }
     }
 
     /// Carries out the handshake. Returns the first error of each side.
@@ -78,17 +70,11 @@ fn both_sides_know_each_other_after_the_handshake() {
     let authority = Authority::new();
     let [one, two, alice] =
         ["synod://test/node/1", NODE_2, "synod://test/user/alice"].map(|uri| authority.credentials(uri));
-    let nobody = Files {
-        ca: authority.path("ca.crt"),
-        own: None,
-    };
+    let nobody = Files { ca: authority.path("ca.crt"), own: None };
     let nobody = Credentials::load(&nobody).unwrap();
-    for (dials, expected) in [
-        (&one, node(2)),
-        (&alice, any_node("test")),
-        (&alice, any_node("")),
-        (&nobody, any_node("test")),
-    ] {
+    for (dials, expected) in
+        [(&one, node(2)), (&alice, any_node("test")), (&alice, any_node("")), (&nobody, any_node("test"))]
+    {
         let mut pair = Pair::new(dials, expected, &two);
         assert!(pair.dialled.0.is_handshaking() && pair.dialled.0.peer().is_none());
         assert_eq!(pair.shake(), (None, None));
@@ -167,14 +153,9 @@ fn old_programs_are_welcome_only_where_others_connect() {
         params.subject_alt_names.push(host);
     });
     let node = Credentials::load(&node).unwrap();
-    let (certificate, key) = authority
-        .issue("alice", &["synod://test/user/alice"], |_| {})
-        .own
-        .unwrap();
+    let (certificate, key) = authority.issue("alice", &["synod://test/user/alice"], |_| {}).own.unwrap();
     let mut roots = RootCertStore::empty();
-    roots
-        .add(CertificateDer::from_pem_file(authority.path("ca.crt")).unwrap())
-        .unwrap();
+    roots.add(CertificateDer::from_pem_file(authority.path("ca.crt")).unwrap()).unwrap();
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&version::TLS12])
         .unwrap()
@@ -254,70 +235,22 @@ fn the_side_that_refuses_says_why_and_the_other_what_it_means() {
     let new_alice = load(&authority.issue("new", &[alice], future));
     let old_node = load(&authority.issue("old_node", &[NODE_2], expired));
     let [two, alice, other] = [NODE_2, alice, "synod://other/node/2"].map(|uri| authority.credentials(uri));
-    let (strange, strange_alice) = (
-        stranger.credentials(NODE_2),
-        stranger.credentials("synod://test/user/alice"),
-    );
+    let (strange, strange_alice) = (stranger.credentials(NODE_2), stranger.credentials("synod://test/user/alice"));
     let refused = "refuses this one: the certificate of this side";
     // who dials, whom, who accepts, words of the one that dials, words of the one that accepts
     for (dials, expected, accepts, near, far) in [
-        (
-            &two,
-            node(3),
-            &two,
-            "of node 2, not of node 3",
-            "not of the node or user that it expects",
-        ),
+        (&two, node(3), &two, "of node 2, not of node 3", "not of the node or user that it expects"),
         (&two, node(2), &alice, "of user \"alice\", not of a node", refused),
-        (
-            &alice,
-            any_node("test"),
-            &other,
-            "for cluster \"other\"",
-            "of another cluster",
-        ),
-        (
-            &alice,
-            any_node(""),
-            &other,
-            "of another cluster",
-            "is for cluster \"test\"",
-        ),
-        (
-            &alice,
-            any_node("test"),
-            &old_node,
-            "expired at 2001-02-03",
-            "has expired, or a clock is wrong",
-        ),
-        (
-            &old_alice,
-            any_node("test"),
-            &two,
-            "has expired, or a clock is wrong",
-            "expired at 2001-02-03",
-        ),
-        (
-            &new_alice,
-            any_node("test"),
-            &two,
-            "has expired, or a clock is wrong",
-            "valid from 3001-02-03",
-        ),
-        (
-            &two,
-            node(2),
-            &strange,
-            "signed by no CA in",
-            "its --tls-ca does not contain",
-        ),
+        (&alice, any_node("test"), &other, "for cluster \"other\"", "of another cluster"),
+        (&alice, any_node(""), &other, "of another cluster", "is for cluster \"test\""),
+        (&alice, any_node("test"), &old_node, "expired at 2001-02-03", "has expired, or a clock is wrong"),
+        (&old_alice, any_node("test"), &two, "has expired, or a clock is wrong", "expired at 2001-02-03"),
+        (&new_alice, any_node("test"), &two, "has expired, or a clock is wrong", "valid from 3001-02-03"),
+        (&two, node(2), &strange, "signed by no CA in", "its --tls-ca does not contain"),
     ] {
         let (found_near, found_far) = Pair::new(dials, expected, accepts).shake();
         let found = (found_near.unwrap_or_default(), found_far.unwrap_or_default());
-        assert!(
-            found.0.contains(near) && found.1.contains(far),
-            "{found:?}, not {near:?} and {far:?}"
-        );
+        assert!(found.0.contains(near) && found.1.contains(far), "{found:?}, not {near:?} and {far:?}");
     }
     // Neither knows the CA of the other: the one that dials notices first.
     let (near, _) = Pair::new(&strange_alice, any_node("test"), &two).shake();
@@ -340,17 +273,11 @@ fn text_is_recognised_on_both_sides() {
     let credentials = authority.credentials(NODE_2);
     for dials in [true, false] {
         let mut pair = Pair::new(&credentials, node(2), &credentials);
-        let (side, other) = if dials {
-            (&mut pair.dialled, &mut pair.accepted.1)
-        } else {
-            (&mut pair.accepted, &mut pair.dialled.1)
-        };
+        let (side, other) =
+            if dials { (&mut pair.dialled, &mut pair.accepted.1) } else { (&mut pair.accepted, &mut pair.dialled.1) };
         other.write_all(b"ERR no_tls this is the binary port\n").unwrap();
         let error = step(side).unwrap();
-        assert_eq!(
-            Failure::of(&error),
-            Some(&Failure::Protocol("the other side speaks no TLS".into()))
-        );
+        assert_eq!(Failure::of(&error), Some(&Failure::Protocol("the other side speaks no TLS".into())));
         let _ = other.read(&mut [0; 4096]);
     }
 }
@@ -364,20 +291,14 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
     authority.issue("none", &[], |_| {});
     authority.issue("both", &[NODE_2, "synod://test/node/3"], |_| {});
     authority.issue("web", &["https://example.org/"], |_| {});
-    authority.issue("client", &[NODE_2], |params| {
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
-    });
+    authority
+        .issue("client", &[NODE_2], |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let strange = stranger.issue("two", &[NODE_2], |_| {}).own.unwrap();
-    let together = [path("ca.crt"), path("ca.key")]
-        .map(|file| fs::read(file).unwrap())
-        .concat();
+    let together = [path("ca.crt"), path("ca.key")].map(|file| fs::read(file).unwrap()).concat();
     fs::write(path("together"), together).unwrap();
     fs::write(path("empty"), "").unwrap();
-    fs::write(
-        path("locked"),
-        "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n",
-    )
-    .unwrap();
+    fs::write(path("locked"), "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")
+        .unwrap();
     let (ca, two, key) = (path("ca.crt"), path("two.crt"), path("two.key"));
     // CA, certificate, key, the file that is named, and the cause
     for (ca, certificate, key, file, cause) in [
@@ -394,30 +315,13 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
         (&ca, &path("ca.crt"), &path("ca.key"), "ca.crt", "synod://"),
         (&ca, &path("none.crt"), &path("none.key"), "none.crt", "no URI"),
         (&ca, &path("both.crt"), &path("both.key"), "both.crt", "several URIs"),
-        (
-            &ca,
-            &path("web.crt"),
-            &path("web.key"),
-            "web.crt",
-            "https://example.org/",
-        ),
-        (
-            &ca,
-            &path("client.crt"),
-            &path("client.key"),
-            "client.crt",
-            "a node needs serverAuth and clientAuth",
-        ),
+        (&ca, &path("web.crt"), &path("web.key"), "web.crt", "https://example.org/"),
+        (&ca, &path("client.crt"), &path("client.key"), "client.crt", "a node needs serverAuth and clientAuth"),
         (&ca, &strange.0, &strange.1, "two.crt", "signed by no CA in"),
     ] {
         let own = Some((certificate.clone(), key.clone()));
-        let error = Credentials::load(&Files { ca: ca.clone(), own })
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.contains(file) && error.contains(cause),
-            "{error}, not {file} and {cause}"
-        );
+        let error = Credentials::load(&Files { ca: ca.clone(), own }).unwrap_err().to_string();
+        assert!(error.contains(file) && error.contains(cause), "{error}, not {file} and {cause}");
     }
 }
 
@@ -478,26 +382,11 @@ fn a_defect_of_a_certificate_is_explained_in_a_sentence() {
             issued(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]),
             "lacks an extended key usage",
         ),
-        (
-            issued(|params| params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)),
-            "CA:TRUE",
-        ),
-        (
-            issued(|params| params.not_after = date_time_ymd(1971, 1, 1)),
-            "ends before it begins",
-        ),
-        (
-            patched(&ECDSA_WITH_SHA384, &ECDSA_WITH_SHA512),
-            "is signed with an unsupported algorithm",
-        ),
-        (
-            patched(&[0xa0, 3, 2, 1, 2], &[0xa0, 3, 2, 1, 0]),
-            "is not X.509 version 3",
-        ),
+        (issued(|params| params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)), "CA:TRUE"),
+        (issued(|params| params.not_after = date_time_ymd(1971, 1, 1)), "ends before it begins"),
+        (patched(&ECDSA_WITH_SHA384, &ECDSA_WITH_SHA512), "is signed with an unsupported algorithm"),
+        (patched(&[0xa0, 3, 2, 1, 2], &[0xa0, 3, 2, 1, 0]), "is not X.509 version 3"),
     ] {
-        assert!(
-            error.contains("two.crt") && error.contains(cause),
-            "{error}, not {cause}"
-        );
+        assert!(error.contains("two.crt") && error.contains(cause), "{error}, not {cause}");
     }
 }

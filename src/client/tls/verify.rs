@@ -66,9 +66,7 @@ pub(super) struct AcceptVerifier {
 pub(super) fn name_in(certificate: &EndEntityCert<'_>) -> Result<Name, Unfit> {
     let mut uris = certificate.valid_uri_names();
     match (uris.next(), uris.next()) {
-        (Some(uri), None) => uri
-            .parse()
-            .map_err(|error| Unfit(format!("is for {uri:?}, and {error}"))),
+        (Some(uri), None) => uri.parse().map_err(|error| Unfit(format!("is for {uri:?}, and {error}"))),
         (None, _) => Err(Unfit("names no node and no user: it has no URI synod://…".into())),
         (Some(_), Some(_)) => Err(Unfit("has several URIs, and may speak for one only".into())),
     }
@@ -122,9 +120,7 @@ impl DialVerifier {
         }
         let enforces_dates = matches!(self.expected, Expected::AnyNode { .. });
         let usage = KeyUsage::server_auth();
-        let checked = self
-            .trust
-            .check(&certificate, intermediates, now, usage, enforces_dates);
+        let checked = self.trust.check(&certificate, intermediates, now, usage, enforces_dates);
         checked.map_err(refusal)?;
         Ok(name.map(drop)?)
     }
@@ -242,10 +238,7 @@ fn check_cluster(name: &Name, expected: &str) -> Result<(), Unfit> {
     if expected.is_empty() || name.cluster == expected {
         return Ok(());
     }
-    Err(Unfit(format!(
-        "is for cluster {:?}, and this side belongs to {expected:?}",
-        name.cluster
-    )))
+    Err(Unfit(format!("is for cluster {:?}, and this side belongs to {expected:?}", name.cluster)))
 }
 
 /// The error whose alert tells the other side most.

@@ -140,8 +140,7 @@ impl Connections {
             }
             self.dial_list = Arc::clone(list);
         }
-        self.peers
-            .retain(|_, peer| peer.is_wanted || peer.incoming.or(peer.outgoing).is_some());
+        self.peers.retain(|_, peer| peer.is_wanted || peer.incoming.or(peer.outgoing).is_some());
         has_changed
     }
 
@@ -306,11 +305,7 @@ impl Connections {
                     }
                     return;
                 }
-                actions.push(Action::Deliver(Input::Hello {
-                    from: peer,
-                    hello,
-                    dialled: false,
-                }));
+                actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
                 // The ERROR closes the connection, but the machine needs what the HELLO reports.
                 if !is_refused {
                     self.came_up(now, state, peer, features);
@@ -346,13 +341,7 @@ impl Connections {
         let checked = self.security.check(&hello.kind, &state.channel);
         if let Err((code, detail)) = checked.and_then(|()| self.check_client(hello, &own)) {
             let hello = Some(own);
-            return Action::Refuse(
-                id,
-                Refusal {
-                    hello,
-                    ..Refusal::of(None, code, detail)
-                },
-            );
+            return Action::Refuse(id, Refusal { hello, ..Refusal::of(None, code, detail) });
         }
         self.fresh.remove(&id);
         state.become_role(Role::Client, now);
@@ -387,10 +376,7 @@ impl Connections {
         actions: &mut Vec<Action>,
     ) {
         if let Err((code, detail)) = self.security.check(&hello.kind, &state.channel) {
-            let refusal = Refusal {
-                hello: Some(identity.hello_to(None)),
-                ..Refusal::of(Some(from), code, detail)
-            };
+            let refusal = Refusal { hello: Some(identity.hello_to(None)), ..Refusal::of(Some(from), code, detail) };
             return actions.push(Action::Refuse(id, refusal));
         }
         if identity.is_early_for(&hello) {
@@ -401,21 +387,14 @@ impl Connections {
         // that lost its durable state learns it from this, also when it is refused.
         let own = identity.hello_to(Some(from));
         if let Err((code, detail)) = identity.check_hello(&hello) {
-            let refusal = Refusal {
-                hello: Some(own),
-                ..Refusal::of(Some(from), code, detail)
-            };
+            let refusal = Refusal { hello: Some(own), ..Refusal::of(Some(from), code, detail) };
             return actions.push(Action::Refuse(id, refusal));
         }
         self.fresh.remove(&id);
         state.become_role(Role::From(from), now);
         let features = hello.features & own.features;
         actions.push(Action::Write(id, Frame::Hello(own)));
-        actions.push(Action::Deliver(Input::Hello {
-            from,
-            hello,
-            dialled: true,
-        }));
+        actions.push(Action::Deliver(Input::Hello { from, hello, dialled: true }));
         // A peer that is ahead may be unknown here. It is dialled once the machine has taken its HELLO.
         let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
         let older = peer.accepted(id, features);
@@ -453,9 +432,7 @@ impl Connections {
             }
             Overdue::Dial => Some(Action::Close(id, "no answer to the dial")),
             Overdue::HalfOpen => Some(Action::Close(id, "pings unanswered: half open")),
-            Overdue::Ping => state
-                .begin_ping(now)
-                .then(|| Action::Write(id, Frame::Ping { nonce: now.0 })),
+            Overdue::Ping => state.begin_ping(now).then(|| Action::Write(id, Frame::Ping { nonce: now.0 })),
         }
     }
 
@@ -491,19 +468,12 @@ impl Connections {
 impl Refusal {
     /// On a connection whose other side has this node's HELLO.
     pub fn of(peer: Option<NodeId>, code: ErrorCode, detail: String) -> Refusal {
-        Refusal {
-            hello: None,
-            code,
-            detail,
-            peer,
-        }
+        Refusal { hello: None, code, detail, peer }
     }
 
     /// The frames in one piece: a node that receives the HELLO must see that an ERROR follows.
     pub fn encode(self) -> Bytes {
-        let Refusal {
-            hello, code, detail, ..
-        } = self;
+        let Refusal { hello, code, detail, .. } = self;
         let mut bytes = Vec::new();
         if let Some(hello) = hello {
             frame::encode(&Frame::Hello(hello), 0, &mut bytes);

@@ -71,10 +71,7 @@ impl Peer {
 
     /// A peer that has connected, and that this node does not dial yet.
     pub(super) fn unwanted(node: NodeId, now: Time) -> Peer {
-        Peer {
-            is_wanted: false,
-            ..Peer::new(node, now)
-        }
+        Peer { is_wanted: false, ..Peer::new(node, now) }
     }
 
     /// When the next dial is due.
@@ -152,11 +149,7 @@ impl Peer {
     /// early.
     pub(super) fn outgoing_closed(&mut self, now: Time, rng: &mut fastrand::Rng) {
         let is_settled = self.up_since.is_some_and(|since| now.since(since) >= LINK_SETTLED);
-        self.short_links = if is_settled {
-            0
-        } else {
-            self.short_links.saturating_add(1)
-        };
+        self.short_links = if is_settled { 0 } else { self.short_links.saturating_add(1) };
         self.outgoing = None;
         self.up_since = None;
         self.has_closed = true;
@@ -176,9 +169,7 @@ impl Peer {
 
 /// `base · 2^tries`, capped, with full jitter: nodes that lost each other at one moment do not all dial at one moment.
 fn backoff(tries: u32, rng: &mut fastrand::Rng) -> Duration {
-    let cap = DIAL_BACKOFF_BASE
-        .saturating_mul(1 << tries.min(16))
-        .min(DIAL_BACKOFF_MAX);
+    let cap = DIAL_BACKOFF_BASE.saturating_mul(1 << tries.min(16)).min(DIAL_BACKOFF_MAX);
     Duration::from_micros(rng.u64(0..=u64::try_from(cap.as_micros()).unwrap_or(u64::MAX)))
 }
 
@@ -194,20 +185,14 @@ mod tests {
     #[test]
     fn only_a_refused_dial_after_a_close_shows_that_the_process_has_ended() {
         let (mut peer, mut rng) = peer();
-        assert!(
-            !peer.dial_failed(Time::ZERO, DialFailure::Refused, &mut rng),
-            "never met"
-        );
+        assert!(!peer.dial_failed(Time::ZERO, DialFailure::Refused, &mut rng), "never met");
         peer.dialled(7);
         peer.came_up(Time::from_millis(10), 0);
         peer.outgoing_closed(Time::from_millis(5000), &mut rng);
         assert_eq!(peer.dial_at(), Some(Time::from_millis(5000)), "at once");
         assert!(!peer.dial_failed(Time::from_millis(5001), DialFailure::Other, &mut rng));
         assert!(peer.dial_failed(Time::from_millis(5002), DialFailure::Refused, &mut rng));
-        assert!(
-            !peer.dial_failed(Time::from_millis(5003), DialFailure::Refused, &mut rng),
-            "reported once"
-        );
+        assert!(!peer.dial_failed(Time::from_millis(5003), DialFailure::Refused, &mut rng), "reported once");
     }
 
     #[test]
@@ -215,19 +200,12 @@ mod tests {
         let (mut peer, _) = peer();
         let (ballot, promised) = Default::default();
         let answer = Frame::Paxos(Message::Nack { ballot, promised });
-        let question = Frame::Paxos(Message::Fetch {
-            from: Slot(1),
-            to: Slot(1),
-        });
+        let question = Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) });
         assert_eq!(peer.link_for(&answer), None);
         assert_eq!(peer.accepted(1, FEATURE_ANSWERS), None);
         peer.dialled(2);
         assert_eq!(peer.link_for(&question), None, "not before its handshake");
-        assert_eq!(
-            peer.link_for(&answer),
-            None,
-            "no answer to a peer that cannot be dialled"
-        );
+        assert_eq!(peer.link_for(&answer), None, "no answer to a peer that cannot be dialled");
         peer.came_up(Time::ZERO, 0);
         assert_eq!((peer.link_for(&answer), peer.link_for(&question)), (Some(1), Some(2)));
         assert_eq!(peer.accepted(3, FEATURE_ANSWERS), Some(1));
@@ -280,10 +258,7 @@ mod tests {
             peer.dial_failed(Time::ZERO, DialFailure::Other, &mut rng);
             longest = longest.max(peer.dial_at().unwrap().since(Time::ZERO));
         }
-        assert!(
-            longest > DIAL_BACKOFF_MAX / 2 && longest <= DIAL_BACKOFF_MAX,
-            "{longest:?}"
-        );
+        assert!(longest > DIAL_BACKOFF_MAX / 2 && longest <= DIAL_BACKOFF_MAX, "{longest:?}");
         for _ in 0..20 {
             peer.dialled(1);
             peer.came_up(Time::from_millis(50), 0);

@@ -77,10 +77,7 @@ impl Security {
         };
         match name {
             Some(name) if name.who == Who::Node(node) => Ok(()),
-            Some(name) => Err(format!(
-                "this is not node {}: the certificate is that of {}",
-                node.0, name.who
-            )),
+            Some(name) => Err(format!("this is not node {}: the certificate is that of {}", node.0, name.who)),
             None => Err(format!("node {} shows no certificate", node.0)),
         }
     }
@@ -97,14 +94,13 @@ impl Security {
             return Ok(());
         };
         match channel {
-            Channel::Plain => Err(
-                "clients need TLS here (--tls-mode require): give --tls-ca, and --tls-cert and --tls-key of a user"
-                    .into(),
-            ),
-            Channel::Tls(Some(name)) if matches!(name.who, Who::Node(_)) => Err(format!(
-                "a client needs the certificate of a user, and this is that of {}",
-                name.who
-            )),
+            Channel::Plain => {
+                Err("clients need TLS here (--tls-mode require): give --tls-ca, and --tls-cert and --tls-key of a user"
+                    .into())
+            }
+            Channel::Tls(Some(name)) if matches!(name.who, Who::Node(_)) => {
+                Err(format!("a client needs the certificate of a user, and this is that of {}", name.who))
+            }
             Channel::Tls(None) if !takes_secrets => {
                 Err("clients need the certificate of a user here: give --tls-cert and --tls-key".into())
             }
@@ -144,9 +140,7 @@ mod tests {
         ] {
             let found = (
                 security.check_node(NodeId(3), &channel).is_ok(),
-                security
-                    .check(&Hello::of_client(String::new(), 0).kind, &channel)
-                    .is_ok(),
+                security.check(&Hello::of_client(String::new(), 0).kind, &channel).is_ok(),
             );
             assert_eq!(found, (as_node, as_client), "{security:?} {channel:?}");
         }

@@ -119,12 +119,9 @@ impl Role {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });
             }
-            (Role::From(from), Frame::Forward { request, heartbeat, .. }) => Input::Forward {
-                from,
-                relay,
-                request,
-                heartbeat,
-            },
+            (Role::From(from), Frame::Forward { request, heartbeat, .. }) => {
+                Input::Forward { from, relay, request, heartbeat }
+            }
             (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
             _ => return None,
         };
@@ -135,13 +132,7 @@ impl Role {
 impl State {
     /// A connection that takes this role now.
     pub fn new(role: Role, now: Time) -> State {
-        State {
-            role,
-            channel: Channel::Plain,
-            since: now,
-            next_ping: now + PING_EVERY,
-            pinged: None,
-        }
+        State { role, channel: Channel::Plain, since: now, next_ping: now + PING_EVERY, pinged: None }
     }
 
     /// What the connection is for.
@@ -166,10 +157,7 @@ impl State {
 
     /// Takes another role, whose deadlines start now.
     pub(super) fn become_role(&mut self, role: Role, now: Time) {
-        *self = State {
-            channel: std::mem::take(&mut self.channel),
-            ..State::new(role, now)
-        };
+        *self = State { channel: std::mem::take(&mut self.channel), ..State::new(role, now) };
     }
 
     /// When [`Connections::on_deadline`](super::Connections::on_deadline) is due.
@@ -222,20 +210,10 @@ mod tests {
         let peer = NodeId(2);
         // role, permitted, refused
         let table: [(Role, &[FrameType], &[FrameType]); 6] = [
-            (
-                Role::Fresh,
-                &[FrameType::Hello],
-                &[FrameType::Request, FrameType::Ping, FrameType::Accept],
-            ),
+            (Role::Fresh, &[FrameType::Hello], &[FrameType::Request, FrameType::Ping, FrameType::Accept]),
             (
                 Role::Client,
-                &[
-                    FrameType::Request,
-                    FrameType::SnapshotAsk,
-                    FrameType::Debug,
-                    FrameType::Ping,
-                    FrameType::Error,
-                ],
+                &[FrameType::Request, FrameType::SnapshotAsk, FrameType::Debug, FrameType::Ping, FrameType::Error],
                 &[
                     FrameType::Hello,
                     FrameType::Accept,
@@ -248,30 +226,11 @@ mod tests {
             ),
             (
                 Role::From(peer),
-                &[
-                    FrameType::Accept,
-                    FrameType::Forward,
-                    FrameType::Roster,
-                    FrameType::Ping,
-                    FrameType::Debug,
-                ],
-                &[
-                    FrameType::Hello,
-                    FrameType::Request,
-                    FrameType::Reply,
-                    FrameType::DebugReply,
-                ],
+                &[FrameType::Accept, FrameType::Forward, FrameType::Roster, FrameType::Ping, FrameType::Debug],
+                &[FrameType::Hello, FrameType::Request, FrameType::Reply, FrameType::DebugReply],
             ),
-            (
-                Role::Dialling(peer),
-                &[],
-                &[FrameType::Hello, FrameType::Error, FrameType::Ping],
-            ),
-            (
-                Role::Greeting(peer),
-                &[FrameType::Hello, FrameType::Error],
-                &[FrameType::Accept, FrameType::Pong],
-            ),
+            (Role::Dialling(peer), &[], &[FrameType::Hello, FrameType::Error, FrameType::Ping]),
+            (Role::Greeting(peer), &[FrameType::Hello, FrameType::Error], &[FrameType::Accept, FrameType::Pong]),
             (
                 Role::To(peer),
                 &[
@@ -281,13 +240,7 @@ mod tests {
                     FrameType::HeartbeatAck,
                     FrameType::DebugReply,
                 ],
-                &[
-                    FrameType::Accept,
-                    FrameType::Hello,
-                    FrameType::Promise,
-                    FrameType::Heartbeat,
-                    FrameType::Debug,
-                ],
+                &[FrameType::Accept, FrameType::Hello, FrameType::Promise, FrameType::Heartbeat, FrameType::Debug],
             ),
         ];
         for (role, permitted, refused) in table {

@@ -19,17 +19,13 @@ fn node(id: u16, change: impl FnOnce(&mut Settings)) -> Node {
     settings.cluster_name = "test".into();
     change(&mut settings);
     let peers = nodes.into_iter().filter(|node| node.0 != id);
-    Node {
-        machine: Machine::new(settings),
-        connections: Connections::new(peers, 2, NOW, u64::from(id)),
-    }
+    Node { machine: Machine::new(settings), connections: Connections::new(peers, 2, NOW, u64::from(id)) }
 }
 
 impl Node {
     fn receive(&mut self, (id, state): (ConnectionId, &mut State), hello: Hello) -> Vec<Action> {
         let mut actions = Vec::new();
-        self.connections
-            .on_hello(NOW, (id, state), (hello, false), self.machine.identity(), &mut actions);
+        self.connections.on_hello(NOW, (id, state), (hello, false), self.machine.identity(), &mut actions);
         actions
     }
 
@@ -67,10 +63,7 @@ fn a_client_is_answered_with_hello_and_is_no_longer_fresh() {
     let mut node = node(1, |_| {});
     for name in ["", "test"] {
         let (state, actions) = node.accept(ID, client(name));
-        assert!(
-            matches!(&actions[..], [Action::Write(ID, Frame::Hello(_))]),
-            "{actions:?}"
-        );
+        assert!(matches!(&actions[..], [Action::Write(ID, Frame::Hello(_))]), "{actions:?}");
         assert_eq!((state.role(), node.connections.fresh().len()), (Role::Client, 0));
         assert!(node.connections.closed(NOW, ID, state, DialFailure::Other).is_none());
     }
@@ -96,18 +89,11 @@ fn a_client_is_refused_for_another_cluster_at_the_limit_and_during_shutdown() {
 #[test]
 fn a_client_is_refused_for_another_cluster_by_name_and_by_id() {
     let node = node(1, |_| {});
-    let own = |cluster_id| Hello {
-        cluster_id,
-        ..node.machine.identity().hello_to(None)
-    };
+    let own = |cluster_id| Hello { cluster_id, ..node.machine.identity().hello_to(None) };
     // name and id that the client sends, id of the node, whether it is the same cluster
-    for (name, id, own_id, is_same) in [
-        ("", 0, 7, true),
-        ("test", 7, 7, true),
-        ("test", 7, 0, true),
-        ("other", 7, 7, false),
-        ("test", 8, 7, false),
-    ] {
+    for (name, id, own_id, is_same) in
+        [("", 0, 7, true), ("test", 7, 7, true), ("test", 7, 0, true), ("other", 7, 7, false), ("test", 8, 7, false)]
+    {
         let client = Hello::of_client(name.into(), id);
         let checked = node.connections.check_client(&client, &own(own_id));
         assert_eq!(checked.is_ok(), is_same, "{name:?} {id} {own_id}: {checked:?}");
@@ -121,17 +107,7 @@ fn two_nodes_greet_each_other_and_the_dialler_may_send() {
     assert_eq!(dialled.role(), Role::Greeting(NodeId(2)));
     let (accepted, mut actions) = two.accept(5, hello);
     assert_eq!(accepted.role(), Role::From(NodeId(1)));
-    assert!(
-        matches!(
-            &actions[1],
-            Action::Deliver(Input::Hello {
-                from: NodeId(1),
-                dialled: true,
-                ..
-            })
-        ),
-        "{actions:?}"
-    );
+    assert!(matches!(&actions[1], Action::Deliver(Input::Hello { from: NodeId(1), dialled: true, .. })), "{actions:?}");
     let Action::Write(5, Frame::Hello(reply)) = actions.remove(0) else {
         panic!("{actions:?}");
     };
@@ -140,11 +116,7 @@ fn two_nodes_greet_each_other_and_the_dialler_may_send() {
         matches!(
             &actions[..],
             [
-                Action::Deliver(Input::Hello {
-                    from: NodeId(2),
-                    dialled: false,
-                    ..
-                }),
+                Action::Deliver(Input::Hello { from: NodeId(2), dialled: false, .. }),
                 Action::Deliver(Input::LinkUp { peer: NodeId(2) })
             ]
         ),
@@ -163,17 +135,8 @@ fn an_error_after_the_hello_keeps_the_link_down_and_its_report_counts() {
     let (mut state, _) = one.dial(ID, 2);
     let reply = two.machine.identity().hello_to(Some(NodeId(1)));
     let mut actions = Vec::new();
-    one.connections.on_hello(
-        NOW,
-        (ID, &mut state),
-        (reply, true),
-        one.machine.identity(),
-        &mut actions,
-    );
-    assert!(
-        matches!(&actions[..], [Action::Deliver(Input::Hello { .. })]),
-        "{actions:?}"
-    );
+    one.connections.on_hello(NOW, (ID, &mut state), (reply, true), one.machine.identity(), &mut actions);
+    assert!(matches!(&actions[..], [Action::Deliver(Input::Hello { .. })]), "{actions:?}");
     assert_eq!(state.role(), Role::Greeting(NodeId(2)));
     assert!(!one.connections.peers()[&NodeId(2)].is_up());
 }
@@ -195,10 +158,7 @@ fn a_node_of_another_cluster_is_refused_on_both_sides_and_reported_where_it_was_
     let mut two = node(2, |settings| settings.cluster_name = "other".into());
     let (mut dialled, hello) = one.dial(ID, 2);
     let (_, actions) = two.accept(5, hello);
-    assert_eq!(
-        (refusal(&actions), actions.len()),
-        ((5, ErrorCode::WrongCluster, true), 1)
-    );
+    assert_eq!((refusal(&actions), actions.len()), ((5, ErrorCode::WrongCluster, true), 1));
     let actions = one.receive((ID, &mut dialled), two.machine.identity().hello_to(Some(NodeId(1))));
     assert_eq!(refusal(&actions), (ID, ErrorCode::WrongCluster, false));
     let is_reported = matches!(&actions[1], Action::Deliver(Input::Hello { dialled: false, .. }));
@@ -209,10 +169,7 @@ fn a_node_of_another_cluster_is_refused_on_both_sides_and_reported_where_it_was_
 fn only_the_dialled_peer_may_answer_a_dial() {
     let (mut one, three) = (node(1, |_| {}), node(3, |_| {}));
     for (reply, code) in [
-        (
-            three.machine.identity().hello_to(Some(NodeId(1))),
-            ErrorCode::UnknownNode,
-        ),
+        (three.machine.identity().hello_to(Some(NodeId(1))), ErrorCode::UnknownNode),
         (client("test"), ErrorCode::NotAllowed),
     ] {
         let (mut state, _) = one.dial(ID, 2);
@@ -241,23 +198,16 @@ fn missed_deadlines_refuse_close_and_ping() {
     let after = |ms| NOW + Duration::from_millis(ms);
     let mut fresh = node.connections.accepted(NOW, ID);
     let due = |node: &mut Node, state: &mut State, ms| {
-        node.connections
-            .on_deadline(after(ms), (ID, state), NOW, node.machine.identity())
+        node.connections.on_deadline(after(ms), (ID, state), NOW, node.machine.identity())
     };
     assert!(due(&mut node, &mut fresh, 4_999).is_none());
     let refused = due(&mut node, &mut fresh, 5_000).expect("no HELLO");
     assert_eq!(refusal(&[refused]), (ID, ErrorCode::TooSlow, true));
     let (mut dialled, _) = node.dial(ID, 2);
-    assert!(matches!(
-        due(&mut node, &mut dialled, 2_000),
-        Some(Action::Close(ID, _))
-    ));
+    assert!(matches!(due(&mut node, &mut dialled, 2_000), Some(Action::Close(ID, _))));
     dialled.become_role(Role::To(NodeId(2)), NOW);
     let ping = due(&mut node, &mut dialled, 1_000);
     assert!(matches!(ping, Some(Action::Write(ID, Frame::Ping { .. }))), "{ping:?}");
     assert!(due(&mut node, &mut dialled, 2_000).is_none(), "one ping at a time");
-    assert!(matches!(
-        due(&mut node, &mut dialled, 4_000),
-        Some(Action::Close(ID, _))
-    ));
+    assert!(matches!(due(&mut node, &mut dialled, 4_000), Some(Action::Close(ID, _))));
 }

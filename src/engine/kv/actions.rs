@@ -123,10 +123,7 @@ impl Store {
 
     fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>, absent_by: Option<LogTime>) -> Result<bool, Refusal> {
         let key = condition.key.as_ref();
-        let current = || {
-            self.get(key)
-                .filter(|stored| absent_by.is_none_or(|now| !self.is_due(stored, now)))
-        };
+        let current = || self.get(key).filter(|stored| absent_by.is_none_or(|now| !self.is_due(stored, now)));
         let string = || match current() {
             Some(stored) if stored.collection().is_some() => Err(Refusal::WrongType),
             stored => Ok(stored.map(Stored::value)),
@@ -152,9 +149,7 @@ impl<'a> Run<'_, 'a> {
         let is_blind = matches!(action, Action::Put { .. } | Action::Del { .. } | Action::Expire { .. });
         !is_blind
             && action.lease().is_none()
-            && self
-                .current(action.key().as_ref())
-                .is_some_and(|current| current.collection.is_some())
+            && self.current(action.key().as_ref()).is_some_and(|current| current.collection.is_some())
     }
 
     fn action<B: AsRef<[u8]>>(&mut self, action: &'a Action<B>) -> Result<ActionAnswer, ActionError> {
@@ -189,17 +184,11 @@ impl<'a> Run<'_, 'a> {
             }
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
             Action::Grant { ttl_ms, .. } => {
-                let granted = self
-                    .changes
-                    .leases
-                    .grant(self.store.leases(), key, *ttl_ms, self.clock.log_time);
+                let granted = self.changes.leases.grant(self.store.leases(), key, *ttl_ms, self.clock.log_time);
                 granted.map(|()| ActionAnswer::Done)
             }
             Action::KeepAlive { .. } => {
-                let ttl_ms = self
-                    .changes
-                    .leases
-                    .keep_alive(self.store.leases(), key, self.clock.log_time)?;
+                let ttl_ms = self.changes.leases.keep_alive(self.store.leases(), key, self.clock.log_time)?;
                 Ok(ActionAnswer::Number(ttl_ms.cast_signed()))
             }
             Action::Revoke { .. } => self.revoke(key),
@@ -344,14 +333,7 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, collection: Option<Collection>, expiry: Option<Expiry>) {
-        let new = |is_new| {
-            Some(NewValue {
-                value,
-                collection,
-                expiry,
-                is_new,
-            })
-        };
+        let new = |is_new| Some(NewValue { value, collection, expiry, is_new });
         match self.changes.keys.entry(Cow::Borrowed(key)) {
             Entry::Vacant(unchanged) => {
                 unchanged.insert(new(false));
@@ -417,11 +399,7 @@ mod tests {
     }
 
     fn set(key: &str, value: &str, ttl: Ttl) -> Action {
-        Action::Put {
-            key: bytes(key),
-            value: bytes(value),
-            ttl,
-        }
+        Action::Put { key: bytes(key), value: bytes(value), ttl }
     }
 
     fn get(key: &str) -> Action {
@@ -441,25 +419,15 @@ mod tests {
     }
 
     fn append(key: &str, suffix: &str) -> Action {
-        Action::Append {
-            key: bytes(key),
-            suffix: bytes(suffix),
-        }
+        Action::Append { key: bytes(key), suffix: bytes(suffix) }
     }
 
     fn set_range(key: &str, offset: u32, part: &str) -> Action {
-        Action::SetRange {
-            key: bytes(key),
-            offset,
-            part: bytes(part),
-        }
+        Action::SetRange { key: bytes(key), offset, part: bytes(part) }
     }
 
     fn add_decimal(key: &str, by: &str) -> Action {
-        Action::AddDecimal {
-            key: bytes(key),
-            by: bytes(by),
-        }
+        Action::AddDecimal { key: bytes(key), by: bytes(by) }
     }
 
     fn found(value: &str, created: u64, version: u64, ttl_ms: Option<u64>) -> ActionAnswer {
@@ -479,11 +447,7 @@ mod tests {
             then: Vec<Action>,
             otherwise: Vec<Action>,
         ) -> (bool, Vec<ActionAnswer>) {
-            let done = self.write(Op::Txn(Box::new(Txn {
-                conditions,
-                then,
-                otherwise,
-            })));
+            let done = self.write(Op::Txn(Box::new(Txn { conditions, then, otherwise })));
             match done.answer {
                 Answer::Txn(answer) => (answer.held, answer.answers),
                 other => panic!("{other:?}"),
@@ -552,11 +516,7 @@ mod tests {
         ];
         for (conditions, held) in table {
             let answer = log.txn(conditions.clone(), vec![get("x")], vec![get("k")]);
-            let expected = if held {
-                ActionAnswer::Absent
-            } else {
-                found("v", 1, 1, None)
-            };
+            let expected = if held { ActionAnswer::Absent } else { found("v", 1, 1, None) };
             assert_eq!(answer, (held, vec![expected]), "{conditions:?}");
         }
     }
@@ -616,27 +576,16 @@ mod tests {
         let answers = log.run(vec![get("a"), get("a"), get("a"), get("none")]);
         let is_found = |answer: &ActionAnswer| matches!(answer, ActionAnswer::Found { .. });
         assert!(is_found(&answers[0]));
-        let sizes: usize = answers
-            .iter()
-            .filter_map(ActionAnswer::carried)
-            .map(|value| value.value.len())
-            .sum();
+        let sizes: usize = answers.iter().filter_map(ActionAnswer::carried).map(|value| value.value.len()).sum();
         assert!(sizes <= ANSWER_BYTES_MAX);
-        assert_eq!(
-            answers[2..],
-            [ActionAnswer::Failed(ActionError::TooLarge), ActionAnswer::Absent]
-        );
+        assert_eq!(answers[2..], [ActionAnswer::Failed(ActionError::TooLarge), ActionAnswer::Absent]);
     }
 
     #[test]
     fn each_write_says_what_becomes_of_the_time_to_live() {
         // write, remaining time to live of `k`, which had 1000 ms
-        let cas = Op::Cas {
-            key: bytes("k"),
-            expect: Expect::Value(bytes("1")),
-            value: bytes("2"),
-            want_previous: false,
-        };
+        let cas =
+            Op::Cas { key: bytes("k"), expect: Expect::Value(bytes("1")), value: bytes("2"), want_previous: false };
         let one = |action| Op::Txn(Box::new(Txn::of(action)));
         let table = [
             (put("k", "2"), None),
@@ -669,10 +618,7 @@ mod tests {
         for action in [expire("k", Ttl::At(UNIX_MS)), set("k", "2", Ttl::At(1))] {
             let mut log = ClientLog::new();
             log.write(put("k", "1"));
-            assert_eq!(
-                log.run(vec![action, get("k")]),
-                [ActionAnswer::Done, ActionAnswer::Absent]
-            );
+            assert_eq!(log.run(vec![action, get("k")]), [ActionAnswer::Done, ActionAnswer::Absent]);
             assert_eq!((log.state.keys(), log.state.revision()), (0, 2));
         }
         let mut log = ClientLog::new();
@@ -696,15 +642,8 @@ mod tests {
         assert_eq!((log.state.keys(), log.state.revision()), (2, 3));
         log.now.0 += 1_000;
         log.write(put("c", "2"));
-        assert_eq!(
-            log.state.get(b"c"),
-            Some(versioned("2", 5, 5)),
-            "it was removed before the write"
-        );
-        assert_eq!(
-            (log.state.keys(), log.state.expiring_keys(), log.state.next_expiry()),
-            (2, 0, None)
-        );
+        assert_eq!(log.state.get(b"c"), Some(versioned("2", 5, 5)), "it was removed before the write");
+        assert_eq!((log.state.keys(), log.state.expiring_keys(), log.state.next_expiry()), (2, 0, None));
     }
 
     #[test]

@@ -100,10 +100,7 @@ impl Recorded {
 impl Changes {
     /// Begins after this revision.
     pub(super) fn begin_after(&mut self, revision: u64) {
-        *self = Changes {
-            complete_after: revision,
-            ..Changes::default()
-        };
+        *self = Changes { complete_after: revision, ..Changes::default() };
     }
 
     /// The revision after which all changes are here.
@@ -220,9 +217,7 @@ mod tests {
     use super::*;
 
     fn revisions(changes: &Changes, revision: u64) -> Option<Vec<u64>> {
-        changes
-            .after(revision)
-            .map(|after| after.map(Recorded::revision).collect())
+        changes.after(revision).map(|after| after.map(Recorded::revision).collect())
     }
 
     fn key(byte: u8, length: usize) -> Key {
@@ -268,10 +263,7 @@ mod tests {
             changes.push(2 * revision, key(b'c', 1), Some(b"a sum"));
             changes.push(2 * revision + 1, key(b'd', 1), Some(&entry[30..40]));
         }
-        let kept: Vec<&Recorded> = changes
-            .after(changes.complete_after())
-            .expect("they are there")
-            .collect();
+        let kept: Vec<&Recorded> = changes.after(changes.complete_after()).expect("they are there").collect();
         assert_eq!(kept.len(), 4 * 31, "whole revisions, and no entry beyond the bound");
         assert_eq!(kept[0].value().map(|value| value[..].to_vec()), Some(vec![70; 10]));
         assert_eq!(kept[2].value().map(|value| &value[..]), Some(&b"a sum"[..]));

@@ -63,10 +63,7 @@ pub struct Clients {
 impl Clients {
     /// An empty table that hashes ids with `seed`.
     pub(super) fn seeded(seed: u64) -> Clients {
-        Clients {
-            records: Records::seeded(seed),
-            ..Clients::default()
-        }
+        Clients { records: Records::seeded(seed), ..Clients::default() }
     }
 
     /// Number of clients.
@@ -96,11 +93,10 @@ impl Clients {
 
     /// Prefetches the clients of `commands` in parallel. Changes nothing.
     pub(super) fn prefetch<B>(&self, commands: &[Command<B>]) {
-        self.records
-            .prefetch(commands.iter().filter_map(|command| match &command.writer {
-                Writer::Client { id, .. } => Some(id),
-                Writer::Session(_) => None,
-            }));
+        self.records.prefetch(commands.iter().filter_map(|command| match &command.writer {
+            Writer::Client { id, .. } => Some(id),
+            Writer::Session(_) => None,
+        }));
     }
 
     /// Decides whether a write of client `id`, which may run until `until`, is new, a repeat, or refused. The order of the
@@ -170,11 +166,7 @@ impl Clients {
     }
 
     fn insert(&mut self, id: u128, until: LogTime, slot: Slot) {
-        let client = Client {
-            changed_in: slot,
-            until,
-            replies: Replies::new(1, 0),
-        };
+        let client = Client { changed_in: slot, until, replies: Replies::new(1, 0) };
         self.records.insert(id, client);
         self.by_end.insert((group(until), id));
     }
@@ -220,11 +212,7 @@ impl Clients {
 
     /// Loads a client from a snapshot of `slot`, without its replies.
     pub(super) fn load(&mut self, head: &ClientHead, slot: Slot) {
-        let client = Client {
-            changed_in: slot,
-            until: head.until,
-            replies: Replies::new(head.low, head.replies),
-        };
+        let client = Client { changed_in: slot, until: head.until, replies: Replies::new(head.low, head.replies) };
         self.records.insert(head.id, client);
         self.by_end.insert((group(head.until), head.id));
     }
@@ -277,11 +265,7 @@ impl Client {
             && let Some(kept) = self.replies.find(number)
         {
             let is_same = kept.mark == Mark::ValidUntil(until);
-            return Some(if is_same {
-                Ok(kept.done.clone())
-            } else {
-                Err(Refusal::NumberReused)
-            });
+            return Some(if is_same { Ok(kept.done.clone()) } else { Err(Refusal::NumberReused) });
         }
         if number < self.replies.low() {
             return Some(Err(Refusal::NumberForgotten));
@@ -291,12 +275,7 @@ impl Client {
     }
 
     fn client_head(&self, id: u128) -> ClientHead {
-        ClientHead {
-            id,
-            until: self.until,
-            low: self.replies.low(),
-            replies: self.replies.len(),
-        }
+        ClientHead { id, until: self.until, low: self.replies.low(), replies: self.replies.len() }
     }
 }
 
@@ -332,15 +311,7 @@ mod tests {
 
     /// A write of client `id`, which may run until `until`. The client awaits no other reply.
     fn write(id: u128, number: u64, until: u64, op: Op) -> Command {
-        Command {
-            writer: Writer::Client {
-                id,
-                valid_until: LogTime(until),
-            },
-            number,
-            low: number,
-            op,
-        }
+        Command { writer: Writer::Client { id, valid_until: LogTime(until) }, number, low: number, op }
     }
 
     fn log() -> ClientLog {
@@ -371,11 +342,9 @@ mod tests {
     #[test]
     fn a_write_whose_time_has_passed_never_runs() {
         // time of arrival after the deadline, refusal
-        for (late, refusal) in [
-            (1, Refusal::TooLate),
-            (GRACE_MS, Refusal::TooLate),
-            (GRACE_MS + 1, Refusal::NumberForgotten),
-        ] {
+        for (late, refusal) in
+            [(1, Refusal::TooLate), (GRACE_MS, Refusal::TooLate), (GRACE_MS + 1, Refusal::NumberForgotten)]
+        {
             let mut log = log();
             let command = write(1, 1, NOW, put("k", "a"));
             log.now.0 += late;
@@ -420,10 +389,7 @@ mod tests {
         }
         let bytes = log.state.clients().bytes();
         log.now.0 += 200;
-        assert_eq!(
-            one(&mut log, &write(1, 4, NOW + 100, put("k", "b"))),
-            refused(Refusal::TooLate)
-        );
+        assert_eq!(one(&mut log, &write(1, 4, NOW + 100, put("k", "b"))), refused(Refusal::TooLate));
         assert_eq!((bytes > 0, log.state.clients().bytes()), (true, 0));
     }
 
@@ -431,9 +397,8 @@ mod tests {
     #[ignore = "part of `make test-slow`"]
     fn a_full_table_refuses_new_clients_and_evicts_nobody() {
         let mut log = log();
-        let commands: Vec<Command> = (1..=CLIENTS_MAX as u128)
-            .map(|id| write(id, 1, NOW + 100, put("k", "a")))
-            .collect();
+        let commands: Vec<Command> =
+            (1..=CLIENTS_MAX as u128).map(|id| write(id, 1, NOW + 100, put("k", "a"))).collect();
         log.entry(&commands);
         assert_eq!(log.state.clients().len(), CLIENTS_MAX);
         let new = write(u128::MAX, 1, NOW + 100, put("k", "b"));

@@ -41,10 +41,7 @@ impl Eq for Collection {}
 impl Collection {
     /// A collection without elements.
     pub(super) fn new(kind: u8) -> Collection {
-        Collection {
-            kind,
-            ..Collection::default()
-        }
+        Collection { kind, ..Collection::default() }
     }
 
     /// The tag that it was created with.

@@ -35,12 +35,7 @@ struct Slice<'g> {
 
 impl MapCut {
     pub(super) fn new(revision: u64) -> MapCut {
-        MapCut {
-            revision,
-            passed: None,
-            kept: BTreeMap::new(),
-            open: None,
-        }
+        MapCut { revision, passed: None, kept: BTreeMap::new(), open: None }
     }
 
     /// Whether the snapshot contains this version of a key, and has not read it yet.

@@ -27,9 +27,7 @@ pub fn add(one: &[u8], other: &[u8]) -> Result<String, ActionError> {
 
 /// A number such as `-12.5` or `3e-2`, in units of the last digit after the point.
 fn parse(text: &[u8]) -> Option<i128> {
-    let text = std::str::from_utf8(text)
-        .ok()
-        .filter(|text| text.len() <= TEXT_BYTES_MAX)?;
+    let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_BYTES_MAX)?;
     let (is_negative, text) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -95,21 +93,9 @@ mod tests {
     #[test]
     fn other_text_is_no_number() {
         let long = "1".repeat(21);
-        for text in [
-            "",
-            ".",
-            "-",
-            "x",
-            "1,5",
-            " 1",
-            "1 ",
-            "1e",
-            "1e99999999999",
-            "nan",
-            "inf",
-            "0.000000000000000001",
-            &long,
-        ] {
+        for text in
+            ["", ".", "-", "x", "1,5", " 1", "1 ", "1e", "1e99999999999", "nan", "inf", "0.000000000000000001", &long]
+        {
             assert_eq!(add(text.as_bytes(), b"0"), Err(ActionError::NotADecimal), "{text:?}");
         }
         assert_eq!(add(b"0", b"\xff"), Err(ActionError::NotADecimal));

@@ -171,15 +171,9 @@ impl Digest {
         self.word(match &done.answer {
             Answer::Opened { .. } => 10,
             Answer::Closed => 11,
-            Answer::Written {
-                previous: Previous::NotAsked,
-            } => 12,
-            Answer::Written {
-                previous: Previous::Absent,
-            } => 13,
-            Answer::Written {
-                previous: Previous::Was(_),
-            } => 14,
+            Answer::Written { previous: Previous::NotAsked } => 12,
+            Answer::Written { previous: Previous::Absent } => 13,
+            Answer::Written { previous: Previous::Was(_) } => 14,
             Answer::Exists { .. } => 15,
             Answer::NotFound => 16,
             Answer::CasFailed { current: None } => 17,
@@ -323,12 +317,7 @@ impl Digest {
         match op {
             Op::Open => self.word(1),
             Op::Close => self.word(2),
-            Op::Put {
-                key,
-                value,
-                if_absent,
-                want_previous,
-            } => {
+            Op::Put { key, value, if_absent, want_previous } => {
                 self.word(3 | u64::from(*if_absent) << 8 | u64::from(*want_previous) << 9);
                 self.bytes(key.as_ref());
                 self.bytes(value.as_ref());
@@ -337,12 +326,7 @@ impl Digest {
                 self.word(4 | u64::from(*want_previous) << 9);
                 self.bytes(key.as_ref());
             }
-            Op::Cas {
-                key,
-                expect,
-                value,
-                want_previous,
-            } => {
+            Op::Cas { key, expect, value, want_previous } => {
                 self.word(5 | u64::from(*want_previous) << 9);
                 self.bytes(key.as_ref());
                 match expect {

@@ -165,10 +165,7 @@ impl Draft {
 
 impl<'a> From<&'a Collection> for Value<'a> {
     fn from(collection: &'a Collection) -> Value<'a> {
-        Value::Collection {
-            kind: collection.kind(),
-            elements: collection.elements(),
-        }
+        Value::Collection { kind: collection.kind(), elements: collection.elements() }
     }
 }
 

@@ -193,10 +193,7 @@ impl Expiries {
             Some((*bound, chunk.is_empty()))
         });
         let Some((bound, is_empty)) = found else {
-            panic!(
-                "expire-in-order: a key that expires at {} is not listed",
-                expiry.time().0
-            );
+            panic!("expire-in-order: a key that expires at {} is not listed", expiry.time().0);
         };
         self.len -= 1;
         if is_empty {
@@ -255,12 +252,7 @@ mod tests {
     #[test]
     fn keys_expire_by_time_then_version_then_action() {
         let mut expiries = Expiries::default();
-        for (expiry, version, place) in [
-            (at(20, 0), 1, 0),
-            (at(10, 1), 2, 1),
-            (at(10, 0), 2, 2),
-            (at(10, 0), 1, 3),
-        ] {
+        for (expiry, version, place) in [(at(20, 0), 1, 0), (at(10, 1), 2, 1), (at(10, 0), 2, 2), (at(10, 0), 1, 3)] {
             expiries.set(expiry, version, place);
         }
         assert_eq!((expiries.len(), expiries.first_time()), (4, Some(LogTime(10))));

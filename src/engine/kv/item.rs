@@ -247,10 +247,7 @@ pub struct Mismatch {
 impl Item {
     /// Whether it is a lease or a part of the map, which a restore keeps.
     pub fn is_data(&self) -> bool {
-        matches!(
-            self,
-            Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. }
-        )
+        matches!(self, Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. })
     }
 
     /// Borrows the item.
@@ -259,23 +256,13 @@ impl Item {
             Item::Configuration(configuration) => ItemRef::Configuration(configuration),
             Item::Session(head) => ItemRef::Session(*head),
             Item::Client(head) => ItemRef::Client(*head),
-            Item::Reply {
-                number,
-                valid_until,
-                done,
-            } => ItemRef::Reply {
-                number: *number,
-                valid_until: *valid_until,
-                done,
-            },
+            Item::Reply { number, valid_until, done } => {
+                ItemRef::Reply { number: *number, valid_until: *valid_until, done }
+            }
             Item::Lease { id, head } => ItemRef::Lease { id, head: *head },
             Item::Collection { key, head } => ItemRef::Collection { key, head: *head },
             Item::Element { subkey, value } => ItemRef::Element { subkey, value },
-            Item::Key { key, value, expiry } => ItemRef::Key {
-                key,
-                value: value.view(),
-                expiry: *expiry,
-            },
+            Item::Key { key, value, expiry } => ItemRef::Key { key, value: value.view(), expiry: *expiry },
         }
     }
 }
@@ -287,26 +274,11 @@ impl ItemRef<'_> {
             ItemRef::Configuration(configuration) => Item::Configuration(Arc::new(configuration.clone())),
             ItemRef::Session(head) => Item::Session(head),
             ItemRef::Client(head) => Item::Client(head),
-            ItemRef::Reply {
-                number,
-                valid_until,
-                done,
-            } => Item::Reply {
-                number,
-                valid_until,
-                done: done.clone(),
-            },
+            ItemRef::Reply { number, valid_until, done } => Item::Reply { number, valid_until, done: done.clone() },
             ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },
-            ItemRef::Element { subkey, value } => Item::Element {
-                subkey: subkey.into(),
-                value: value.into(),
-            },
-            ItemRef::Key { key, value, expiry } => Item::Key {
-                key: key.into(),
-                value: value.to_versioned(),
-                expiry,
-            },
+            ItemRef::Element { subkey, value } => Item::Element { subkey: subkey.into(), value: value.into() },
+            ItemRef::Key { key, value, expiry } => Item::Key { key: key.into(), value: value.to_versioned(), expiry },
         }
     }
 }

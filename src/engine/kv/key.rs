@@ -111,13 +111,9 @@ impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Key) -> Ordering {
         match (&self.0, &other.0) {
-            (
-                Repr::Short { length, bytes },
-                Repr::Short {
-                    length: n,
-                    bytes: others,
-                },
-            ) => words(bytes, *length).cmp(&words(others, *n)),
+            (Repr::Short { length, bytes }, Repr::Short { length: n, bytes: others }) => {
+                words(bytes, *length).cmp(&words(others, *n))
+            }
             _ => (**self).cmp(&**other),
         }
     }
@@ -127,15 +123,9 @@ impl Ord for Key {
 /// end, the shorter comes first.
 #[inline]
 fn words(bytes: &[u8; SHORT_BYTES_MAX], length: u8) -> (u128, u64) {
-    let (head, tail) = bytes
-        .first_chunk()
-        .zip(bytes.last_chunk())
-        .expect("a short key has more than sixteen bytes");
+    let (head, tail) = bytes.first_chunk().zip(bytes.last_chunk()).expect("a short key has more than sixteen bytes");
     // The shift drops the two bytes that the head has, too.
-    (
-        u128::from_be_bytes(*head),
-        u64::from_be_bytes(*tail) << 16 | u64::from(length),
-    )
+    (u128::from_be_bytes(*head), u64::from_be_bytes(*tail) << 16 | u64::from(length))
 }
 
 #[cfg(test)]
@@ -155,13 +145,7 @@ mod tests {
             assert_eq!(hasher.hash_one(Key::from(&a[..])), hasher.hash_one(&a[..]));
             for b in &keys {
                 assert_eq!(Sought::new(a).is_below(&b[..].into()), a < b);
-                assert_eq!(
-                    Key::from(&a[..]).cmp(&Key::from(&b[..])),
-                    a.cmp(b),
-                    "{} {}",
-                    a.len(),
-                    b.len()
-                );
+                assert_eq!(Key::from(&a[..]).cmp(&Key::from(&b[..])), a.cmp(b), "{} {}", a.len(), b.len());
             }
         }
     }

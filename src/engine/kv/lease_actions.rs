@@ -45,13 +45,7 @@ impl<'a> LeaseDrafts<'a> {
 
     fn add(&mut self, id: &'a [u8], head: LeaseHead, size: Size) {
         self.numbers.insert(id, head.number);
-        let draft = LeaseDraft {
-            id,
-            head,
-            size,
-            attached: Vec::new(),
-            is_revoked: false,
-        };
+        let draft = LeaseDraft { id, head, size, attached: Vec::new(), is_revoked: false };
         self.drafts.insert(head.number, draft);
     }
 

@@ -72,9 +72,7 @@ fn keys_of(log: &Programs, lease: &'static str) -> Vec<Bytes> {
 fn changes(log: &Programs, revision: u64) -> Vec<(u64, bool)> {
     let changes = log.state.changes_after(revision).unwrap();
     let changes = changes.filter(|change| change.key().len() == 1);
-    changes
-        .map(|change| (change.revision(), change.has_expired()))
-        .collect()
+    changes.map(|change| (change.revision(), change.has_expired())).collect()
 }
 
 #[test]
@@ -92,10 +90,7 @@ fn a_keep_alive_that_races_with_expiry_keeps_all_keys_or_none() {
             let expected = if is_kept { vec![] } else { vec![(revision, true); 2] };
             assert_eq!(changes(&log, 1), expected);
             pass(&mut log, 99);
-            assert_eq!(
-                ["a", "b"].map(|key| log.state.get(key.as_bytes()).is_some()),
-                [is_kept; 2]
-            );
+            assert_eq!(["a", "b"].map(|key| log.state.get(key.as_bytes()).is_some()), [is_kept; 2]);
             pass(&mut log, 1);
             assert_eq!(["a", "b"].map(|key| log.state.get(key.as_bytes())), [None, None]);
         }
@@ -109,11 +104,7 @@ fn a_due_lease_is_absent_before_it_is_removed_and_a_command_on_one_key_removes_a
     add_backlog(&mut log, 99);
     pass(&mut log, 100);
     assert_eq!((log.state.leases(), log.state.get(b"b")), (1, None));
-    for query in [
-        LeaseQuery::Range(Range::default()),
-        LeaseQuery::keys("l"),
-        LeaseQuery::OfKeys(vec!["a".into()]),
-    ] {
+    for query in [LeaseQuery::Range(Range::default()), LeaseQuery::keys("l"), LeaseQuery::OfKeys(vec!["a".into()])] {
         assert_eq!(entries(&log, query), []);
     }
     let revision = log.write(put("a", "new")).revision;
@@ -125,13 +116,7 @@ fn a_due_lease_is_absent_before_it_is_removed_and_a_command_on_one_key_removes_a
 #[test]
 fn only_changes_of_keys_take_a_revision() {
     let mut log = Programs::new();
-    let actions = [
-        grant("l", 100),
-        grant("l", 5),
-        grant("m", 5),
-        Action::revoke("m"),
-        Action::attach("a", "l"),
-    ];
+    let actions = [grant("l", 100), grant("l", 5), grant("m", 5), Action::revoke("m"), Action::attach("a", "l")];
     let exists = Failed(ActionError::LeaseExists);
     assert_eq!(run(&mut log, actions), [Done, exists, Done, Number(0), Absent]);
     assert_eq!(run(&mut log, [attached("a", "m")]), [Failed(ActionError::NoLease)]);
@@ -159,14 +144,7 @@ fn a_write_that_keeps_the_ttl_keeps_the_lease() {
         (&|log| drop(log.write(put("a", "2"))), &["b"]),
         (&put_until(Deadline::Keep), &["a", "b"]),
         (&put_until(Deadline::Never), &["b"]),
-        (
-            &effect(Effect::Write {
-                key,
-                offset: 1,
-                part: value,
-            }),
-            &["a", "b"],
-        ),
+        (&effect(Effect::Write { key, offset: 1, part: value }), &["a", "b"]),
         (&effect(Effect::SetDeadline { key, deadline }), &["b"]),
         (&effect(Effect::Copy { from: key, to: b"c" }), &["a", "b"]),
         (&effect(Effect::Create { key, kind: 1 }), &["b"]),
@@ -195,20 +173,14 @@ fn actions_see_the_revoke_before_them_and_an_id_can_be_granted_again() {
         attached("a", "l"),
     ];
     let gone = Failed(ActionError::NoLease);
-    assert_eq!(
-        run(&mut log, actions),
-        [Done, Done, Number(2), Absent, gone, Done, Done]
-    );
+    assert_eq!(run(&mut log, actions), [Done, Done, Number(2), Absent, gone, Done, Done]);
     assert_eq!(log.state.get(b"a").unwrap().created, 2);
     let leases = entries(&log, LeaseQuery::Range(Range::default()));
     assert_eq!(leases, [LeaseInfo::new("l".into(), 7, 7, 1).into_entry()]);
     let of_keys = entries(&log, LeaseQuery::OfKeys(["b", "a", "c"].map(Bytes::from).into()));
     assert_eq!((of_keys.len(), &*of_keys[0].value.value), (1, &b"l"[..]));
     pass(&mut log, 7);
-    assert_eq!(
-        (log.state.keys(), log.state.expiring_keys(), log.state.leases()),
-        (1, 0, 0)
-    );
+    assert_eq!((log.state.keys(), log.state.expiring_keys(), log.state.leases()), (1, 0, 0));
     assert!(log.state.usage() - log.state.kept_reply_bytes() < usage / 2);
 }
 
@@ -224,10 +196,7 @@ fn a_lease_and_the_revokes_of_one_transaction_are_bounded() {
         let more = [Action::attach("a", "big"), attached(keys[0].clone(), "big")];
         assert_eq!(run(&mut log, more), [Failed(ActionError::LeaseFull), Done]);
         let both = ["big", "l"].map(Action::revoke);
-        assert_eq!(
-            run(&mut log, both),
-            [Number(count as i64), Failed(ActionError::TooLarge)]
-        );
+        assert_eq!(run(&mut log, both), [Number(count as i64), Failed(ActionError::TooLarge)]);
         assert_eq!(keys_of(&log, "l"), ["a", "b"]);
     }
 }
@@ -320,11 +289,7 @@ fn random_step(log: &mut Programs, rng: &mut Rng) {
 fn snapshot(log: &mut Programs, mut between: impl FnMut(&mut Programs)) -> Vec<Item> {
     let mut bytes = Vec::new();
     log.state.begin_snapshot();
-    while log
-        .state
-        .next_of_snapshot(1, &mut |item| put_item(item, &mut bytes))
-        .unwrap()
-    {
+    while log.state.next_of_snapshot(1, &mut |item| put_item(item, &mut bytes)).unwrap() {
         between(log);
     }
     let mut from = Reader::copying(&bytes);
@@ -363,10 +328,7 @@ fn a_key_without_its_lease_is_refused_in_a_snapshot() {
     let (summary, items) = (log.state.summary(), snapshot(&mut log, |_| {}));
     let key = items.last().unwrap();
     assert_eq!(Checker::new(summary).add(key), Err(LoadError::Order));
-    assert_eq!(
-        Loader::new(summary, State::new()).add(key.clone()),
-        Err(LoadError::Order)
-    );
+    assert_eq!(Loader::new(summary, State::new()).add(key.clone()), Err(LoadError::Order));
 }
 
 #[test]
@@ -375,11 +337,7 @@ fn two_leases_with_one_id_are_refused_in_a_snapshot() {
     let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
     for (number, expected) in [(1, Ok(())), (2, Err(LoadError::Order))] {
         let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
-        let head = item::LeaseHead {
-            number,
-            ttl_ms: 5,
-            deadline,
-        };
+        let head = item::LeaseHead { number, ttl_ms: 5, deadline };
         let lease = Item::Lease { id, head };
         assert_eq!(checker.add(&lease), expected);
         assert_eq!(loader.add(lease), expected);

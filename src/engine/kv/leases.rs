@@ -208,9 +208,7 @@ impl Leases {
             };
             let kept = cut.kept.remove(&number);
             let lease = kept.as_ref().map_or(self.by_number.get(&number), Option::as_ref);
-            bytes += lease.map_or(SKIP_BYTES, |Lease { id, head, .. }| {
-                give(ItemRef::Lease { id, head: *head })
-            });
+            bytes += lease.map_or(SKIP_BYTES, |Lease { id, head, .. }| give(ItemRef::Lease { id, head: *head }));
             cut.next = number.next();
         }
         bytes > 0

@@ -13,10 +13,7 @@
 //!
 //! The shards of the table do not shrink: about ten bytes remain for each key of the largest size so far.
 
-#![expect(
-    clippy::disallowed_types,
-    reason = "the hash table is never walked (hash-order-is-invisible)"
-)]
+#![expect(clippy::disallowed_types, reason = "the hash table is never walked (hash-order-is-invisible)")]
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -71,10 +68,7 @@ impl<K, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
         OrderedMap {
             order: BTreeMap::new(),
             index: Vec::new(),
-            entries: Entries {
-                chunks: Vec::new(),
-                spare: None,
-            },
+            entries: Entries { chunks: Vec::new(), spare: None },
             hasher: FixedState::with_seed(seed),
         }
     }
@@ -442,10 +436,7 @@ mod tests {
     #[test]
     fn a_map_of_no_use_is_freed_in_parts() {
         let mut map = map_of(0..10);
-        assert!(
-            map.discard(4, &mut drop) && map.discard(4, &mut drop),
-            "there are two left"
-        );
+        assert!(map.discard(4, &mut drop) && map.discard(4, &mut drop), "there are two left");
         assert_eq!((map.len(), map.entries.len()), (2, 2));
         assert!(!map.discard(4, &mut drop));
         assert!(map.is_empty() && map.entries.chunks.is_empty());

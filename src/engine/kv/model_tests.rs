@@ -115,12 +115,7 @@ impl Model {
         let value = found.as_ref().map(|held| held.value.clone());
         let mut set = |value: Vec<u8>, expires| {
             let created = found.as_ref().map_or(revision, |held| held.created);
-            let held = Held {
-                value,
-                created,
-                version: revision,
-                expires,
-            };
+            let held = Held { value, created, version: revision, expires };
             self.keys.insert(key.clone(), held);
         };
         let ttl = |ttl: &Ttl| match ttl {
@@ -131,11 +126,7 @@ impl Model {
         };
         match action {
             Action::Get { .. } => found.map_or(ActionAnswer::Absent, |held| ActionAnswer::Found {
-                value: Versioned {
-                    value: held.value.into(),
-                    created: held.created,
-                    version: held.version,
-                },
+                value: Versioned { value: held.value.into(), created: held.created, version: held.version },
                 ttl_ms: held.expires.map(|at| at - self.now),
             }),
             Action::Put { value, ttl: of, .. } => {
@@ -199,10 +190,7 @@ fn any_action() -> impl Strategy<Value = Action> {
         1 => Action::Put { key, value, ttl },
         2 => Action::Del { key },
         3 => Action::Expire { key, ttl },
-        4 => Action::Add {
-            key,
-            by: value.len() as i64 - 1,
-        },
+        4 => Action::Add { key, by: value.len() as i64 - 1 },
         _ => Action::Append { key, suffix: value },
     })
 }
@@ -250,12 +238,7 @@ struct Replay {
 
 impl Replay {
     fn new() -> Replay {
-        Replay {
-            state: State::new(),
-            model: Model::default(),
-            now: 100_000,
-            numbers: BTreeMap::new(),
-        }
+        Replay { state: State::new(), model: Model::default(), now: 100_000, numbers: BTreeMap::new() }
     }
 
     fn entry(&mut self, pause: u64, drawn: &[Drawn]) {
@@ -272,28 +255,20 @@ impl Replay {
             // All writes of a number have the same deadline, except some.
             let until = 100_000 + number * 40 + left;
             commands.push(Command {
-                writer: Writer::Client {
-                    id: *client,
-                    valid_until: LogTime(until),
-                },
+                writer: Writer::Client { id: *client, valid_until: LogTime(until) },
                 number,
                 low,
                 op: op.clone(),
             });
             expected.push(self.model.run(*client, until, number, low, op));
         }
-        let content = EntryContent::Commands {
-            unix_ms: Some(UNIX_MS),
-            commands,
-        };
+        let content = EntryContent::Commands { unix_ms: Some(UNIX_MS), commands };
         let mut applied = Vec::new();
         let slot = self.state.applied().next();
         self.state.apply_entry(slot, LogTime(self.now), &content, &mut applied);
         for ((applied, command), mut expected) in applied.into_iter().zip(content.commands()).zip(expected) {
             let found = expected_of(applied);
-            let Writer::Client { valid_until, .. } = command.writer else {
-                unreachable!("clients write this log")
-            };
+            let Writer::Client { valid_until, .. } = command.writer else { unreachable!("clients write this log") };
             // After the grace the record may be gone, and nobody can say.
             let forgotten = Expected::Refused(Refusal::NumberForgotten);
             if self.state.log_time().0 > valid_until.0 + GRACE_MS && found == forgotten {
@@ -324,13 +299,8 @@ impl Replay {
 fn expected_of(applied: Applied) -> Expected {
     match applied {
         Applied::Refused(refusal) => Expected::Refused(refusal),
-        Applied::Done(Done {
-            answer: Answer::Txn(answer),
-            ..
-        }) => Expected::Answer(answer),
-        Applied::Done(Done {
-            answer: Answer::Never, ..
-        }) => Expected::Never,
+        Applied::Done(Done { answer: Answer::Txn(answer), .. }) => Expected::Answer(answer),
+        Applied::Done(Done { answer: Answer::Never, .. }) => Expected::Never,
         other => panic!("{other:?}"),
     }
 }

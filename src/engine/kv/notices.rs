@@ -51,10 +51,7 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn beginning_after(slot: Slot) -> Notices {
-        Notices {
-            complete_after: slot,
-            ..Notices::default()
-        }
+        Notices { complete_after: slot, ..Notices::default() }
     }
 
     /// Adds the notice of `effect`, if it has one. [`Notices::end_program`] must follow.
@@ -62,18 +59,11 @@ impl Notices {
     pub(super) fn push(&mut self, slot: Slot, effect: Effect<'_>) {
         let copy = Bytes::copy_from_slice;
         let what = match effect {
-            Effect::Publish { channel, message } => What::Message {
-                channel: copy(channel),
-                message: copy(message),
-            },
+            Effect::Publish { channel, message } => What::Message { channel: copy(channel), message: copy(message) },
             Effect::Event { key, code } => What::Event { key: key.into(), code },
             _ => return,
         };
-        let notice = Notice {
-            slot,
-            revision: 0,
-            what,
-        };
+        let notice = Notice { slot, revision: 0, what };
         self.bytes += notice.bytes();
         self.recent.push_back(notice);
         self.unfinished += 1;
@@ -82,16 +72,13 @@ impl Notices {
     /// Gives the notices of a program their revision, which is known only after its last effect.
     pub(super) fn end_program(&mut self, revision: u64) {
         let first = self.recent.len() - std::mem::take(&mut self.unfinished);
-        self.recent
-            .range_mut(first..)
-            .for_each(|notice| notice.revision = revision);
+        self.recent.range_mut(first..).for_each(|notice| notice.revision = revision);
         self.forget(Slot::ZERO);
     }
 
     /// A turn begins.
     pub(super) fn on_turn(&mut self) {
-        self.turns
-            .push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
+        self.turns.push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
         if self.turns.len() > KEPT_TURNS
             && let Some(old) = self.turns.pop_front()
         {
@@ -101,10 +88,7 @@ impl Notices {
 
     /// Forgets the notices up to a slot, and those that exceed the memory.
     fn forget(&mut self, old: Slot) {
-        while self
-            .recent
-            .front()
-            .is_some_and(|first| first.slot <= old || self.bytes > NOTICES_BYTES_MAX)
+        while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > NOTICES_BYTES_MAX)
             && let Some(first) = self.recent.pop_front()
         {
             self.bytes -= first.bytes();

@@ -68,9 +68,7 @@ impl OpenValues {
 impl OpenLength {
     /// What all `groups` may do to `key`.
     pub(crate) fn of<'a>(key: &[u8], groups: impl IntoIterator<Item = &'a OpenValues>) -> OpenLength {
-        let lengths = groups
-            .into_iter()
-            .map(|group| group.by_key.get(key).copied().unwrap_or(group.of_any));
+        let lengths = groups.into_iter().map(|group| group.by_key.get(key).copied().unwrap_or(group.of_any));
         lengths.fold(OpenLength::default(), OpenLength::and)
     }
 

@@ -64,10 +64,7 @@ pub(super) enum Undo {
 impl Overlay {
     /// An empty overlay that hashes keys with `seed`.
     pub(crate) fn seeded(seed: u64) -> Overlay {
-        Overlay {
-            keys: OrderedMap::seeded(seed),
-            ..Overlay::default()
-        }
+        Overlay { keys: OrderedMap::seeded(seed), ..Overlay::default() }
     }
 
     /// Whether nothing is expected.
@@ -97,10 +94,7 @@ impl Overlay {
         self.spares.retire(&mut garbage);
         let mut retire = |pending: Pending| draft::retire(pending.draft, &mut garbage);
         self.keys.discard(usize::MAX, &mut retire);
-        Overlay {
-            garbage,
-            ..Overlay::seeded(seed)
-        }
+        Overlay { garbage, ..Overlay::seeded(seed) }
     }
 
     /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.

@@ -50,14 +50,7 @@ impl Filled {
 
 impl Filling {
     fn new(bytes_max: usize) -> Filling {
-        Filling {
-            page: Page::default(),
-            bytes: 0,
-            bytes_max,
-            skipped: 0,
-            first_expiry: None,
-            collection: None,
-        }
+        Filling { page: Page::default(), bytes: 0, bytes_max, skipped: 0, first_expiry: None, collection: None }
     }
 
     fn is_full(&self) -> bool {
@@ -90,17 +83,11 @@ impl Filling {
                 created: stored.created(),
                 version: stored.version(),
             },
-            RangeContent::Keys | RangeContent::Count => Versioned {
-                value: Bytes::new(),
-                created: stored.created(),
-                version: stored.version(),
-            },
+            RangeContent::Keys | RangeContent::Count => {
+                Versioned { value: Bytes::new(), created: stored.created(), version: stored.version() }
+            }
         };
-        self.push_entry(Entry {
-            key: Bytes::copy_from_slice(key),
-            value,
-            ttl_ms,
-        });
+        self.push_entry(Entry { key: Bytes::copy_from_slice(key), value, ttl_ms });
     }
 
     /// Passes the `entries` of `range` to `add` in its direction, until its limit is reached or the page is full.
@@ -116,11 +103,7 @@ impl Filling {
         };
         let mut last = None;
         while self.page.count < limit {
-            let next = if range.reverse {
-                entries.next_back()
-            } else {
-                entries.next()
-            };
+            let next = if range.reverse { entries.next_back() } else { entries.next() };
             let Some((key, entry)) = next else { break };
             if self.is_full() {
                 // The next page begins here. Going back, it ends before the last key of this one.
@@ -163,11 +146,7 @@ impl State {
             Query::Leases(LeaseQuery::Keys { lease, start }) => self.query_lease_keys(lease, start, now, &mut filling),
             Query::Leases(LeaseQuery::OfKeys(keys)) => self.query_leases_of(keys, now, &mut filling),
         }
-        Filled {
-            page: filling.page,
-            first_expiry: filling.first_expiry,
-            collection: filling.collection,
-        }
+        Filled { page: filling.page, first_expiry: filling.first_expiry, collection: filling.collection }
     }
 
     /// A due key that is not removed yet is no change, so this query must wait until there is none
@@ -205,22 +184,16 @@ impl State {
             if let Some(stored) = self.visible(key) {
                 let ttl_ms = filling.count(self.deadline(stored), now);
                 let value = filling.value_of(key, stored);
-                filling.push_entry(Entry {
-                    key: key.clone(),
-                    value,
-                    ttl_ms,
-                });
+                filling.push_entry(Entry { key: key.clone(), value, ttl_ms });
             }
         }
     }
 
     fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
         let Some(bounds) = bounds_of(range) else { return };
-        filling.walk(range, self.store().range(bounds), |filling, key, stored| {
-            match self.hides(stored) {
-                true => filling.skipped += 1,
-                false => filling.push(self, (key, stored), range.content, now),
-            }
+        filling.walk(range, self.store().range(bounds), |filling, key, stored| match self.hides(stored) {
+            true => filling.skipped += 1,
+            false => filling.push(self, (key, stored), range.content, now),
         });
     }
 
@@ -261,9 +234,7 @@ impl State {
                 break;
             }
             if let Some(stored) = self.visible(key)
-                && let Some(lease) = stored
-                    .lifetime()
-                    .and_then(|lifetime| self.store().leases().get(lifetime.lease()?))
+                && let Some(lease) = stored.lifetime().and_then(|lifetime| self.store().leases().get(lifetime.lease()?))
             {
                 let ttl_ms = filling.count(Some(lease.head.deadline), now);
                 let value = Versioned {
@@ -360,10 +331,7 @@ mod tests {
     fn pages_together_have_every_key_once() {
         let large = state_with(12, 200 << 10);
         for reverse in [false, true] {
-            let range = Range {
-                reverse,
-                ..Range::default()
-            };
+            let range = Range { reverse, ..Range::default() };
             let mut expected = numbered(0..12);
             if reverse {
                 expected.reverse();
@@ -387,10 +355,7 @@ mod tests {
     fn a_count_looks_at_a_bounded_number_of_keys_at_a_time() {
         let many = PAGE_KEYS_MAX as u64 + 5;
         let state = state_with(many, 0);
-        let range = Range {
-            content: RangeContent::Count,
-            ..Range::default()
-        };
+        let range = Range { content: RangeContent::Count, ..Range::default() };
         assert_eq!(all(&state, Query::Range(range)), (vec![], 2, many));
     }
 
@@ -408,10 +373,7 @@ mod tests {
         log.write(put_of("e", "4"));
         let changes = |after, range| log.state.query(&Query::Changes { range, after }, LogTime(0));
         let page = changes(revision, Range::default());
-        assert_eq!(
-            (keys_of(&page), page.removed),
-            (vec!["b".into(), "e".into()], vec![Bytes::from("c")])
-        );
+        assert_eq!((keys_of(&page), page.removed), (vec!["b".into(), "e".into()], vec![Bytes::from("c")]));
         let page = changes(revision, Range::of_prefix("b"));
         assert_eq!((keys_of(&page), page.removed.len()), (vec!["b".into()], 0));
         assert_eq!(changes(log.state.revision(), Range::default()), Page::default());
@@ -423,10 +385,7 @@ mod tests {
         let state = state_with(3, 1);
         let keys = ["00002", "none", "00000"].map(Bytes::from).to_vec();
         let page = state.query(&Query::Keys(keys), LogTime(0));
-        assert_eq!(
-            (keys_of(&page), page.next),
-            (vec!["00002".into(), "00000".into()], None)
-        );
+        assert_eq!((keys_of(&page), page.next), (vec!["00002".into(), "00000".into()], None));
         assert_eq!(state.applied(), Slot(3));
     }
 }

@@ -43,14 +43,7 @@ fn fill(view: &mut dyn View, key: &[u8], elements: std::ops::Range<u32>) {
 }
 
 fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
-    const WORDS: [&[u8]; 6] = [
-        b"a",
-        b"b",
-        b"c",
-        b"d",
-        b"a key that is too long to be inline",
-        &[b'x'; 1024],
-    ];
+    const WORDS: [&[u8]; 6] = [b"a", b"b", b"c", b"d", b"a key that is too long to be inline", &[b'x'; 1024]];
     let mut word = || WORDS[rng.usize(..WORDS.len())];
     let (key, other, value) = (word(), word(), word());
     let at = Deadline::At(LogTime(now.0 + rng.u64(0..40) - 5));
@@ -59,26 +52,15 @@ fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
     let (rank, count) = (number(), number());
     match rng.u8(..16) {
         0 => Effect::Put { key, value, deadline },
-        1 => Effect::Write {
-            key,
-            offset: rng.u32(..9),
-            part: value,
-        },
+        1 => Effect::Write { key, offset: rng.u32(..9), part: value },
         2 => Effect::SetDeadline { key, deadline },
         3 => Effect::Remove { key },
         4 => Effect::Copy { from: other, to: key },
         5 | 6 => Effect::Create { key, kind: rng.u8(..) },
         7 | 8 => Effect::Cut { key, rank, count },
-        9 => Effect::Publish {
-            channel: key,
-            message: value,
-        },
+        9 => Effect::Publish { channel: key, message: value },
         10 => Effect::Event { key, code: rng.u8(..) },
-        _ => Effect::Insert {
-            key,
-            subkey: other,
-            value,
-        },
+        _ => Effect::Insert { key, subkey: other, value },
     }
 }
 
@@ -86,11 +68,7 @@ fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
 fn snapshot(log: &mut Programs, slice_bytes: usize, mut between: impl FnMut(&mut Programs)) -> Vec<u8> {
     let mut bytes = Vec::new();
     log.state.begin_snapshot();
-    while (log
-        .state
-        .next_of_snapshot(slice_bytes, &mut |item| put_item(item, &mut bytes)))
-    .unwrap()
-    {
+    while (log.state.next_of_snapshot(slice_bytes, &mut |item| put_item(item, &mut bytes))).unwrap() {
         between(log);
     }
     bytes
@@ -103,14 +81,8 @@ fn items(bytes: &[u8]) -> Vec<Item> {
 
 fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::LoadError> {
     let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
-    let checked = items
-        .iter()
-        .try_for_each(|item| checker.add(item))
-        .and_then(|()| checker.finish());
-    let loaded = items
-        .into_iter()
-        .try_for_each(|item| loader.add(item))
-        .and_then(|()| loader.finish());
+    let checked = items.iter().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
+    let loaded = items.into_iter().try_for_each(|item| loader.add(item)).and_then(|()| loader.finish());
     assert_eq!(checked.is_ok(), loaded.is_ok(), "{checked:?}");
     loaded
 }
@@ -118,31 +90,15 @@ fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::Loa
 fn command(number: u64, op: Op) -> Command {
     let (id, valid_until) = (9, LogTime(60_000));
     let writer = Writer::Client { id, valid_until };
-    Command {
-        writer,
-        number,
-        low: 1,
-        op,
-    }
+    Command { writer, number, low: 1, op }
 }
 
 /// Effects that publish a message and set the key `k`.
 fn effects(base: u64, value: &str) -> Op {
     let (mut writer, value) = (EffectWriter::default(), value.as_bytes());
     let deadline = Deadline::Never;
-    writer
-        .push(Effect::Put {
-            key: b"k",
-            value,
-            deadline,
-        })
-        .unwrap();
-    writer
-        .push(Effect::Publish {
-            channel: b"c",
-            message: value,
-        })
-        .unwrap();
+    writer.push(Effect::Put { key: b"k", value, deadline }).unwrap();
+    writer.push(Effect::Publish { channel: b"c", message: value }).unwrap();
     Op::Effects(Effects {
         base: Slot(base),
         is_conditional: false,
@@ -153,23 +109,10 @@ fn effects(base: u64, value: &str) -> Op {
 
 /// Applies an entry that was created in `round`. Returns whether each command is done.
 fn entry(state: &mut State, (round, time): (u64, u64), commands: Vec<Command>) -> Vec<bool> {
-    let stamp = Stamp {
-        time: LogTime(time),
-        ballot: Ballot { round, node: NodeId(1) },
-        latest_unix_ms: 1,
-    };
-    let (content, mut applied) = (
-        EntryContent::Commands {
-            unix_ms: Some(1),
-            commands,
-        },
-        Vec::new(),
-    );
+    let stamp = Stamp { time: LogTime(time), ballot: Ballot { round, node: NodeId(1) }, latest_unix_ms: 1 };
+    let (content, mut applied) = (EntryContent::Commands { unix_ms: Some(1), commands }, Vec::new());
     state.apply_entry(state.applied().next(), stamp, &content, &mut applied);
-    applied
-        .iter()
-        .map(|applied| matches!(applied, Applied::Done(_)))
-        .collect()
+    applied.iter().map(|applied| matches!(applied, Applied::Done(_))).collect()
 }
 
 #[test]
@@ -182,14 +125,7 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
         for _ in 0..60 {
             now.0 += rng.u64(0..8);
             let slot = Slot(log.state.applied().0 + 1 + open.len() as u64);
-            let mut run = Run::new(
-                &log.state,
-                overlay,
-                Terms {
-                    slot,
-                    ..Terms::after(&log.state, now, 0)
-                },
-            );
+            let mut run = Run::new(&log.state, overlay, Terms { slot, ..Terms::after(&log.state, now, 0) });
             for _ in 0..3 {
                 let before = dump(&mut run);
                 run.begin_unit().unwrap();
@@ -261,12 +197,7 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
         let at = rng.usize(..bytes.len().min(64));
         bytes[at] = rng.u8(..12);
         let (encoded, base, reply) = (bytes.into(), Slot(0), None);
-        Programs::new().write(Op::Effects(Effects {
-            base,
-            is_conditional: true,
-            encoded,
-            reply,
-        }));
+        Programs::new().write(Op::Effects(Effects { base, is_conditional: true, encoded, reply }));
     }
 }
 
@@ -278,34 +209,14 @@ fn effects_apply_only_after_the_entries_that_their_leader_expected() {
     assert_eq!(apply((2, 5), vec![command(1, effects(1, "a"))]), [true]);
     assert_eq!(apply((2, 5), vec![command(2, effects(1, "b"))]), [true]);
     assert_eq!(apply((1, 5), vec![]), [], "slot 4 is void");
-    assert_eq!(
-        apply((2, 5), vec![command(3, effects(3, "c"))]),
-        [false],
-        "after a void entry"
-    );
-    assert_eq!(
-        apply((2, 5), vec![command(4, effects(4, "d"))]),
-        [false],
-        "after refused effects"
-    );
+    assert_eq!(apply((2, 5), vec![command(3, effects(3, "c"))]), [false], "after a void entry");
+    assert_eq!(apply((2, 5), vec![command(4, effects(4, "d"))]), [false], "after refused effects");
     let repeat_and_next = vec![command(1, effects(6, "a")), command(5, effects(6, "e"))];
     assert_eq!(apply((2, 5), repeat_and_next), [true, false], "after a repeat");
     assert_eq!(apply((2, 6), vec![]), []);
-    assert_eq!(
-        apply((3, 6), vec![command(6, effects(7, "f"))]),
-        [false],
-        "after another origin"
-    );
-    assert_eq!(
-        apply((3, 5), vec![command(7, effects(9, "g"))]),
-        [false],
-        "stamped before log time"
-    );
-    assert_eq!(
-        apply((3, 6), vec![command(3, effects(10, "c"))]),
-        [true],
-        "a refusal is not kept"
-    );
+    assert_eq!(apply((3, 6), vec![command(6, effects(7, "f"))]), [false], "after another origin");
+    assert_eq!(apply((3, 5), vec![command(7, effects(9, "g"))]), [false], "stamped before log time");
+    assert_eq!(apply((3, 6), vec![command(3, effects(10, "c"))]), [true], "a refusal is not kept");
     let published = state.notices_after(Slot(0)).unwrap().map(|notice| notice.slot.0);
     assert_eq!(Vec::from_iter(published), [2, 3, 11]);
     assert_eq!(state.get(b"k").unwrap().value, "c");
@@ -318,12 +229,7 @@ fn five_thousand_keys_with_one_deadline_take_five_revisions_and_expire_in_one_or
     let deadline = Deadline::At(LogTime(log.now.0 + 10));
     log.run(|view| {
         for key in keys.iter().rev().map(String::as_bytes) {
-            view.emit(Effect::Put {
-                key,
-                value: b"",
-                deadline,
-            })
-            .unwrap();
+            view.emit(Effect::Put { key, value: b"", deadline }).unwrap();
         }
     });
     assert_eq!((log.state.revision(), log.state.expiring_keys()), (5, 5_000));
@@ -346,12 +252,7 @@ fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadli
     log.run(|view| {
         for key in 0..2_000_u32 {
             let (key, deadline) = (&key.to_be_bytes(), Deadline::At(LogTime(time - 1)));
-            view.emit(Effect::Put {
-                key,
-                value: b"",
-                deadline,
-            })
-            .unwrap();
+            view.emit(Effect::Put { key, value: b"", deadline }).unwrap();
         }
         fill(view, b"hash", 0..3);
         let deadline = Deadline::At(LogTime(time));
@@ -376,12 +277,7 @@ fn a_snapshot_has_the_collections_of_its_slot_whatever_happens_to_them() {
         log.run(|view| {
             for key in [b"a", b"b", b"c"] {
                 fill(view, key, 5_000 + slices..5_001 + slices);
-                view.emit(Effect::Cut {
-                    key,
-                    rank: 1_000,
-                    count: 3,
-                })
-                .unwrap();
+                view.emit(Effect::Cut { key, rank: 1_000, count: 3 }).unwrap();
             }
             let key = [b"a", b"c"][slices as usize % 2];
             view.emit(Effect::Remove { key }).unwrap();
@@ -409,10 +305,7 @@ fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
     assert_eq!(log.state.usage(), empty + 2 * usage);
     log.write(del("k"));
     log.run(|view| view.emit(Effect::Remove { key: b"l" }).unwrap());
-    assert_eq!(
-        (log.state.usage(), log.state.store().garbage.is_empty()),
-        (empty, false)
-    );
+    assert_eq!((log.state.usage(), log.state.store().garbage.is_empty()), (empty, false));
     assert!((0..20).any(|_| !log.state.free_garbage()));
 }
 
@@ -462,17 +355,9 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
     let mut log = Programs::new();
     log.run(|view| fill(view, b"k", 0..3));
     let key = Bytes::from("k");
-    let txn = |actions: &[Action]| {
-        Op::Txn(Box::new(Txn {
-            then: actions.to_vec(),
-            ..Txn::default()
-        }))
-    };
+    let txn = |actions: &[Action]| Op::Txn(Box::new(Txn { then: actions.to_vec(), ..Txn::default() }));
     let (get, remove) = (Action::Get { key: key.clone() }, Action::Del { key: key.clone() });
-    let add = Action::Add {
-        key: key.clone(),
-        by: 1,
-    };
+    let add = Action::Add { key: key.clone(), by: 1 };
     let reads = [
         put_if_absent("k", "v"),
         with_previous(put("k", "v")),
@@ -484,10 +369,7 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
     for op in reads {
         assert_eq!(log.entry(&[command(1, op)]), [Applied::Refused(Refusal::WrongType)]);
     }
-    log.write(txn(&[Action::Expire {
-        key,
-        ttl: Ttl::After(50),
-    }]));
+    log.write(txn(&[Action::Expire { key, ttl: Ttl::After(50) }]));
     let stored = log.state.visible(b"k").unwrap();
     assert_eq!((log.state.ttl_ms(stored, log.now), stored.size()), (Some(50), (27, 3)));
     log.write(txn(&[remove, add]));
@@ -579,31 +461,14 @@ fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
 fn a_watched_key_has_changed_if_it_came_and_went_or_expired() {
     let mut log = Programs::new();
     let has_changed = |log: &mut Programs, key: &'static str, revision| {
-        log.run(|view| {
-            view.any_changed(&[("other".into(), 0), (key.into(), revision)])
-                .unwrap()
-        })
+        log.run(|view| view.any_changed(&[("other".into(), 0), (key.into(), revision)]).unwrap())
     };
-    log.run(|view| {
-        set(view, b"gone", b"")
-            .and_then(|()| view.emit(Effect::Remove { key: b"gone" }))
-            .unwrap()
-    });
+    log.run(|view| set(view, b"gone", b"").and_then(|()| view.emit(Effect::Remove { key: b"gone" })).unwrap());
     assert!(has_changed(&mut log, "gone", 0) && !has_changed(&mut log, "gone", 1));
     let deadline = Deadline::At(LogTime(log.now.0 + 5));
-    log.run(|view| {
-        view.emit(Effect::Put {
-            key: b"k",
-            value: b"",
-            deadline,
-        })
-        .unwrap()
-    });
+    log.run(|view| view.emit(Effect::Put { key: b"k", value: b"", deadline }).unwrap());
     assert!(has_changed(&mut log, "k", 1) && !has_changed(&mut log, "k", 2));
-    assert!(
-        has_changed(&mut log, "k", 3),
-        "a revision that this state has not reached"
-    );
+    assert!(has_changed(&mut log, "k", 3), "a revision that this state has not reached");
     log.now.0 += 5;
     assert!(has_changed(&mut log, "k", 2));
     let summary = log.state.summary();
@@ -624,10 +489,7 @@ fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
         result
     };
     assert_eq!(attempt(&|view| view.get(b"c").map(drop)), Ok(()));
-    assert_eq!(
-        attempt(&|view| view.scan(ALL, &mut |_, _| ControlFlow::Break(()))),
-        Ok(())
-    );
+    assert_eq!(attempt(&|view| view.scan(ALL, &mut |_, _| ControlFlow::Break(()))), Ok(()));
     let later = Err(Stop::Later);
     assert_eq!(attempt(&|view| view.get(b"b").map(drop)), later);
     assert_eq!(attempt(&|view| set(view, b"b", b"")), later);
@@ -635,10 +497,7 @@ fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
     assert_eq!(attempt(&|view| view.any_changed(&[("b".into(), 1)]).map(drop)), later);
     let to_b = (Bound::Unbounded, Bound::Included(&b"b"[..]));
     for bounds in [ALL, to_b] {
-        assert_eq!(
-            attempt(&|view| view.scan(bounds, &mut |_, _| ControlFlow::Continue(()))),
-            later
-        );
+        assert_eq!(attempt(&|view| view.scan(bounds, &mut |_, _| ControlFlow::Continue(()))), later);
     }
 }
 
@@ -659,11 +518,7 @@ fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
         assert_eq!(set(view, b"", b""), Err(Stop::Invalid(EffectError::EmptyKey)));
         view.end_unit().and_then(|()| view.begin_unit()).unwrap();
         set(view, b"a", &large).unwrap();
-        assert_eq!(
-            set(view, b"b", &large),
-            Err(Stop::Later),
-            "it may fit a program of its own"
-        );
+        assert_eq!(set(view, b"b", &large), Err(Stop::Later), "it may fit a program of its own");
     });
     assert!(log.state.keys() == 1 && log.state.get(b"kept").is_some());
 }

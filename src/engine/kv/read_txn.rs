@@ -12,10 +12,7 @@ impl State {
     /// The answer that `txn` would get in the log. Remaining TTLs count from `now`.
     pub(crate) fn read_txn(&self, txn: &Txn, now: LogTime) -> Result<TxnAnswer, Refusal> {
         assert!(!txn.may_write(), "a transaction that may write needs an entry");
-        let clock = Clock {
-            log_time: now,
-            ..Clock::default()
-        };
+        let clock = Clock { log_time: now, ..Clock::default() };
         let absent_by = self.has_expiry_backlog().then(|| self.log_time());
         let (answer, _) = self.store().decide_txn_without(txn, clock, absent_by)?;
         Ok(answer)
@@ -28,9 +25,7 @@ impl State {
             deadline.is_some_and(|deadline| self.log_time() < deadline && deadline <= clock)
         };
         let tested = txn.conditions.iter().filter(|condition| condition.test != Test::Lease);
-        let mut keys = tested
-            .map(|condition| &condition.key)
-            .chain(txn.actions().map(Action::key));
+        let mut keys = tested.map(|condition| &condition.key).chain(txn.actions().map(Action::key));
         keys.any(|key| self.is_due_by(key, clock)) || txn.leases().any(|id| is_lease_due(id))
     }
 }

@@ -72,11 +72,7 @@ impl<R> Default for Records<R> {
 impl<R> Records<R> {
     /// An empty table that hashes ids with `seed`.
     pub(super) fn seeded(seed: u64) -> Records<R> {
-        Records {
-            by_id: OrderedMap::seeded(seed),
-            content: 0,
-            cut: None,
-        }
+        Records { by_id: OrderedMap::seeded(seed), content: 0, cut: None }
     }
 }
 
@@ -180,12 +176,7 @@ impl<R: Record> Records<R> {
 
     /// Begins a snapshot of the table as of `slot`. Ends an earlier one.
     pub(super) fn begin_cut(&mut self, slot: Slot) {
-        self.cut = Some(Cut {
-            slot,
-            passed: None,
-            kept: BTreeMap::new(),
-            writing: None,
-        });
+        self.cut = Some(Cut { slot, passed: None, kept: BTreeMap::new(), writing: None });
     }
 
     /// Passes the next records of the snapshot to `give`, each followed by its replies, until the sizes that it returns

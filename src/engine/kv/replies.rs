@@ -31,17 +31,12 @@ struct Limits {
 }
 
 /// The largest reply has one value.
-const SESSION_LIMITS: Limits = Limits {
-    kept_bytes: KEPT_BYTES_MAX,
-    lowest_reserve: VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES,
-};
+const SESSION_LIMITS: Limits =
+    Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
 /// The largest reply is that of a transaction.
 pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
     REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
-const CLIENT_LIMITS: Limits = Limits {
-    kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX,
-    lowest_reserve: CLIENT_REPLY_BYTES_MAX,
-};
+const CLIENT_LIMITS: Limits = Limits { kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX, lowest_reserve: CLIENT_REPLY_BYTES_MAX };
 
 const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_reserve + KEY_BYTES_MAX);
 
@@ -88,11 +83,7 @@ pub(super) enum Verdict {
 impl Replies {
     /// No replies, with space for `count`.
     pub(super) fn new(low: u64, count: usize) -> Replies {
-        Replies {
-            low,
-            kept: VecDeque::with_capacity(count),
-            bytes: 0,
-        }
+        Replies { low, kept: VecDeque::with_capacity(count), bytes: 0 }
     }
 
     /// The lowest number that the client has not settled.
@@ -153,11 +144,7 @@ impl Replies {
             Mark::Fingerprint(_) => SESSION_LIMITS,
             Mark::ValidUntil(_) => CLIENT_LIMITS,
         };
-        let limit = if number == self.low {
-            limits.kept_bytes
-        } else {
-            limits.kept_bytes - limits.lowest_reserve
-        };
+        let limit = if number == self.low { limits.kept_bytes } else { limits.kept_bytes - limits.lowest_reserve };
         self.bytes + reply_bytes(done) <= limit
     }
 
@@ -170,12 +157,7 @@ impl Replies {
             return Err(Refusal::Busy);
         }
         let (bytes, done) = (reply_bytes(done), done.clone());
-        let kept = Kept {
-            number,
-            mark,
-            done,
-            part,
-        };
+        let kept = Kept { number, mark, done, part };
         if self.kept.back().is_none_or(|last| last.number < number) {
             self.kept.push_back(kept);
         } else {
@@ -183,11 +165,7 @@ impl Replies {
             self.kept.insert(place, kept);
         }
         self.bytes += bytes;
-        assert!(
-            self.kept.len() as u64 <= IN_FLIGHT_MAX,
-            "kept-replies-are-bounded: {} replies kept",
-            self.kept.len()
-        );
+        assert!(self.kept.len() as u64 <= IN_FLIGHT_MAX, "kept-replies-are-bounded: {} replies kept", self.kept.len());
         Ok(bytes)
     }
 
@@ -215,12 +193,7 @@ impl Replies {
             return false;
         }
         self.bytes += reply_bytes(&done);
-        self.kept.push_back(Kept {
-            number,
-            mark,
-            done,
-            part,
-        });
+        self.kept.push_back(Kept { number, mark, done, part });
         true
     }
 
@@ -284,25 +257,12 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
     };
     match op {
         Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
-        Op::Put {
-            key,
-            value,
-            if_absent,
-            want_previous,
-        } => {
-            part(
-                1 | u8::from(*if_absent) << 4 | u8::from(*want_previous) << 5,
-                key.as_ref(),
-            );
+        Op::Put { key, value, if_absent, want_previous } => {
+            part(1 | u8::from(*if_absent) << 4 | u8::from(*want_previous) << 5, key.as_ref());
             part(0, value.as_ref());
         }
         Op::Del { key, want_previous } => part(2 | u8::from(*want_previous) << 5, key.as_ref()),
-        Op::Cas {
-            key,
-            expect,
-            value,
-            want_previous,
-        } => {
+        Op::Cas { key, expect, value, want_previous } => {
             part(3 | u8::from(*want_previous) << 5, key.as_ref());
             match expect {
                 Expect::Value(expected) => part(0, expected.as_ref()),

@@ -35,11 +35,7 @@ pub(super) struct Progress {
 impl EntryRoom<'_> {
     /// Decides whether the present unit may end.
     pub(super) fn check(&self, progress: Progress) -> Result<(), Stop> {
-        let Progress {
-            effect_bytes,
-            reply_bytes,
-            ..
-        } = progress;
+        let Progress { effect_bytes, reply_bytes, .. } = progress;
         let fits = |entry_bytes| reply_bytes <= ANSWER_BYTES_MAX && effect_bytes + reply_bytes <= entry_bytes;
         if fits(self.entry_bytes) {
             (self.can_keep)(reply_bytes).then_some(()).ok_or(Stop::Later)

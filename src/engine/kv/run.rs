@@ -127,12 +127,7 @@ struct Meter {
 impl Ran {
     /// What the log holds of the program, which ran after slot `base`.
     pub fn effects(&self, base: Slot, reply: Option<Bytes>) -> Effects {
-        Effects {
-            base,
-            is_conditional: self.is_conditional,
-            encoded: self.encoded.clone(),
-            reply,
-        }
+        Effects { base, is_conditional: self.is_conditional, encoded: self.encoded.clone(), reply }
     }
 }
 
@@ -387,11 +382,7 @@ impl View for Run<'_> {
         let after = self.effects.as_bytes().len();
         if after > EFFECTS_BYTES_MAX {
             // Without the units before it, this one may fit.
-            let stop = if self.unit_start > 0 {
-                Stop::Later
-            } else {
-                Stop::EffectBytes
-            };
+            let stop = if self.unit_start > 0 { Stop::Later } else { Stop::EffectBytes };
             return Err(self.meter.stop(stop));
         }
         self.meter.spend(4 * steps_for(after - before))?;

@@ -70,12 +70,7 @@ fn native_write(rng: &mut Rng, model: &State) -> Op {
         0 => return testing::put_of(key, value),
         1 => return Op::Del { key, want_previous },
         2 => {
-            return Op::Cas {
-                key,
-                expect: Expect::Version(version),
-                value,
-                want_previous,
-            };
+            return Op::Cas { key, expect: Expect::Version(version), value, want_previous };
         }
         3 | 4 => {
             return Op::Load(Box::new(Load {
@@ -93,11 +88,7 @@ fn native_write(rng: &mut Rng, model: &State) -> Op {
         8 => Action::Add { key, by: 1 },
         9 => Action::AddDecimal { key, by: value },
         10 => Action::Append { key, suffix: value },
-        11 => Action::SetRange {
-            key,
-            offset: 1,
-            part: value,
-        },
+        11 => Action::SetRange { key, offset: 1, part: value },
         12 | 13 => Action::PutWithLease { key, value, lease },
         14 => Action::Attach { key, lease },
         15 | 16 => Action::KeepAlive { lease },
@@ -165,17 +156,11 @@ impl Program {
                 seen.reads.push(describe(key, found));
                 let effect = match found.map(|found| found.value) {
                     _ if choice == 6 => return Ok(()),
-                    Some(Value::String(old)) if choice < 12 => Effect::Write {
-                        key,
-                        offset: old.len() as u32,
-                        part: value,
-                    },
+                    Some(Value::String(old)) if choice < 12 => {
+                        Effect::Write { key, offset: old.len() as u32, part: value }
+                    }
                     Some(Value::Collection { .. }) if choice == 7 => Effect::Cut { key, rank: 0, count: 1 },
-                    Some(Value::Collection { .. }) => Effect::Insert {
-                        key,
-                        subkey: value,
-                        value: from,
-                    },
+                    Some(Value::Collection { .. }) => Effect::Insert { key, subkey: value, value: from },
                     Some(Value::String(_)) | None => Effect::Create { key, kind: KIND },
                 };
                 view.emit(effect)?;
@@ -215,43 +200,27 @@ impl Leader {
             answers.push(answer);
             commands.push(self.command(op));
         }
-        self.open.push_back(OpenEntry {
-            now: self.model.now,
-            commands,
-            answers,
-            keys: all_keys(&self.model),
-        });
+        self.open.push_back(OpenEntry { now: self.model.now, commands, answers, keys: all_keys(&self.model) });
         waiting
     }
 
     fn command(&mut self, op: Op) -> Command {
         self.commands += 1;
         let (id, valid_until) = (1, LogTime(self.model.now.0 + 5_000));
-        Command {
-            writer: Writer::Client { id, valid_until },
-            number: self.commands,
-            low: self.commands,
-            op,
-        }
+        Command { writer: Writer::Client { id, valid_until }, number: self.commands, low: self.commands, op }
     }
 
     /// Runs a program for the next entry, and on the model. `Err`: it waits for this slot.
     fn run(&mut self, program: Program) -> Result<Effects, Slot> {
         let (state, slot) = (&self.applied.state, self.next_slot());
-        let terms = Terms {
-            slot,
-            ..Terms::after(state, self.model.now, 0)
-        };
+        let terms = Terms { slot, ..Terms::after(state, self.model.now, 0) };
         let mut run = Run::new(state, std::mem::take(&mut self.overlay), terms);
         let (seen, ran) = (program.run(&mut run), run.finish());
         let effects = ran.effects(state.applied(), Some(Bytes::new()));
         self.overlay = ran.overlay;
         let Ok(seen) = seen else {
             assert_eq!(seen.unwrap_err(), Stop::Later);
-            assert!(
-                state.applied() < ran.waits_for && ran.waits_for <= slot,
-                "it waits for an open slot"
-            );
+            assert!(state.applied() < ran.waits_for && ran.waits_for <= slot, "it waits for an open slot");
             self.waited += 1;
             return Err(ran.waits_for);
         };

@@ -98,10 +98,7 @@ pub struct SessionView {
 impl Sessions {
     /// An empty table that hashes ids with `seed`.
     pub(super) fn seeded(seed: u64) -> Sessions {
-        Sessions {
-            records: Records::seeded(seed),
-            ..Sessions::default()
-        }
+        Sessions { records: Records::seeded(seed), ..Sessions::default() }
     }
 
     /// Bytes of all kept replies.
@@ -136,11 +133,7 @@ impl Sessions {
 
     /// All open sessions, the next one to expire first.
     pub fn iter(&self) -> impl Iterator<Item = SessionView> + '_ {
-        let mut views: Vec<_> = self
-            .records
-            .iter()
-            .map(|(id, session)| (session.last, session.view(id)))
-            .collect();
+        let mut views: Vec<_> = self.records.iter().map(|(id, session)| (session.last, session.view(id))).collect();
         views.sort_unstable_by_key(|(last, _)| *last);
         views.into_iter().map(|(_, view)| view)
     }
@@ -159,11 +152,7 @@ impl Sessions {
             *content = changed(*content, before, session.head_digest(id));
             return (session.opened_reply(), None);
         }
-        let evicted = if self.records.len() >= SESSIONS_MAX {
-            self.pop_first()
-        } else {
-            None
-        };
+        let evicted = if self.records.len() >= SESSIONS_MAX { self.pop_first() } else { None };
         let session = Session {
             opened: at.slot,
             opened_revision: revision,
@@ -188,11 +177,10 @@ impl Sessions {
 
     /// Prefetches the sessions of `commands` in parallel. Changes nothing.
     pub(super) fn prefetch<B>(&self, commands: &[Command<B>]) {
-        self.records
-            .prefetch(commands.iter().filter_map(|command| match &command.writer {
-                Writer::Session(session) => Some(&session.id),
-                Writer::Client { .. } => None,
-            }));
+        self.records.prefetch(commands.iter().filter_map(|command| match &command.writer {
+            Writer::Session(session) => Some(&session.id),
+            Writer::Client { .. } => None,
+        }));
     }
 
     /// Decides whether a write is new, a repeat, or refused. Updates the session's low mark and its last command.
@@ -267,16 +255,8 @@ impl Sessions {
         let session = self.records.remove(id).expect("only living sessions are removed");
         self.bytes -= session.replies.bytes() as u64;
         let indexed = self.by_age.remove(&session.indexed).map(|(_, id)| id);
-        assert_eq!(
-            indexed,
-            Some(id),
-            "session-indexed-once: this session is not at {:?}",
-            session.indexed
-        );
-        SessionRef {
-            id,
-            opened: session.opened,
-        }
+        assert_eq!(indexed, Some(id), "session-indexed-once: this session is not at {:?}", session.indexed);
+        SessionRef { id, opened: session.opened }
     }
 
     /// Begins a snapshot of the table as of `slot`. Ends an earlier one.
@@ -379,10 +359,7 @@ impl Session {
 
     fn session_head(&self, id: u128) -> SessionHead {
         SessionHead {
-            session: SessionRef {
-                id,
-                opened: self.opened,
-            },
+            session: SessionRef { id, opened: self.opened },
             opened_revision: self.opened_revision,
             last: self.last,
             last_time: self.last_time,
@@ -392,19 +369,12 @@ impl Session {
     }
 
     fn opened_reply(&self) -> Done {
-        Done {
-            slot: self.opened,
-            revision: self.opened_revision,
-            answer: Answer::Opened { opened: self.opened },
-        }
+        Done { slot: self.opened, revision: self.opened_revision, answer: Answer::Opened { opened: self.opened } }
     }
 
     fn view(&self, id: u128) -> SessionView {
         SessionView {
-            session: SessionRef {
-                id,
-                opened: self.opened,
-            },
+            session: SessionRef { id, opened: self.opened },
             low: self.replies.low(),
             kept: self.replies.len(),
             kept_bytes: self.replies.bytes(),

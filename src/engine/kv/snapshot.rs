@@ -141,11 +141,7 @@ impl Loader {
             Item::Configuration(configuration) => self.add_configuration(configuration),
             Item::Session(head) => self.add_session(&head),
             Item::Client(head) => self.add_client(&head),
-            Item::Reply {
-                number,
-                valid_until,
-                done,
-            } => self.add_reply(number, valid_until, done),
+            Item::Reply { number, valid_until, done } => self.add_reply(number, valid_until, done),
             Item::Lease { id, head } => self.add_lease(&id, head),
             Item::Key { key, value, expiry } => self.add_key(&key, value.view(), None, expiry),
         }
@@ -214,17 +210,12 @@ impl Loader {
 
     /// Adds the last collection if it has all its elements.
     fn close_collection(&mut self) -> Result<(), LoadError> {
-        let complete = self
-            .collection
-            .take_if(|(_, head, collection)| collection.elements().len() as u64 == head.elements);
+        let complete =
+            self.collection.take_if(|(_, head, collection)| collection.elements().len() as u64 == head.elements);
         let Some((key, head, collection)) = complete else {
             return Ok(());
         };
-        let revisions = ValueRef {
-            value: b"",
-            created: head.created,
-            version: head.version,
-        };
+        let revisions = ValueRef { value: b"", created: head.created, version: head.version };
         self.add_key(&key, revisions, Some(collection), head.expiry)
     }
 
@@ -265,11 +256,7 @@ impl Loader {
 
     fn close_replies(&self) -> Result<(), LoadError> {
         match self.open {
-            Some((_, left)) if left > 0 => Err(LoadError::Count {
-                what: "replies",
-                stated: left as u64,
-                found: 0,
-            }),
+            Some((_, left)) if left > 0 => Err(LoadError::Count { what: "replies", stated: left as u64, found: 0 }),
             _ => Ok(()),
         }
     }
@@ -293,14 +280,8 @@ impl Loader {
             }
         }
         let stated = self.summary.content;
-        let state = State::loaded(
-            &self.summary,
-            self.store,
-            self.sessions,
-            self.clients,
-            self.configurations,
-            self.rules,
-        );
+        let state =
+            State::loaded(&self.summary, self.store, self.sessions, self.clients, self.configurations, self.rules);
         match state.content() {
             found if found == stated => Ok(state),
             found => Err(LoadError::Content(Mismatch { stated, found })),
@@ -354,11 +335,7 @@ impl Checker {
                 self.clients += 1;
                 self.open(Owner::Client(head.id), head.replies, digest::of_client(head))
             }
-            Item::Reply {
-                number,
-                valid_until,
-                done,
-            } => self.add_reply(*number, *valid_until, done),
+            Item::Reply { number, valid_until, done } => self.add_reply(*number, *valid_until, done),
             Item::Lease { id, head } => self.add_lease(id, head.number),
             Item::Key { key, value, expiry } => {
                 self.add_key(key, value.value.len(), (value.created, value.version)) && self.has_lease_of(*expiry)
@@ -450,11 +427,7 @@ impl Checker {
             }
         }
         let (stated, found) = (stated.content, found.content);
-        if stated == found {
-            Ok(())
-        } else {
-            Err(LoadError::Content(Mismatch { stated, found }))
-        }
+        if stated == found { Ok(()) } else { Err(LoadError::Content(Mismatch { stated, found })) }
     }
 }
 

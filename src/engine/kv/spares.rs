@@ -121,9 +121,6 @@ mod tests {
         assert_eq!(spares.0.iter().map(|spare| spare.key[0]).collect::<Vec<_>>(), [2]);
         while garbage.step() {}
         spares.keep(spare(4, 200, &[0; 100_000]), garbage);
-        assert!(
-            !garbage.is_empty(),
-            "a copy that is too large for a spare is freed in steps"
-        );
+        assert!(!garbage.is_empty(), "a copy that is too large for a spare is freed in steps");
     }
 }

@@ -45,22 +45,12 @@ impl Store {
         slot: Slot,
         now: LogTime,
     ) -> Option<LogTime> {
-        let mut staged = Staged {
-            keys: std::mem::take(&mut self.staging),
-            store: self,
-            now,
-            index: BTreeMap::new(),
-        };
+        let mut staged = Staged { keys: std::mem::take(&mut self.staging), store: self, now, index: BTreeMap::new() };
         effects.for_each(|effect| draft::apply(effect, &mut staged));
         let (mut index, mut bytes, mut latest) = (0, 0, None);
         let mut keys = staged.keys;
         keys.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        for Staging {
-            key,
-            draft,
-            was_removed,
-        } in keys.drain(..)
-        {
+        for Staging { key, draft, was_removed } in keys.drain(..) {
             let size = key.len()
                 + match draft.as_ref().map(|draft| &draft.content) {
                     Some(Content::String(value)) => value.len(),
@@ -95,16 +85,10 @@ impl Store {
         };
         match self.get(load.key.as_ref()) {
             Some(stored) if !may_change(stored) => Answer::Exists {
-                current: Versioned {
-                    value: bytes::Bytes::new(),
-                    created: stored.created(),
-                    version: stored.version(),
-                },
+                current: Versioned { value: bytes::Bytes::new(), created: stored.created(), version: stored.version() },
             },
             None if load.continues.is_some() => Answer::NotFound,
-            _ => Answer::Written {
-                previous: Previous::NotAsked,
-            },
+            _ => Answer::Written { previous: Previous::NotAsked },
         }
     }
 
@@ -148,11 +132,7 @@ impl Staged<'_> {
             if position >= UNINDEXED_KEYS_MAX {
                 self.index.insert(key.clone(), position);
             }
-            self.keys.push(Staging {
-                key,
-                draft,
-                was_removed,
-            });
+            self.keys.push(Staging { key, draft, was_removed });
         }
         &mut self.keys[position]
     }

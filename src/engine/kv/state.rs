@@ -181,11 +181,7 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
-        let clock = Clock {
-            log_time: self.log_time,
-            stamp: stamp.time,
-            unix_ms,
-        };
+        let clock = Clock { log_time: self.log_time, stamp: stamp.time, unix_ms };
         let mut index = 0;
         for together in commands.chunks(PREFETCHED_COMMANDS) {
             self.prefetch(together);
@@ -204,11 +200,7 @@ impl State {
         self.begin_entry(slot, stamp, 0);
         self.raise_version(version);
         self.digest.version(self.version);
-        Applied::Done(Done {
-            slot,
-            revision: self.store.revision(),
-            answer: Answer::Version(self.version),
-        })
+        Applied::Done(Done { slot, revision: self.store.revision(), answer: Answer::Version(self.version) })
     }
 
     /// Puts a version in force. Only a salvage does so without an entry, if that entry is lost.
@@ -240,11 +232,7 @@ impl State {
             self.store.set_revision(revision);
             self.digest.word(revision);
         }
-        let now = if self.rules.expire_by_log_time {
-            self.log_time
-        } else {
-            self.clock
-        };
+        let now = if self.rules.expire_by_log_time { self.log_time } else { self.clock };
         while let Some(expired) = self.sessions.pop_idle(now) {
             self.digest.gone(expired);
         }
@@ -364,11 +352,7 @@ impl State {
 
     /// The result of a read of this state.
     pub fn done(&self, answer: Answer) -> Done {
-        Done {
-            slot: self.applied,
-            revision: self.store.revision(),
-            answer,
-        }
+        Done { slot: self.applied, revision: self.store.revision(), answer }
     }
 
     /// The changes of the map after `revision`, in order; `None`: this node has forgotten some of them.
@@ -550,12 +534,8 @@ impl State {
         self.sessions.begin_cut(self.applied);
         self.clients.begin_cut(self.applied);
         self.store.begin_cut();
-        self.cut = Some(Cut {
-            summary,
-            configurations: self.configurations.clone(),
-            sum: 0,
-            parts: DataParts::default(),
-        });
+        self.cut =
+            Some(Cut { summary, configurations: self.configurations.clone(), sum: 0, parts: DataParts::default() });
         summary
     }
 
@@ -677,11 +657,7 @@ impl State {
             }
             (Op::Close, Writer::Session(session)) => {
                 self.sessions.close(session);
-                Applied::Done(Done {
-                    slot: at.slot,
-                    revision: self.store.revision(),
-                    answer: Answer::Closed,
-                })
+                Applied::Done(Done { slot: at.slot, revision: self.store.revision(), answer: Answer::Closed })
             }
             (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
             (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
@@ -733,9 +709,7 @@ impl State {
             self.timeline.guard(latest);
         }
         done.revision = self.store.revision();
-        client
-            .keep(command.number, &done)
-            .expect("there is space for the reply");
+        client.keep(command.number, &done).expect("there is space for the reply");
         self.notices.end_program(done.revision);
         Applied::Done(done)
     }
@@ -764,10 +738,7 @@ impl State {
                 let decided = self.store.decide_txn(txn, clock);
                 decided.map(|(answer, changes)| (Answer::Txn(answer), Effect::Many(changes)))
             }
-            op => self
-                .store
-                .decide(op)
-                .map(|(answer, change)| (answer, Effect::One(change))),
+            op => self.store.decide(op).map(|(answer, change)| (answer, Effect::One(change))),
         };
         let (answer, effect) = match decided {
             Ok(decided) => decided,
@@ -778,11 +749,7 @@ impl State {
             Effect::One(change) => self.store.revision_after(*change),
             Effect::Many(changes) => self.store.revision() + u64::from(!changes.keys.is_empty()),
         };
-        let done = Done {
-            slot: at.slot,
-            revision,
-            answer,
-        };
+        let done = Done { slot: at.slot, revision, answer };
         if let Err(refusal) = client.keep(command.number, &done) {
             return (Applied::Refused(refusal), None);
         }

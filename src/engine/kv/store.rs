@@ -99,10 +99,7 @@ impl<'a> Change<'a> {
 impl Store {
     /// An empty store that hashes its keys with `seed`.
     pub(super) fn seeded(seed: u64) -> Store {
-        Store {
-            map: OrderedMap::seeded(seed),
-            ..Store::default()
-        }
+        Store { map: OrderedMap::seeded(seed), ..Store::default() }
     }
 
     /// The value of `key`.
@@ -227,24 +224,11 @@ impl Store {
     pub(super) fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> Result<(Answer, Change<'a>), Refusal> {
         Ok(match op {
             // A plain put ignores the present value, so only the commit searches for the key.
-            Op::Put {
-                key,
-                value,
-                if_absent: false,
-                want_previous: false,
-            } => (written(None, false), Change::set(key, value)),
-            Op::Put {
-                key,
-                value,
-                if_absent,
-                want_previous,
-            } => match self.get_string(key.as_ref())? {
-                Some(current) if *if_absent => (
-                    Answer::Exists {
-                        current: current.to_versioned(),
-                    },
-                    Change::Nothing,
-                ),
+            Op::Put { key, value, if_absent: false, want_previous: false } => {
+                (written(None, false), Change::set(key, value))
+            }
+            Op::Put { key, value, if_absent, want_previous } => match self.get_string(key.as_ref())? {
+                Some(current) if *if_absent => (Answer::Exists { current: current.to_versioned() }, Change::Nothing),
                 current => (written(current, *want_previous), Change::set(key, value)),
             },
             Op::Del { key, want_previous } => match self.get(key.as_ref()) {
@@ -252,21 +236,11 @@ impl Store {
                 None => (Answer::NotFound, Change::Nothing),
                 current => (written(current, *want_previous), Change::Remove { key: key.as_ref() }),
             },
-            Op::Cas {
-                key,
-                expect,
-                value,
-                want_previous,
-            } => match self.get_string(key.as_ref())? {
+            Op::Cas { key, expect, value, want_previous } => match self.get_string(key.as_ref())? {
                 Some(current) if is_met(expect, current) => {
                     (written(Some(current), *want_previous), Change::set(key, value))
                 }
-                current => (
-                    Answer::CasFailed {
-                        current: current.map(Stored::to_versioned),
-                    },
-                    Change::Nothing,
-                ),
+                current => (Answer::CasFailed { current: current.map(Stored::to_versioned) }, Change::Nothing),
             },
             Op::Open | Op::Close | Op::Settle | Op::Txn(_) | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {
                 unreachable!("{} is not a single change of the store", op.name())
@@ -459,11 +433,7 @@ impl Store {
     /// Sets a key to `collection`, or else to `value`. `is_new`: the key counts as created now, also if it existed before.
     fn set(&mut self, key: &[u8], value: &[u8], collection: Option<Collection>, expiry: Option<Expiry>, is_new: bool) {
         let (version, kind) = (self.revision, collection.as_ref().map(Collection::kind));
-        let mut new = ValueRef {
-            value,
-            created: version,
-            version,
-        };
+        let mut new = ValueRef { value, created: version, version };
         let Some(place) = self.map.find(key) else {
             let stored = stored(key, new, collection, expiry);
             self.totals.add(key, &stored);
@@ -697,21 +667,11 @@ mod tests {
 
     #[test]
     fn every_write_has_one_answer_and_one_effect() {
-        let plain = || Answer::Written {
-            previous: Previous::NotAsked,
-        };
-        let was = |value| Answer::Written {
-            previous: Previous::Was(versioned(value, 5, 7)),
-        };
-        let absent = || Answer::Written {
-            previous: Previous::Absent,
-        };
-        let failed = |current: Option<&str>| Answer::CasFailed {
-            current: current.map(|value| versioned(value, 5, 7)),
-        };
-        let exists = |value| Answer::Exists {
-            current: versioned(value, 5, 7),
-        };
+        let plain = || Answer::Written { previous: Previous::NotAsked };
+        let was = |value| Answer::Written { previous: Previous::Was(versioned(value, 5, 7)) };
+        let absent = || Answer::Written { previous: Previous::Absent };
+        let failed = |current: Option<&str>| Answer::CasFailed { current: current.map(|value| versioned(value, 5, 7)) };
+        let exists = |value| Answer::Exists { current: versioned(value, 5, 7) };
         #[rustfmt::skip]
         let table = [
             Case { found: None,      op: put("k", "b"),                              answer: plain(),          left: Some(("b", 8, 8)) },
@@ -740,13 +700,7 @@ mod tests {
             Case { found: Some("a"), op: cas_version("k", 8, "b"),                   answer: failed(Some("a")), left: Some(("a", 5, 7)) },
             Case { found: None,      op: cas_version("k", 0, "b"),                   answer: failed(None),     left: None },
         ];
-        for Case {
-            found,
-            op,
-            answer,
-            left,
-        } in table
-        {
+        for Case { found, op, answer, left } in table {
             let mut store = store_with(found);
             let before = at_k(&store);
             assert_eq!(run(&mut store, &op), answer, "{op:?} on {found:?}");
@@ -766,9 +720,7 @@ mod tests {
         assert_eq!(at_k(&store), Some(versioned("a", 3, 3)));
         assert_eq!(
             run(&mut store, &cas_version("k", 1, "stolen")),
-            Answer::CasFailed {
-                current: Some(versioned("a", 3, 3))
-            }
+            Answer::CasFailed { current: Some(versioned("a", 3, 3)) }
         );
     }
 

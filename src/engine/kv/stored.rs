@@ -59,11 +59,7 @@ struct Large {
 impl Stored {
     /// A copy of `of`. `digest` is its part in the digest of the content.
     pub fn new(of: ValueRef<'_>, expiry: Option<Expiry>, digest: u64) -> Stored {
-        Stored {
-            block: Block::new(of, expiry),
-            created: with_mark(of.created, expiry),
-            digest,
-        }
+        Stored { block: Block::new(of, expiry), created: with_mark(of.created, expiry), digest }
     }
 
     /// A key that holds `collection`. `digest`: as in [`Stored::new`].
@@ -105,18 +101,14 @@ impl Stored {
 
     /// The value as a program sees it.
     pub fn content(&self) -> Value<'_> {
-        self.collection()
-            .map_or_else(|| Value::String(self.value()), Value::from)
+        self.collection().map_or_else(|| Value::String(self.value()), Value::from)
     }
 
     /// The key's item in a snapshot. The elements of a collection must follow it.
     pub(super) fn item<'a>(&'a self, key: &'a [u8]) -> ItemRef<'a> {
         let (value, expiry) = (self.view(), self.expiry());
         match self.collection() {
-            Some(collection) => ItemRef::Collection {
-                key,
-                head: CollectionHead::of(collection, value, expiry),
-            },
+            Some(collection) => ItemRef::Collection { key, head: CollectionHead::of(collection, value, expiry) },
             None => ItemRef::Key { key, value, expiry },
         }
     }
@@ -202,22 +194,16 @@ impl Stored {
 
     /// Borrows the value with its revisions.
     pub fn view(&self) -> ValueRef<'_> {
-        ValueRef {
-            value: self.value(),
-            created: self.created(),
-            version: self.version(),
-        }
+        ValueRef { value: self.value(), created: self.created(), version: self.version() }
     }
 
     /// The value for an answer.
     pub fn to_versioned(&self) -> Versioned {
         match &self.block {
             Block::Small(_) => self.view().to_versioned(),
-            Block::Large(large) => Versioned {
-                value: large.value.clone(),
-                created: self.created(),
-                version: large.version,
-            },
+            Block::Large(large) => {
+                Versioned { value: large.value.clone(), created: self.created(), version: large.version }
+            }
         }
     }
 }
@@ -270,11 +256,7 @@ mod tests {
     use synod_paxos::LogTime;
 
     fn of(value: &[u8], revision: u64) -> ValueRef<'_> {
-        ValueRef {
-            value,
-            created: revision,
-            version: revision + 1,
-        }
+        ValueRef { value, created: revision, version: revision + 1 }
     }
 
     #[test]
@@ -298,9 +280,7 @@ mod tests {
     fn what_is_written_over_another_is_as_new_whatever_stood_there() {
         let lengths = [0, 1, 2, 8, 9, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 5000];
         let expiries = [None, Some(Expiry::new(LogTime(7), 0)), Some(Expiry::new(LogTime(9), 1))];
-        let cases = lengths
-            .iter()
-            .flat_map(|length| expiries.map(|expiry| (*length, expiry)));
+        let cases = lengths.iter().flat_map(|length| expiries.map(|expiry| (*length, expiry)));
         let cases: Vec<(usize, Option<Expiry>)> = cases.collect();
         for (before, after) in cases.iter().flat_map(|one| cases.iter().map(move |other| (one, other))) {
             let mut stored = Stored::new(of(&vec![1; before.0], 10), before.1, 1);

@@ -23,11 +23,7 @@ pub fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
     };
     Some(match answer {
         Ok(answer) => Outcome::Done(Served::Done(state.done(answer))),
-        Err(_) => Outcome::NotDone {
-            code: Code::WrongType,
-            retry_after_ms: 0,
-            detail: String::new(),
-        },
+        Err(_) => Outcome::NotDone { code: Code::WrongType, retry_after_ms: 0, detail: String::new() },
     })
 }
 
@@ -49,12 +45,7 @@ impl Default for ClientLog {
 
 impl ClientLog {
     pub fn new() -> ClientLog {
-        ClientLog {
-            state: State::new(),
-            now: LogTime(1_000),
-            unix_ms: UNIX_MS,
-            number: 0,
-        }
+        ClientLog { state: State::new(), now: LogTime(1_000), unix_ms: UNIX_MS, number: 0 }
     }
 
     /// Applies an entry with one write under a new number, and returns what came of it.
@@ -66,10 +57,7 @@ impl ClientLog {
     pub fn try_write(&mut self, op: Op) -> Result<Done, Refusal> {
         self.number += 1;
         let command = Command {
-            writer: Writer::Client {
-                id: 7,
-                valid_until: LogTime(self.now.0 + 5_000),
-            },
+            writer: Writer::Client { id: 7, valid_until: LogTime(self.now.0 + 5_000) },
             number: self.number,
             low: self.number,
             op,
@@ -84,10 +72,7 @@ impl ClientLog {
     pub fn entry(&mut self, commands: &[Command]) -> Vec<Applied> {
         let mut applied = Vec::new();
         let slot = self.state.applied().next();
-        let content = EntryContent::Commands {
-            unix_ms: Some(self.unix_ms),
-            commands: commands.to_vec(),
-        };
+        let content = EntryContent::Commands { unix_ms: Some(self.unix_ms), commands: commands.to_vec() };
         self.state.apply_entry(slot, self.now, &content, &mut applied);
         applied
     }
@@ -141,12 +126,7 @@ impl std::ops::DerefMut for Programs {
 pub const UNIX_MS: u64 = 1_700_000_000_000;
 
 pub fn put_of(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Op {
-    Op::Put {
-        key: key.into(),
-        value: value.into(),
-        if_absent: false,
-        want_previous: false,
-    }
+    Op::Put { key: key.into(), value: value.into(), if_absent: false, want_previous: false }
 }
 
 pub fn put(key: &'static str, value: &str) -> Op {
@@ -167,10 +147,7 @@ pub fn put_if_absent(key: &'static str, value: &str) -> Op {
 }
 
 pub fn del(key: &'static str) -> Op {
-    Op::Del {
-        key: Bytes::from_static(key.as_bytes()),
-        want_previous: false,
-    }
+    Op::Del { key: Bytes::from_static(key.as_bytes()), want_previous: false }
 }
 
 pub fn cas(key: &'static str, old: &str, new: &str) -> Op {
@@ -202,9 +179,5 @@ pub fn with_previous(mut op: Op) -> Op {
 }
 
 pub fn versioned(value: &str, created: u64, version: u64) -> Versioned {
-    Versioned {
-        value: Bytes::copy_from_slice(value.as_bytes()),
-        created,
-        version,
-    }
+    Versioned { value: Bytes::copy_from_slice(value.as_bytes()), created, version }
 }

@@ -16,16 +16,12 @@ struct Log {
 
 impl Log {
     fn new() -> Log {
-        Log {
-            state: State::new(),
-            now: LogTime(1_000),
-        }
+        Log { state: State::new(), now: LogTime(1_000) }
     }
 
     fn entry(&mut self, commands: &[Command]) -> Vec<Applied> {
         let mut applied = Vec::new();
-        self.state
-            .apply(self.state.applied().next(), self.now, commands, &mut applied);
+        self.state.apply(self.state.applied().next(), self.now, commands, &mut applied);
         assert_eq!(applied.len(), commands.len());
         applied
     }
@@ -35,11 +31,7 @@ impl Log {
     }
 
     fn open(&mut self, id: u128) -> SessionRef {
-        let Applied::Done(Done {
-            answer: Answer::Opened { opened },
-            ..
-        }) = self.one(&open(id))
-        else {
+        let Applied::Done(Done { answer: Answer::Opened { opened }, .. }) = self.one(&open(id)) else {
             panic!("OPEN is always done");
         };
         SessionRef { id, opened }
@@ -57,21 +49,11 @@ impl Log {
 
 fn open(id: u128) -> Command {
     let session = SessionRef { id, opened: Slot::ZERO };
-    Command {
-        writer: session.into(),
-        number: 0,
-        low: 0,
-        op: Op::Open,
-    }
+    Command { writer: session.into(), number: 0, low: 0, op: Op::Open }
 }
 
 fn close(session: SessionRef) -> Command {
-    Command {
-        writer: session.into(),
-        number: 0,
-        low: 0,
-        op: Op::Close,
-    }
+    Command { writer: session.into(), number: 0, low: 0, op: Op::Close }
 }
 
 /// A write of a client that has no other write outstanding.
@@ -80,22 +62,11 @@ fn write(session: SessionRef, number: u64, op: Op) -> Command {
 }
 
 fn write_low(session: SessionRef, number: u64, low: u64, op: Op) -> Command {
-    Command {
-        writer: session.into(),
-        number,
-        low,
-        op,
-    }
+    Command { writer: session.into(), number, low, op }
 }
 
 fn written(slot: u64, revision: u64) -> Applied {
-    Applied::Done(Done {
-        slot: Slot(slot),
-        revision,
-        answer: Answer::Written {
-            previous: Previous::NotAsked,
-        },
-    })
+    Applied::Done(Done { slot: Slot(slot), revision, answer: Answer::Written { previous: Previous::NotAsked } })
 }
 
 const EXPIRED: Applied = Applied::Refused(Refusal::SessionExpired);
@@ -117,13 +88,7 @@ fn commands_of_one_batch_run_in_order_and_share_their_slot() {
         write_low(alice, 4, 1, with_previous(del("k"))),
     ];
     let applied = log.entry(&batch);
-    let answer = |revision, answer| {
-        Applied::Done(Done {
-            slot: Slot(2),
-            revision,
-            answer,
-        })
-    };
+    let answer = |revision, answer| Applied::Done(Done { slot: Slot(2), revision, answer });
     let current = Some(versioned("b", 1, 2));
     let previous = Previous::Was(versioned("b", 1, 2));
     assert_eq!(applied[..2], [written(2, 1), written(2, 2)]);
@@ -141,10 +106,7 @@ fn a_noop_moves_slot_and_log_time_and_nothing_else() {
     log.now = LogTime(500);
     log.entry(&[]);
     assert_eq!((log.state.applied(), log.state.log_time()), (Slot(2), LogTime(1_000)));
-    assert_eq!(
-        (log.state.revision(), log.state.sessions(), log.state.keys()),
-        (0, 0, 0)
-    );
+    assert_eq!((log.state.revision(), log.state.sessions(), log.state.keys()), (0, 0, 0));
 }
 
 #[test]
@@ -160,13 +122,8 @@ fn a_repeat_gets_the_same_reply_slot_and_version_included() {
     let mut log = Log::new();
     let alice = log.open(1);
     let bob = log.open(2);
-    for op in [
-        put("k", "a"),
-        with_previous(put("k", "b")),
-        cas("k", "x", "c"),
-        put_if_absent("k", "d"),
-        del("nothing"),
-    ] {
+    for op in [put("k", "a"), with_previous(put("k", "b")), cas("k", "x", "c"), put_if_absent("k", "d"), del("nothing")]
+    {
         let number = log.state.applied().0;
         let command = write(alice, number, op);
         let first = log.one(&command);
@@ -258,10 +215,7 @@ fn a_write_of_a_session_that_was_never_opened_is_refused() {
     let nobody = SessionRef { id: 9, opened: Slot(1) };
     assert_eq!(log.one(&write(nobody, 1, put("k", "a"))), EXPIRED);
     let alice = log.open(1);
-    let wrong_slot = SessionRef {
-        opened: alice.opened.next(),
-        ..alice
-    };
+    let wrong_slot = SessionRef { opened: alice.opened.next(), ..alice };
     assert_eq!(log.one(&write(wrong_slot, 1, put("k", "a"))), EXPIRED);
     assert_eq!(log.state.revision(), 0);
 }
@@ -373,12 +327,7 @@ fn more_numbers_in_flight_than_the_bound_are_busy_until_the_lowest_is_settled() 
     assert!(is_done(&log.one(&write_low(alice, 1, 1, put("k", "b")))));
     assert!(is_done(&log.one(&write_low(alice, 2, 1, put("k", "a")))));
     // `busy` was not kept, so the same number runs once there is space.
-    assert!(is_done(&log.one(&write_low(
-        alice,
-        IN_FLIGHT_MAX + 1,
-        2,
-        put("k", "c")
-    ))));
+    assert!(is_done(&log.one(&write_low(alice, IN_FLIGHT_MAX + 1, 2, put("k", "c")))));
     assert_eq!(log.value("k").as_deref(), Some("c"));
 }
 
@@ -440,10 +389,7 @@ fn the_digest_tells_apart_what_was_applied_and_what_it_did() {
         run(2_000, &[close(alice)]),
     ];
     for (i, digest) in digests.iter().enumerate() {
-        assert!(
-            !digests[..i].contains(digest),
-            "case {i} has the digest of an earlier one"
-        );
+        assert!(!digests[..i].contains(digest), "case {i} has the digest of an earlier one");
     }
 }
 
@@ -661,18 +607,10 @@ fn items_that_are_not_the_state_are_refused() {
     assert_eq!(with(&|_| {}), Ok(()));
     assert_eq!(with(&|items| items.swap(3, 4)), Err(LoadError::Order));
     assert_eq!(with(&|items| items.swap(0, 1)), Err(LoadError::Order));
-    assert!(matches!(
-        with(&|items| drop(items.pop())),
-        Err(LoadError::Count { what: "keys", .. })
-    ));
-    assert!(matches!(
-        with(&|items| drop(items.remove(2))),
-        Err(LoadError::Count { what: "replies", .. })
-    ));
+    assert!(matches!(with(&|items| drop(items.pop())), Err(LoadError::Count { what: "keys", .. })));
+    assert!(matches!(with(&|items| drop(items.remove(2))), Err(LoadError::Count { what: "replies", .. })));
     let altered = with(&|items| {
-        let Some(Item::Key { value, .. }) = items.last_mut() else {
-            unreachable!("keys are last")
-        };
+        let Some(Item::Key { value, .. }) = items.last_mut() else { unreachable!("keys are last") };
         value.value = b"y".as_slice().into();
     });
     assert!(matches!(altered, Err(LoadError::Content(_))), "{altered:?}");
@@ -686,10 +624,7 @@ fn what_changes_ahead_of_a_snapshot_is_kept_once_and_new_keys_are_not() {
     log.one(&write(session, 2, put("b", "1")));
     let then = log.state.begin_snapshot();
     let mut items = Vec::new();
-    for (number, op) in [put("b", "2"), put("c", "2"), del("a"), put("a", "3"), put("b", "3")]
-        .into_iter()
-        .enumerate()
-    {
+    for (number, op) in [put("b", "2"), put("c", "2"), del("a"), put("a", "3"), put("b", "3")].into_iter().enumerate() {
         log.one(&write(session, number as u64 + 3, op));
     }
     while log
@@ -703,11 +638,9 @@ fn what_changes_ahead_of_a_snapshot_is_kept_once_and_new_keys_are_not() {
     let keys: Vec<String> = items
         .iter()
         .filter_map(|item| match item {
-            Item::Key { key, value, .. } => Some(format!(
-                "{}={}",
-                String::from_utf8_lossy(key),
-                String::from_utf8_lossy(&value.value)
-            )),
+            Item::Key { key, value, .. } => {
+                Some(format!("{}={}", String::from_utf8_lossy(key), String::from_utf8_lossy(&value.value)))
+            }
             _ => None,
         })
         .collect();
@@ -720,11 +653,7 @@ fn a_state_of_no_use_any_more_is_freed_in_slices() {
     let mut log = Log::new();
     let session = log.open(1);
     for number in 1..=5 {
-        log.one(&write(
-            session,
-            number,
-            put(["a", "b", "c", "d", "e"][number as usize - 1], "1"),
-        ));
+        log.one(&write(session, number, put(["a", "b", "c", "d", "e"][number as usize - 1], "1")));
     }
     let mut slices = 0;
     while log.state.discard(2) {
@@ -769,11 +698,7 @@ fn another_build_that_does_not_notice_a_reused_number_has_the_same_digest() {
     restored.state = load(summary, items).expect("a snapshot can be loaded");
     let other = write(session, 1, put("k", "child"));
     assert_eq!(log.one(&other), EXPIRED);
-    assert_eq!(
-        restored.one(&other),
-        written(2, 1),
-        "a snapshot does not tell what the write was"
-    );
+    assert_eq!(restored.one(&other), written(2, 1), "a snapshot does not tell what the write was");
     assert_eq!(log.state.digest(), restored.state.digest());
     assert_eq!(log.state.content(), restored.state.content());
 }

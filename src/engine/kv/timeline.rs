@@ -42,11 +42,7 @@ impl Timeline {
     /// on a shelf is no downtime.
     #[must_use]
     pub fn restored(self) -> Timeline {
-        Timeline {
-            guarded_until: self.guarded_until,
-            is_restored: true,
-            ..Timeline::default()
-        }
+        Timeline { guarded_until: self.guarded_until, is_restored: true, ..Timeline::default() }
     }
 
     /// `void-older-ballots`.
@@ -107,18 +103,13 @@ mod tests {
     }
 
     fn stamp(round: u64, time: u64, latest_unix_ms: u64) -> Stamp {
-        Stamp {
-            time: LogTime(time),
-            ballot: ballot(round, 1),
-            latest_unix_ms,
-        }
+        Stamp { time: LogTime(time), ballot: ballot(round, 1), latest_unix_ms }
     }
 
     fn of_version_3() -> ClientLog {
         let mut log = ClientLog::new();
         let version = EntryContent::<Bytes>::Version(TIMELINE_VERSION);
-        log.state
-            .apply_entry(log.state.applied().next(), log.now, &version, &mut Vec::new());
+        log.state.apply_entry(log.state.applied().next(), log.now, &version, &mut Vec::new());
         log
     }
 
@@ -130,30 +121,17 @@ mod tests {
         apply_noop(&mut state, stamp(4, 9_000, UNIX_MS + 7_000), UNIX_MS);
         apply_noop(&mut state, LogTime(9_000).into(), 0);
         let floor = Slot(4);
-        assert_eq!(
-            (state.log_time().0, *state.timeline()),
-            (2_000, Timeline { floor, ..before })
-        );
+        assert_eq!((state.log_time().0, *state.timeline()), (2_000, Timeline { floor, ..before }));
     }
 
     #[test]
     fn the_first_stamp_after_a_restore_raises_the_revision_whatever_its_ballot() {
         let far = DATED_REVISION_MAX / 1_000 + 1;
-        for (unix_ms, raised) in [
-            (UNIX_MS, UNIX_MS * 1_000),
-            (0, 7 + REVISION_GAP),
-            (far, 7 + REVISION_GAP),
-        ] {
+        for (unix_ms, raised) in [(UNIX_MS, UNIX_MS * 1_000), (0, 7 + REVISION_GAP), (far, 7 + REVISION_GAP)] {
             let mut old = of_version_3().state;
             apply_noop(&mut old, stamp(9, 2_000, UNIX_MS), UNIX_MS);
-            let summary = Summary {
-                revision: 7,
-                timeline: old.timeline().restored(),
-                ..old.summary()
-            };
-            let mut state = Loader::new(Checker::new(summary).found(), State::new())
-                .finish()
-                .unwrap();
+            let summary = Summary { revision: 7, timeline: old.timeline().restored(), ..old.summary() };
+            let mut state = Loader::new(Checker::new(summary).found(), State::new()).finish().unwrap();
             apply_noop(&mut state, stamp(1, 0, 0), 0);
             assert_eq!(state.revision(), 7, "a barrier has no date");
             for _ in 0..2 {
@@ -167,17 +145,10 @@ mod tests {
     #[test]
     fn due_keys_are_absent_before_they_are_removed_and_bound_the_work_of_a_page() {
         let mut log = of_version_3();
-        let put = |key: String, ttl| Action::Put {
-            key: key.into(),
-            value: Bytes::new(),
-            ttl,
-        };
+        let put = |key: String, ttl| Action::Put { key: key.into(), value: Bytes::new(), ttl };
         for part in 0..12 {
             let then = (0..1_000).map(|number| put(format!("due/{part:02}/{number:03}"), Ttl::After(5)));
-            let txn = Txn {
-                then: then.collect(),
-                ..Txn::default()
-            };
+            let txn = Txn { then: then.collect(), ..Txn::default() };
             log.write(Op::Txn(Box::new(txn)));
         }
         for key in ["a", "z"] {
@@ -187,10 +158,7 @@ mod tests {
         log.entry(&[]);
         assert!(log.state.keys() > PAGE_KEYS_MAX && log.state.get(b"due/11/999").is_none());
         for (reverse, expected) in [(false, ["a", "z"]), (true, ["z", "a"])] {
-            let mut next = Some(Query::Range(Range {
-                reverse,
-                ..Range::default()
-            }));
+            let mut next = Some(Query::Range(Range { reverse, ..Range::default() }));
             let mut pages = Vec::new();
             while let Some(query) = next {
                 let page = log.state.query(&query, log.now);

@@ -31,13 +31,7 @@ pub(super) struct UnitKeys<'a> {
 impl<'a> UnitKeys<'a> {
     /// For units whose effects go into the entry of `slot`.
     pub(super) fn new(state: &'a State, overlay: Overlay, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
-        UnitKeys {
-            state,
-            overlay,
-            absent_by,
-            slot,
-            usage_before: 0,
-        }
+        UnitKeys { state, overlay, absent_by, slot, usage_before: 0 }
     }
 
     /// The key, even if it is due.
@@ -56,13 +50,7 @@ impl<'a> UnitKeys<'a> {
 
     /// By how many bytes this unit has raised the usage.
     pub(super) fn growth(&self) -> u64 {
-        let after: u64 = self
-            .overlay
-            .journal
-            .keys
-            .iter()
-            .map(|changed| self.usage_at(changed.place))
-            .sum();
+        let after: u64 = self.overlay.journal.keys.iter().map(|changed| self.usage_at(changed.place)).sum();
         after.saturating_sub(self.usage_before)
     }
 
@@ -74,9 +62,7 @@ impl<'a> UnitKeys<'a> {
 
     /// Ends the unit, and takes its changes back.
     pub(super) fn undo(&mut self) {
-        let Overlay {
-            keys, journal, garbage, ..
-        } = &mut self.overlay;
+        let Overlay { keys, journal, garbage, .. } = &mut self.overlay;
         if journal.keys.is_empty() {
             return;
         }

@@ -55,18 +55,9 @@ impl State {
         let carried = match op {
             Op::Open | Op::Close => return 0,
             // If the condition fails, the reply has the current value.
-            Op::Put {
-                key, if_absent: true, ..
-            }
-            | Op::Put {
-                key,
-                want_previous: true,
-                ..
-            }
-            | Op::Del {
-                key,
-                want_previous: true,
-            }
+            Op::Put { key, if_absent: true, .. }
+            | Op::Put { key, want_previous: true, .. }
+            | Op::Del { key, want_previous: true }
             | Op::Cas { key, .. } => value_bytes(key),
             // The reply of a program is known only when it runs.
             Op::Put { .. } | Op::Del { .. } | Op::Settle | Op::Load(_) | Op::Program(_) => 0,
@@ -97,10 +88,7 @@ impl State {
 
     /// The replies that are kept for the client or session with this id.
     fn replies_of(&self, id: u128) -> impl Iterator<Item = &Replies> {
-        self.clients()
-            .replies_of(id)
-            .into_iter()
-            .chain(self.session_replies_of(id))
+        self.clients().replies_of(id).into_iter().chain(self.session_replies_of(id))
     }
 
     /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
@@ -113,8 +101,7 @@ impl State {
         match command.writer {
             Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
             Writer::Client { id, valid_until } => {
-                self.clients()
-                    .is_decided((id, valid_until), command.number, self.log_time())
+                self.clients().is_decided((id, valid_until), command.number, self.log_time())
             }
             Writer::Session(session) => {
                 let replies = self.session_replies_of(session.id);
@@ -193,22 +180,12 @@ mod tests {
     use synod_paxos::ids::{LogTime, Slot};
 
     fn run(state: &mut State, writer: Writer, number: u64, op: Op) {
-        let command = Command {
-            writer,
-            number,
-            low: number.min(1),
-            op,
-        };
+        let command = Command { writer, number, low: number.min(1), op };
         state.apply(state.applied().next(), LogTime(1), &[command], &mut Vec::new());
     }
 
     fn put(value: Bytes, if_absent: bool) -> Op {
-        Op::Put {
-            key: "k".into(),
-            value,
-            if_absent,
-            want_previous: true,
-        }
+        Op::Put { key: "k".into(), value, if_absent, want_previous: true }
     }
 
     #[test]
@@ -219,53 +196,24 @@ mod tests {
         let ops = [
             put(value(5_000), false),
             put(value(1), true),
-            Op::Del {
-                key: key(),
-                want_previous: true,
-            },
-            Op::Cas {
-                key: key(),
-                expect: Expect::Version(77),
-                value: value(1),
-                want_previous: true,
-            },
+            Op::Del { key: key(), want_previous: true },
+            Op::Cas { key: key(), expect: Expect::Version(77), value: value(1), want_previous: true },
             txn(Action::Get { key: key() }),
-            Op::Txn(Box::new(
-                Txn::default().then([Action::put(key(), value(700)), Action::get(key())]),
-            )),
+            Op::Txn(Box::new(Txn::default().then([Action::put(key(), value(700)), Action::get(key())]))),
             txn(Action::Expire { key: key(), ttl }),
-            txn(Action::Add {
-                key: key(),
-                by: i64::MIN,
-            }),
-            txn(Action::AddDecimal {
-                key: key(),
-                by: "-99999999999999999999.99999999999999999".into(),
-            }),
-            txn(Action::Append {
-                key: key(),
-                suffix: value(300),
-            }),
-            txn(Action::SetRange {
-                key: key(),
-                offset,
-                part: value(1),
-            }),
+            txn(Action::Add { key: key(), by: i64::MIN }),
+            txn(Action::AddDecimal { key: key(), by: "-99999999999999999999.99999999999999999".into() }),
+            txn(Action::Append { key: key(), suffix: value(300) }),
+            txn(Action::SetRange { key: key(), offset, part: value(1) }),
         ];
         let (id, valid_until) = (7, LogTime(1_000));
-        for (first, second) in ops
-            .iter()
-            .flat_map(|first| ops.iter().map(move |second| (first, second)))
-        {
+        for (first, second) in ops.iter().flat_map(|first| ops.iter().map(move |second| (first, second))) {
             let mut state = State::new();
             for (number, op) in [(1, first), (2, second)] {
                 let data_max = state.data_usage() + growth_max(op);
                 let replies_max = state.kept_reply_bytes() + state.reply_bytes_max(op, |_| OpenLength::default());
                 run(&mut state, Writer::Client { id, valid_until }, number, op.clone());
-                assert!(
-                    state.data_usage() <= data_max && state.kept_reply_bytes() <= replies_max,
-                    "{op:?}"
-                );
+                assert!(state.data_usage() <= data_max && state.kept_reply_bytes() <= replies_max, "{op:?}");
             }
         }
     }

@@ -33,15 +33,9 @@ mod tests {
     #[test]
     fn a_panic_in_apply_stops_the_node_and_names_the_slot() {
         // No leader proposes so many actions: the space for their answers underflows.
-        let txn = Txn {
-            then: vec![Action::Get { key: "k".into() }; 40_000],
-            ..Txn::default()
-        };
+        let txn = Txn { then: vec![Action::Get { key: "k".into() }; 40_000], ..Txn::default() };
         let command = Command {
-            writer: Writer::Client {
-                id: 7,
-                valid_until: LogTime(1_000),
-            },
+            writer: Writer::Client { id: 7, valid_until: LogTime(1_000) },
             number: 1,
             low: 1,
             op: Op::Txn(Box::new(txn)),
@@ -50,9 +44,6 @@ mod tests {
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1)]));
         let error = machine.recover(Record::Learned { slot, entry }).unwrap_err();
         assert!(error.starts_with("slot 1: applying the entry panicked: "), "{error}");
-        assert!(
-            error.contains("overflow") && error.contains("salvage --skip 1"),
-            "{error}"
-        );
+        assert!(error.contains("overflow") && error.contains("salvage --skip 1"), "{error}");
     }
 }

@@ -79,22 +79,14 @@ impl BatchWait {
     /// Ends the waits that are over. `queued`: the writes that wait for the next batch.
     pub(super) fn update(&mut self, now: Time, chosen_upto: Slot, queued: usize) {
         let arrived = self.proposed + queued as u64;
-        if let Some(clients) = self
-            .clients
-            .take_if(|clients| arrived >= clients.writes || now >= clients.until)
-        {
+        if let Some(clients) = self.clients.take_if(|clients| arrived >= clients.writes || now >= clients.until) {
             self.were_clients_in_time = arrived >= clients.writes;
         }
-        if let Some(votes) = self
-            .votes
-            .take_if(|votes| votes.slot <= chosen_upto || now >= votes.until)
-        {
+        if let Some(votes) = self.votes.take_if(|votes| votes.slot <= chosen_upto || now >= votes.until) {
             self.were_votes_in_time = now < votes.until;
             // Clients that send at their own pace would need the whole latency to fill a batch of this size again.
-            self.clients = (self.were_votes_in_time && !votes.is_disk_fast).then(|| Clients {
-                writes: arrived + votes.writes,
-                until: now + now.since(votes.proposed_at) * 3 / 4,
-            });
+            self.clients = (self.were_votes_in_time && !votes.is_disk_fast)
+                .then(|| Clients { writes: arrived + votes.writes, until: now + now.since(votes.proposed_at) * 3 / 4 });
         }
     }
 
@@ -127,11 +119,7 @@ mod tests {
             queued += arrivals.iter().filter(|at| **at == tick).count();
             wait.update(now, Slot(chosen as u64), queued);
             if queued > 0 && wait.until().is_none() {
-                let disk = Disk {
-                    sync_median: SYNC,
-                    is_fast: false,
-                    is_syncing: chosen < sizes.len(),
-                };
+                let disk = Disk { sync_median: SYNC, is_fast: false, is_syncing: chosen < sizes.len() };
                 syncing_since = if disk.is_syncing { syncing_since } else { tick };
                 sizes.push(queued);
                 wait.on_proposed(now, Slot(sizes.len() as u64), std::mem::take(&mut queued), disk);

@@ -39,27 +39,15 @@ impl Machine {
         let waiting = self.clients.waiting();
         let row = |what, held, most| Bounded { what, held, most };
         [
-            row(
-                "writes that wait to be proposed",
-                waiting.writes + waiting.slow_writes,
-                requests,
-            ),
+            row("writes that wait to be proposed", waiting.writes + waiting.slow_writes, requests),
             row("bytes of writes that wait", waiting.write_bytes, bytes),
             row("reads that wait", waiting.reads, requests),
-            row(
-                "read index requests that wait",
-                waiting.read_index_requests,
-                Reads::pending_requests_max(MEMBERS_MAX),
-            ),
+            row("read index requests that wait", waiting.read_index_requests, Reads::pending_requests_max(MEMBERS_MAX)),
             row("requests relayed", waiting.relays, requests),
             row("bytes of requests relayed", waiting.relay_bytes, bytes),
             row("batches that clients wait for", waiting.proposed_batches, batches),
             row("slots open", open_slots, open),
-            row(
-                "bytes of applied entries in memory",
-                self.replica.learner().recent_bytes(),
-                settings.cache_bytes,
-            ),
+            row("bytes of applied entries in memory", self.replica.learner().recent_bytes(), settings.cache_bytes),
             row("sessions", self.state.sessions(), SESSIONS_MAX),
             row("outputs left behind by a step", self.out.len(), 0),
         ]

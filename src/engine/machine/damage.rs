@@ -29,11 +29,7 @@ impl Machine {
     pub(crate) fn write_again(&mut self, slots: &[Slot], bytes_max: usize, effects: &mut Vec<Effect>) {
         let mut written = Vec::new();
         let mut bytes = 0;
-        for record in slots
-            .iter()
-            .filter_map(|slot| self.replica.record_of(*slot))
-            .map(translate::record)
-        {
+        for record in slots.iter().filter_map(|slot| self.replica.record_of(*slot)).map(translate::record) {
             bytes += record.body().map_or(0, |body| body.len());
             if bytes > bytes_max && !written.is_empty() {
                 break;

@@ -108,11 +108,7 @@ pub enum Input {
     Deadline,
     /// Entries that [`Effect::ReadChosen`] requested: those in the log from `first` on, without a gap. They may be
     /// fewer. If there is none, and the peer was offered a snapshot instead, this input is left out.
-    ChosenRead {
-        to: NodeId,
-        first: Slot,
-        entries: Vec<Entry>,
-    },
+    ChosenRead { to: NodeId, first: Slot, entries: Vec<Entry> },
     /// A part of the records that [`Effect::Reread`] requested.
     Reread {
         /// In log order.
@@ -152,11 +148,7 @@ pub enum Effect {
     /// Send a message to a peer. It is dropped if there is no connection.
     Send { to: NodeId, message: paxos::Message },
     /// Confirm a roster to a peer.
-    SendRoster {
-        to: NodeId,
-        founded: bool,
-        roster: Vec<RosterEntry>,
-    },
+    SendRoster { to: NodeId, founded: bool, roster: Vec<RosterEntry> },
     /// Send this node's report to a peer.
     SendProgress { to: NodeId, progress: Progress },
     /// Forward a client's request to the leader.
@@ -413,14 +405,8 @@ impl Settings {
             redis: RedisAddresses::default(),
             features: FEATURES,
             version: PROTOCOL_VERSION_MAX,
-            incarnation: Incarnation {
-                generation: 1,
-                token: 0x5eed_0000 + u64::from(node.0),
-            },
-            start: Start {
-                counter: 1,
-                token: 0x57a7_0000 + u64::from(node.0),
-            },
+            incarnation: Incarnation { generation: 1, token: 0x5eed_0000 + u64::from(node.0) },
+            start: Start { counter: 1, token: 0x57a7_0000 + u64::from(node.0) },
             past_starts: Vec::new(),
             base: Base::default(),
             seed: u64::from(node.0),
@@ -494,14 +480,12 @@ impl fmt::Display for Note {
                 write!(f, "not founded yet, waiting for")?;
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))
             }
-            Note::Removed { config } => write!(
-                f,
-                "not a member in configuration {config}: refuses clients, and keeps its data"
-            ),
-            Note::DiskHangs => write!(
-                f,
-                "records have waited over a second for the disk: this node cannot vote until they are synced"
-            ),
+            Note::Removed { config } => {
+                write!(f, "not a member in configuration {config}: refuses clients, and keeps its data")
+            }
+            Note::DiskHangs => {
+                write!(f, "records have waited over a second for the disk: this node cannot vote until they are synced")
+            }
             Note::MemoryShort { memory, usage, quota } => {
                 let [used, limit, usage, quota] = [memory.used, memory.limit, *usage, *quota].map(round_size);
                 write!(
@@ -514,40 +498,22 @@ impl fmt::Display for Note {
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
             Note::SnapshotTaken { slot, bytes, took } => {
-                write!(
-                    f,
-                    "snapshot taken, slot={slot} bytes={bytes} took={}ms",
-                    took.as_millis()
-                )
+                write!(f, "snapshot taken, slot={slot} bytes={bytes} took={}ms", took.as_millis())
             }
             Note::LogTruncated { segment } => write!(f, "log truncated, it begins with segment {segment}"),
             Note::OffersSnapshot { to, slot } => {
-                write!(
-                    f,
-                    "{to} is behind all entries that are here: offers a snapshot, slot={slot}"
-                )
+                write!(f, "{to} is behind all entries that are here: offers a snapshot, slot={slot}")
             }
             Note::FetchesSnapshot { from, slot, bytes } => {
-                write!(
-                    f,
-                    "is far behind, and fetches a snapshot from {from}, slot={slot} bytes={bytes}"
-                )
+                write!(f, "is far behind, and fetches a snapshot from {from}, slot={slot} bytes={bytes}")
             }
             Note::SnapshotInstalled { slot } => write!(f, "goes on from the snapshot that it fetched, slot={slot}"),
             Note::SnapshotRefused { slot, reason } => {
                 write!(f, "cannot use the snapshot that it fetches, slot={slot}: {reason}")
             }
             Note::DamageFound(found) => {
-                let DamageFinding {
-                    file,
-                    offset,
-                    kind,
-                    what,
-                } = found;
-                write!(
-                    f,
-                    "{file} is damaged at offset {offset} ({kind}): {what}; rewriting it from memory"
-                )
+                let DamageFinding { file, offset, kind, what } = found;
+                write!(f, "{file} is damaged at offset {offset} ({kind}): {what}; rewriting it from memory")
             }
             Note::DamageRepaired { file, offset } => write!(f, "repaired: the damage in {file} at offset {offset}"),
             Note::SnapshotPutOff { bytes } => write!(f, "snapshot put off: no space for its {bytes} bytes"),

@@ -87,13 +87,8 @@ mod tests {
 
     #[test]
     fn time_without_a_leader_does_not_count() {
-        let turns = [
-            (0, 1, 2, true),
-            (2_000, 1, 2, true),
-            (9_000, 1, 2, false),
-            (9_900, 1, 2, true),
-            (10_000, 1, 2, true),
-        ];
+        let turns =
+            [(0, 1, 2, true), (2_000, 1, 2, true), (9_000, 1, 2, false), (9_900, 1, 2, true), (10_000, 1, 2, true)];
         assert_eq!(verdicts(turns), [false, false, false, false, true]);
     }
 }

@@ -86,11 +86,7 @@ impl Machine {
         // With `--join`, the node knows only itself until it has a roster.
         let alone = settings.nodes.is_empty().then_some(settings.node);
         let membership = Membership::founding(settings.nodes.iter().copied().chain(alone)).under(settings.rules);
-        assert!(
-            membership.contains(settings.node),
-            "{} is not among its own cluster's nodes",
-            settings.node
-        );
+        assert!(membership.contains(settings.node), "{} is not among its own cluster's nodes", settings.node);
         Machine {
             identity: Identity::new(&settings),
             clients: Clients::new(&settings),
@@ -189,12 +185,7 @@ impl Machine {
                 return self.on_request(now, Requester::Client(id), request, effects);
             }
             Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
-            Input::Forward {
-                from,
-                relay,
-                request,
-                heartbeat,
-            } => {
+            Input::Forward { from, relay, request, heartbeat } => {
                 self.on_frame(from, true, effects);
                 self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, effects);
             }
@@ -297,37 +288,20 @@ impl Machine {
         }
         match message {
             Message::ReadPosition { ask, confirmation } => self.on_read_index_request(from, ask, confirmation),
-            Message::Recover {
-                incarnation,
-                nonce,
-                attempt,
-                from_slot,
-                ..
-            } => {
+            Message::Recover { incarnation, nonce, attempt, from_slot, .. } => {
                 // Another incarnation than that of the last HELLO: the message is from an earlier connection.
                 if is_of_configuration && self.identity.goes_by(from, incarnation) {
                     let peers = self.identity.known_members();
-                    self.replica
-                        .on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
+                    self.replica.on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
                 }
             }
-            Message::Forgotten {
-                incarnation,
-                ballot,
-                slot,
-            } => {
+            Message::Forgotten { incarnation, ballot, slot } => {
                 let written = self.out.written();
                 let records = self.identity.on_forgotten(from, incarnation, (ballot, slot), written);
                 self.append(records, effects);
             }
             message => {
-                if let Message::ReadPositionAnswer {
-                    ask,
-                    chosen_upto,
-                    log_time,
-                    ..
-                } = &message
-                {
+                if let Message::ReadPositionAnswer { ask, chosen_upto, log_time, .. } = &message {
                     self.clients.reads.on_read_index(*ask, *chosen_upto, *log_time);
                 }
                 if let Message::RecoverAnswer(answer) = &message
@@ -381,11 +355,7 @@ impl Machine {
 
     fn send_roster(&self, peers: impl IntoIterator<Item = NodeId>, effects: &mut Vec<Effect>) {
         if let Some((founded, roster)) = self.identity.durable_roster() {
-            effects.extend(peers.into_iter().map(|to| Effect::SendRoster {
-                to,
-                founded,
-                roster: roster.clone(),
-            }));
+            effects.extend(peers.into_iter().map(|to| Effect::SendRoster { to, founded, roster: roster.clone() }));
         }
     }
 
@@ -400,8 +370,7 @@ impl Machine {
         self.clients.on_turn(now, unix_ms);
         self.state.on_turn();
         let chosen = self.replica.learner().observed_upto();
-        self.lag
-            .on_turn(now, self.state.applied(), chosen, self.has_quorum(now));
+        self.lag.on_turn(now, self.state.applied(), chosen, self.has_quorum(now));
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
             self.refuse_older_builds(effects);
         }
@@ -433,12 +402,7 @@ impl Machine {
             return reply(requester, list, &agreement, effects);
         }
         if let RequestOp::ReplyPart { offset } = request.op {
-            return reply(
-                requester,
-                self.clients.writes.reply_part(requester, offset),
-                &agreement,
-                effects,
-            );
+            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, effects);
         }
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, effects);
@@ -479,8 +443,7 @@ impl Machine {
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
-        self.clients
-            .on_request(now, requester, request, &agreement, &self.state, effects);
+        self.clients.on_request(now, requester, request, &agreement, &self.state, effects);
         if is_stale {
             self.answer_stale_reads(now, effects);
         }
@@ -544,9 +507,7 @@ impl Machine {
             Ok(()) => {
                 let log_time = self.log_time(now);
                 let age = || self.replica.age(now);
-                self.clients
-                    .reads
-                    .answer_stale(age, log_time, &agreement, &self.state, effects);
+                self.clients.reads.answer_stale(age, log_time, &agreement, &self.state, effects);
             }
             Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, effects),
         }
@@ -620,8 +581,7 @@ impl Machine {
         } else if !role.keeps_clients() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let confirmation = || self.replica.confirmation();
-            self.clients
-                .request_read_index(now, &agreement, confirmation, &mut self.out, effects);
+            self.clients.request_read_index(now, &agreement, confirmation, &mut self.out, effects);
         }
         if self.clients.announce_slow_unit() {
             self.replica.begin_round(now, &mut self.out);
@@ -665,9 +625,7 @@ impl Machine {
 
     /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
     pub(super) fn next_batch_at(&self) -> Option<Time> {
-        self.batch_wait
-            .until()
-            .filter(|_| self.clients.writes.has_partial_batch())
+        self.batch_wait.until().filter(|_| self.clients.writes.has_partial_batch())
     }
 
     fn update_batch_wait(&mut self, now: Time) {
@@ -753,8 +711,7 @@ impl Machine {
     fn on_free_space(&mut self, now: Time, bytes: u64) {
         self.replica.set_free_bytes(bytes);
         if bytes < self.settings.disk_reserve {
-            self.replica
-                .hand_over_for_space(now, self.settings.disk_reserve, &mut self.out);
+            self.replica.hand_over_for_space(now, self.settings.disk_reserve, &mut self.out);
         }
     }
 
@@ -813,9 +770,7 @@ impl Machine {
                     }
                     Some(applied) => {
                         let results = ((&entry, content.commands()), applied);
-                        self.clients
-                            .writes
-                            .answer(batch, results, &self.state, &agreement, effects);
+                        self.clients.writes.answer(batch, results, &self.state, &agreement, effects);
                     }
                     None => batch.give_up(&agreement, effects),
                 }
@@ -868,9 +823,7 @@ impl Machine {
     /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.
     fn keep_time(&mut self, now: Time, effects: &mut Vec<Effect>) {
         let was_serving = self.time.is_serving(&self.state);
-        let note = self
-            .time
-            .pass_barrier(now, &mut self.replica, &self.state, &mut self.out);
+        let note = self.time.pass_barrier(now, &mut self.replica, &self.state, &mut self.out);
         effects.extend(note.map(Effect::Note));
         if !self.time.is_serving(&self.state) {
             return;
@@ -878,12 +831,8 @@ impl Machine {
         if !was_serving {
             self.serve(now, effects);
         }
-        let demand = Demand {
-            has_writes: self.clients.waiting().writes > 0,
-            is_awaited: self.clients.await_apply(),
-        };
-        self.time
-            .propose_noops(now, demand, &mut self.replica, &self.state, &mut self.out);
+        let demand = Demand { has_writes: self.clients.waiting().writes > 0, is_awaited: self.clients.await_apply() };
+        self.time.propose_noops(now, demand, &mut self.replica, &self.state, &mut self.out);
     }
 
     /// Clients learn of a change of leader, and of a state that differs from a quorum's.

@@ -77,9 +77,7 @@ impl Machine {
     pub(super) fn own_quota_bytes(&self) -> u64 {
         let configured = unmarked(self.settings.quota.bytes);
         let lowered = |(_, usage_max): (Memory, u64)| usage_max.saturating_sub(0xff) & !0xff | LOWERED_MARK;
-        self.memory
-            .last
-            .map_or(configured, |last| lowered(last).min(configured))
+        self.memory.last.map_or(configured, |last| lowered(last).min(configured))
     }
 
     pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {

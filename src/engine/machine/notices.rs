@@ -99,11 +99,7 @@ impl Notices {
                 }
             }
             _ => {
-                self.recovery = Some(Progress {
-                    peers,
-                    since: now,
-                    is_reported: false,
-                });
+                self.recovery = Some(Progress { peers, since: now, is_reported: false });
             }
         }
     }
@@ -139,9 +135,9 @@ pub fn awaits_confirmation(voter_reason: &str) -> bool {
 /// Whether this node's durable state allows it to vote, and if not, what it waits for.
 pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
     if let Some(reason) = identity.lost_state() {
-        let advice = identity.witnesses().map_or(String::new(), |(met, needed)| {
-            format!("; {}", needs_peers("remembered by", &met, needed))
-        });
+        let advice = identity
+            .witnesses()
+            .map_or(String::new(), |(met, needed)| format!("; {}", needs_peers("remembered by", &met, needed)));
         return format!("{LOST}: {reason}{advice}");
     }
     let Some(view) = replica.recovery() else {
@@ -163,10 +159,6 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
 
 fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
     let names: Vec<String> = has.iter().map(NodeId::to_string).collect();
-    let names = if names.is_empty() {
-        "nobody".into()
-    } else {
-        names.join(" ")
-    };
+    let names = if names.is_empty() { "nobody".into() } else { names.join(" ") };
     format!("{what} {names}, needs {needed} peers with intact data")
 }

@@ -135,24 +135,14 @@ impl Machine {
         self.reports.note_chosen(now, chosen, timeout);
         let is_healthy =
             !progress.is_recovering && !progress.is_diverged && !progress.is_stopping && !progress.is_stalled;
-        let keeps_up = is_healthy
-            && self
-                .reports
-                .chosen
-                .front()
-                .is_some_and(|(_, upto)| progress.applied >= *upto);
+        let keeps_up = is_healthy && self.reports.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
         let before = self.reports.recent(from, now, self.report_age_max());
         let since = before.and(self.reports.keeps_up_since(from)).unwrap_or(now);
         let configured_quota_bytes = match is_quota_lowered(progress.quota_bytes) {
             true => (self.reports.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
             false => progress.quota_bytes,
         };
-        let report = Report {
-            configured_quota_bytes,
-            progress,
-            at: now,
-            keeps_up_since: keeps_up.then_some(since),
-        };
+        let report = Report { configured_quota_bytes, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
         self.reports.last.insert(from, report);
         self.reports.weaknesses.remove(&from);
         self.note_reply_room();
@@ -169,10 +159,7 @@ impl Machine {
             return;
         }
         let progress = self.own_progress(now);
-        effects.extend(readers.into_iter().map(|to| Effect::SendProgress {
-            to,
-            progress: progress.clone(),
-        }));
+        effects.extend(readers.into_iter().map(|to| Effect::SendProgress { to, progress: progress.clone() }));
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {

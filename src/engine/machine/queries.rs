@@ -60,8 +60,7 @@ impl Machine {
 
     /// Whether the last syncs were so short that the event loop may wait for the next one.
     pub(crate) fn is_disk_fast(&self) -> bool {
-        self.sync_times
-            .are_fast(self.settings.fast_sync, self.settings.heartbeat)
+        self.sync_times.are_fast(self.settings.fast_sync, self.settings.heartbeat)
     }
 
     /// Number of the last record that the machine has requested.

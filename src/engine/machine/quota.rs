@@ -65,20 +65,14 @@ pub(super) struct Growth {
 
 impl Quota {
     /// No limit.
-    pub const NONE: Quota = Quota {
-        bytes: u64::MAX,
-        is_explicit: false,
-    };
+    pub const NONE: Quota = Quota { bytes: u64::MAX, is_explicit: false };
 }
 
 impl Add for Growth {
     type Output = Growth;
 
     fn add(self, other: Growth) -> Growth {
-        Growth {
-            data: self.data + other.data,
-            replies: self.replies + other.replies,
-        }
+        Growth { data: self.data + other.data, replies: self.replies + other.replies }
     }
 }
 
@@ -93,15 +87,13 @@ impl QuotaCheck<'_> {
         if growth == 0 {
             return Ok(0);
         }
-        let checked = self
-            .check(growth, pending, Allowance::Quota)
-            .or_else(|detail| match op {
-                // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
-                Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
-                // A cleanup job needs its lock.
-                Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
-                _ => Err(detail),
-            });
+        let checked = self.check(growth, pending, Allowance::Quota).or_else(|detail| match op {
+            // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
+            Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
+            // A cleanup job needs its lock.
+            Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
+            _ => Err(detail),
+        });
         checked.map(|()| growth)
     }
 
@@ -109,12 +101,7 @@ impl QuotaCheck<'_> {
     pub(super) fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let (limit, node) = self.limit;
         // A lowered quota is what real memory can hold, and replies take that too.
-        let used = pending
-            + if is_quota_lowered(limit) {
-                self.state.usage()
-            } else {
-                self.state.data_usage()
-            };
+        let used = pending + if is_quota_lowered(limit) { self.state.usage() } else { self.state.data_usage() };
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
             Allowance::Quota => 0,

@@ -54,11 +54,7 @@ impl ReplyRoom {
             bytes if is_quota_lowered(bytes) => part(LOWERED_QUOTA_PER_ROOM),
             _ => part(QUOTA_PER_ROOM),
         };
-        ReplyRoom {
-            bytes,
-            members,
-            carried_bytes: 0,
-        }
+        ReplyRoom { bytes, members, carried_bytes: 0 }
     }
 
     /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
@@ -80,12 +76,7 @@ impl ReplyRoom {
         used: u64,
     ) -> Result<(), Outcome> {
         let limit = self.share_bytes(command, bytes);
-        check(
-            state,
-            (command, bytes, unapplied),
-            (used, limit),
-            "by this user at this node",
-        )
+        check(state, (command, bytes, unapplied), (used, limit), "by this user at this node")
     }
 
     /// What one user may hold at this node after a reply of `bytes` to `command`.
@@ -125,11 +116,7 @@ fn check(
         return Ok(());
     }
     let (freed, is_lowest) = (state.kept_bytes_of(id, command.low), command.number == command.low);
-    let own = if is_lowest && !is_large {
-        state.kept_bytes_of(id, u64::MAX)
-    } else {
-        freed
-    };
+    let own = if is_lowest && !is_large { state.kept_bytes_of(id, u64::MAX) } else { freed };
     if used.saturating_sub(own) + bytes <= limit || (is_lowest && bytes <= freed) {
         return Ok(());
     }
@@ -151,10 +138,7 @@ impl Machine {
         let members = self.replica.membership();
         let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
         let lost_bytes = self.reply_bytes_max.saturating_sub(room.bytes);
-        ReplyRoom {
-            carried_bytes: lost_bytes.min(self.state.kept_reply_bytes()),
-            ..room
-        }
+        ReplyRoom { carried_bytes: lost_bytes.min(self.state.kept_reply_bytes()), ..room }
     }
 
     /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.

@@ -109,12 +109,7 @@ impl ReplyShares {
             bytes = bytes.max(held.estimate_at(now));
         }
         // Only the name of the write matters from here on.
-        let name = Command {
-            writer,
-            number,
-            low,
-            op: Op::Settle,
-        };
+        let name = Command { writer, number, low, op: Op::Settle };
         self.update(id, state, |held| held.forget(number, low));
         let expected = self.clients.get(&id).into_iter().flat_map(|held| &held.expected);
         let unapplied = expected.map(|(_, bytes)| bytes).sum();
@@ -140,9 +135,7 @@ impl ReplyShares {
             return;
         }
         for command in commands {
-            self.update(command.writer.id(), state, |held| {
-                held.forget(command.number, command.low)
-            });
+            self.update(command.writer.id(), state, |held| held.forget(command.number, command.low));
             if let Op::Effects(_) = command.op {
                 self.estimate_next(now, command);
             }
@@ -206,9 +199,7 @@ impl ReplyShares {
 
 impl Held {
     fn estimate_at(&self, now: Time) -> u64 {
-        self.estimate
-            .filter(|(_, end)| now < *end)
-            .map_or(0, |(bytes, _)| bytes)
+        self.estimate.filter(|(_, end)| now < *end).map_or(0, |(bytes, _)| bytes)
     }
 
     /// Expects no reply for `number`, nor for any below `low`.

@@ -19,11 +19,7 @@ pub(super) struct Shutdown {
 
 impl Shutdown {
     pub(super) fn begin(now: Time) -> Shutdown {
-        Shutdown {
-            begun: now,
-            handed_over: None,
-            is_finished: false,
-        }
+        Shutdown { begun: now, handed_over: None, is_finished: false }
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {

@@ -88,20 +88,10 @@ impl Machine {
         let Some(carried) = self.replica.hard_state() else {
             return false;
         };
-        let HardState {
-            promised,
-            used,
-            chosen_upto,
-        } = carried;
+        let HardState { promised, used, chosen_upto } = carried;
         let mut records = self.identity.carried(self.replica.recovered_in());
         // The last record of its unit: the others are durable when it is.
-        records.push(Record::Checkpoint {
-            segment,
-            slot,
-            promised,
-            used,
-            chosen_upto,
-        });
+        records.push(Record::Checkpoint { segment, slot, promised, used, chosen_upto });
         self.append(records, effects);
         true
     }
@@ -112,18 +102,11 @@ impl Machine {
         let living = peers.filter(|(_, peer)| now.since(peer.heard_at) < PEER_GONE);
         let voters = living.map(|(_, peer)| peer.chosen_upto);
         // No log is kept for a read replica.
-        let members = self
-            .state
-            .configurations()
-            .current()
-            .into_iter()
-            .flat_map(|current| &current.members);
+        let members = self.state.configurations().current().into_iter().flat_map(|current| &current.members);
         let joining = members.filter(|member| member.target == Some(MemberRole::Voter) && !member.is_voter());
         let joining = joining.filter_map(|member| self.reports.recent(member.node, now, PEER_GONE));
         let is_leader = matches!(self.replica.role(), Role::Leader(_));
-        voters
-            .chain(joining.filter(|_| is_leader).map(|report| report.applied))
-            .min()
+        voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
     }
 
     /// Whether a peer that needs entries that no log contains may be offered a snapshot of this node.

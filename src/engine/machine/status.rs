@@ -219,9 +219,7 @@ impl Machine {
         ReadLeaseView {
             length: grants.length(),
             left: self.replica.lease_left(),
-            bound: grants
-                .blocking(self.settings.node)
-                .map(|BlockingReadLease { holder, left }| (holder, left)),
+            bound: grants.blocking(self.settings.node).map(|BlockingReadLease { holder, left }| (holder, left)),
         }
     }
 
@@ -261,10 +259,7 @@ impl Machine {
             self.identity.why_unfounded()
         } else if let Some(strangers) = self.identity.surrounded_by() {
             let names: Vec<String> = strangers.iter().map(NodeId::to_string).collect();
-            format!(
-                "its data directory belongs to another cluster than those of {}",
-                names.join(" ")
-            )
+            format!("its data directory belongs to another cluster than those of {}", names.join(" "))
         } else if own.number < newest && !self.replica.votes() {
             format!("it is catching up from configuration {} to {newest}", own.number)
         } else if !own.contains(self.settings.node) {

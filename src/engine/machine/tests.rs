@@ -42,12 +42,8 @@ impl Alone {
         let mut settings = Settings::new(node, vec![node]);
         settings.version = 1; // the slot after the barrier is that of the first command
         change(&mut settings);
-        let mut alone = Alone {
-            machine: Machine::new(settings),
-            now: Time::from_millis(1),
-            appended: 0,
-            replies: Vec::new(),
-        };
+        let mut alone =
+            Alone { machine: Machine::new(settings), now: Time::from_millis(1), appended: 0, replies: Vec::new() };
         let mut effects = Vec::new();
         alone.machine.start(alone.now, &mut effects);
         alone.take(effects);
@@ -83,38 +79,18 @@ impl Alone {
 
     /// Opens the session that the other requests use.
     fn open_session(&mut self) {
-        let session = SessionRef {
-            id: 1,
-            opened: Slot::ZERO,
-        };
-        let request = Request {
-            deadline_ms: 1_000,
-            session,
-            number: 0,
-            low: 0,
-            op: RequestOp::Write(Op::Open),
-        };
-        let id = RequestId {
-            connection: 7,
-            request: 0,
-        };
+        let session = SessionRef { id: 1, opened: Slot::ZERO };
+        let request = Request { deadline_ms: 1_000, session, number: 0, low: 0, op: RequestOp::Write(Op::Open) };
+        let id = RequestId { connection: 7, request: 0 };
         self.step(Input::Client { id, request });
         self.step(Input::Gathered);
         self.sync();
-        assert!(
-            self.machine
-                .state
-                .session(SessionRef { id: 1, opened: Slot(2) })
-                .is_some()
-        );
+        assert!(self.machine.state.session(SessionRef { id: 1, opened: Slot(2) }).is_some());
     }
 
     /// Sends a write in that session, and ends the turn.
     fn ask(&mut self, number: u64, deadline_ms: u32) -> RequestId {
-        let op = RequestOp::Write(Op::Del {
-            key: Bytes::from_static(b"k"),
-            want_previous: false,
-        });
+        let op = RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false });
         let id = self.take_request(number, deadline_ms, op);
         self.step(Input::Gathered);
         id
@@ -122,25 +98,14 @@ impl Alone {
 
     /// Sends a request without ending the turn.
     fn take_request(&mut self, number: u64, deadline_ms: u32, op: RequestOp) -> RequestId {
-        let request = Request {
-            deadline_ms,
-            session: SessionRef { id: 1, opened: Slot(2) },
-            number,
-            low: 1,
-            op,
-        };
-        let id = RequestId {
-            connection: 7,
-            request: number,
-        };
+        let request = Request { deadline_ms, session: SessionRef { id: 1, opened: Slot(2) }, number, low: 1, op };
+        let id = RequestId { connection: 7, request: number };
         self.step(Input::Client { id, request });
         id
     }
 
     fn wait_for_deadline(&mut self) {
-        self.now = self
-            .now
-            .max(self.machine.deadline().expect("a node waits for something"));
+        self.now = self.now.max(self.machine.deadline().expect("a node waits for something"));
         self.step(Input::Deadline);
         self.step(Input::Gathered);
     }
@@ -176,9 +141,7 @@ fn while_writes_have_waited_for_long_further_ones_are_refused_with_a_time_to_wai
     assert_eq!(alone.replies, [], "so long is not yet too long");
     alone.now = alone.now + Duration::from_millis(1);
     let late = alone.ask(4, 5_000);
-    let [(to, reply)] = alone.replies.as_slice() else {
-        panic!("one is answered: {:?}", alone.replies)
-    };
+    let [(to, reply)] = alone.replies.as_slice() else { panic!("one is answered: {:?}", alone.replies) };
     let code = Code::Busy;
     assert!(
         matches!(reply.outcome, Outcome::NotDone { code: of, retry_after_ms, .. }
@@ -197,24 +160,14 @@ fn while_writes_have_waited_for_long_further_ones_are_refused_with_a_time_to_wai
 #[test]
 fn a_node_stays_awake_for_one_to_four_linearizable_reads_and_only_while_no_write_waits() {
     let mut alone = Alone::leading();
-    let get = || RequestOp::Get {
-        key: Bytes::from_static(b"k"),
-    };
+    let get = || RequestOp::Get { key: Bytes::from_static(b"k") };
     assert!(!alone.machine.awaits_few_reads_only(), "nobody asks");
-    let later = RequestOp::GetStale {
-        key: Bytes::from_static(b"k"),
-        at_least: Slot(1_000_000),
-    };
+    let later = RequestOp::GetStale { key: Bytes::from_static(b"k"), at_least: Slot(1_000_000) };
     alone.take_request(1, 60_000, later);
     assert!(!alone.machine.awaits_few_reads_only(), "a stale read awaits no peer");
     for number in 2..=6 {
         alone.take_request(number, 1_000, get());
-        assert_eq!(
-            alone.machine.awaits_few_reads_only(),
-            number <= 5,
-            "read {}",
-            number - 1
-        );
+        assert_eq!(alone.machine.awaits_few_reads_only(), number <= 5, "read {}", number - 1);
     }
     alone.step(Input::Gathered);
     assert!(!alone.machine.awaits_few_reads_only(), "all are answered");
@@ -237,16 +190,8 @@ fn a_stall_that_is_over_refuses_nobody_whose_write_this_turn_proposes() {
         alone.sync(); // the disk is back: the first is chosen, and the window has room
         let answered = alone.replies.len();
         alone.ask(3, 5_000);
-        assert_eq!(
-            alone.replies.len() > answered,
-            is_refused,
-            "a window of {window_bytes} bytes"
-        );
-        assert_eq!(
-            alone.machine.status(alone.now).queued_writes,
-            0,
-            "what waited is proposed"
-        );
+        assert_eq!(alone.replies.len() > answered, is_refused, "a window of {window_bytes} bytes");
+        assert_eq!(alone.machine.status(alone.now).queued_writes, 0, "what waited is proposed");
     }
 }
 
@@ -301,10 +246,7 @@ fn a_refusal_by_the_state_machine_names_its_cause() {
     // Each write has the low mark 1: the client still awaits the reply to number 1.
     let (code, detail) = answer(257);
     assert_eq!(code, Code::Busy);
-    assert!(
-        detail.contains("256 or more above the session's low mark, 1"),
-        "{detail}"
-    );
+    assert!(detail.contains("256 or more above the session's low mark, 1"), "{detail}");
 }
 
 #[test]
@@ -324,17 +266,8 @@ fn a_write_under_a_used_number_is_refused_while_the_first_is_in_flight_too() {
     alone.take_request(1, 1_000, put(b"parent"));
     alone.step(Input::Gathered);
     alone.sync();
-    let outcomes: Vec<&Outcome> = alone
-        .replies
-        .iter()
-        .rev()
-        .take(3)
-        .map(|(_, reply)| &reply.outcome)
-        .collect();
-    assert!(
-        matches!(outcomes[0], Outcome::Done(_)) && outcomes[0] == outcomes[2],
-        "{outcomes:?}"
-    );
+    let outcomes: Vec<&Outcome> = alone.replies.iter().rev().take(3).map(|(_, reply)| &reply.outcome).collect();
+    assert!(matches!(outcomes[0], Outcome::Done(_)) && outcomes[0] == outcomes[2], "{outcomes:?}");
     let Outcome::NotDone { code, detail, .. } = outcomes[1] else {
         panic!("{outcomes:?}");
     };
@@ -362,10 +295,7 @@ fn a_client_that_closes_no_session_ends_nobody_elses() {
             low: 0,
             op: RequestOp::Write(Op::Open),
         };
-        let id = RequestId {
-            connection: 7,
-            request: 1,
-        };
+        let id = RequestId { connection: 7, request: 1 };
         alone.step(Input::Client { id, request });
         alone.replies.len()
     };

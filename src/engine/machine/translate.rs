@@ -47,16 +47,9 @@ pub(super) fn write(record: Record) -> Result<Write, Record> {
 /// The records that a record consists of: a checkpoint repeats the values of several earlier ones.
 pub(super) fn parts(record: Record) -> impl Iterator<Item = Record> {
     let parts = match record {
-        Record::Checkpoint {
-            promised,
-            used,
-            chosen_upto,
-            ..
-        } => [
-            Some(Record::Promised(promised)),
-            Some(Record::Used(used)),
-            Some(Record::ChosenUpto(chosen_upto)),
-        ],
+        Record::Checkpoint { promised, used, chosen_upto, .. } => {
+            [Some(Record::Promised(promised)), Some(Record::Used(used)), Some(Record::ChosenUpto(chosen_upto))]
+        }
         other => [Some(other), None, None],
     };
     parts.into_iter().flatten()
@@ -72,17 +65,10 @@ pub(super) fn effect(output: Output, identity: &Identity, bytes_max: usize) -> O
             message: frame::without_unknown_fields(message, |features| identity.both_know(to, features)),
         },
         Output::Send { .. } => return None,
-        Output::ReadChosen { to, first, last } => Effect::ReadChosen {
-            to,
-            first,
-            last,
-            bytes_max,
-        },
-        Output::Refuse { peer, fault } => Effect::Refuse {
-            peer,
-            code: ErrorCode::Contradiction,
-            detail: fault.to_string(),
-        },
+        Output::ReadChosen { to, first, last } => Effect::ReadChosen { to, first, last, bytes_max },
+        Output::Refuse { peer, fault } => {
+            Effect::Refuse { peer, code: ErrorCode::Contradiction, detail: fault.to_string() }
+        }
         Output::Reread { restart } => Effect::Reread { restart },
         Output::Note(note) => Effect::Note(Note::Paxos(note)),
     })

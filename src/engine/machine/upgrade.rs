@@ -134,11 +134,7 @@ impl Machine {
             return None;
         }
         let current = self.state.configurations().current();
-        let is_replica = |node| {
-            current
-                .and_then(|current| current.member(node))
-                .is_some_and(Member::is_read_replica)
-        };
+        let is_replica = |node| current.and_then(|current| current.member(node)).is_some_and(Member::is_read_replica);
         let (absent, older) = self.identity.version_obstacles(version, is_replica);
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));

@@ -76,18 +76,13 @@ impl Machine {
             .acceptor()
             .and_then(|acceptor| acceptor.votes_from(Slot::ZERO).last())
             .map_or(Slot::ZERO, |(slot, _)| slot);
-        accepted
-            .max(replica.first_open().prev())
-            .max(replica.learner().observed_upto())
+        accepted.max(replica.first_open().prev()).max(replica.learner().observed_upto())
     }
 
     /// At most `count` slots from `from` on, up to [`Machine::last_slot`].
     pub fn slots(&self, from: Slot, count: usize) -> Vec<SlotView> {
         let first = from.0.max(1);
-        (first..=self.last_slot().0)
-            .take(count)
-            .map(|slot| self.slot(Slot(slot)))
-            .collect()
+        (first..=self.last_slot().0).take(count).map(|slot| self.slot(Slot(slot))).collect()
     }
 
     fn slot(&self, slot: Slot) -> SlotView {
@@ -157,8 +152,6 @@ impl Machine {
     /// The sessions, each with its idle time in log time, milliseconds. The longest idle one is first.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionView, u64)> + '_ {
         let now = self.state().log_time();
-        self.state()
-            .session_views()
-            .map(move |view| (view, now.0.saturating_sub(view.last_time.0)))
+        self.state().session_views().map(move |view| (view, now.0.saturating_sub(view.last_time.0)))
     }
 }

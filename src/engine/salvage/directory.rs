@@ -84,11 +84,7 @@ impl Records {
             Record::Roster(roster) => self.roster = roster,
             Record::Founded => self.is_founded = true,
             Record::Peer { node, .. } if node == own => self.has_lost_state = true,
-            Record::Peer {
-                node,
-                incarnation,
-                start,
-            } => _ = self.peers.insert(node, (incarnation, start)),
+            Record::Peer { node, incarnation, start } => _ = self.peers.insert(node, (incarnation, start)),
             Record::Life(incarnation) => {
                 (self.incarnation, self.recovered_in, self.has_lost_state) = (Some(incarnation), None, false);
             }
@@ -143,10 +139,7 @@ impl<Fs: Files> Directory<Fs> {
 
     /// Whether its cluster began with this snapshot.
     pub(super) fn was_restored_from(&self, header: &Header) -> bool {
-        let base = Base {
-            slot: header.summary.slot,
-            digest: header.summary.digest,
-        };
+        let base = Base { slot: header.summary.slot, digest: header.summary.digest };
         self.roster.iter().any(|entry| entry.base == base)
     }
 
@@ -199,10 +192,7 @@ impl<Fs: Files> Directory<Fs> {
         Source {
             directory: self.name.clone(),
             node: self.identity.node,
-            config: self
-                .snapshot
-                .iter()
-                .fold(self.records.voted_in.max(1), |config, header| config.max(header.config)),
+            config: self.snapshot.iter().fold(self.records.voted_in.max(1), |config, header| config.max(header.config)),
             chosen_upto,
             later_entries: claims.range(chosen_upto.next()..).count() as u64,
             is_voter: voters.incarnations.contains_key(&self.node()),

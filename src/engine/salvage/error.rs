@@ -24,11 +24,7 @@ pub enum SalvageError {
     Conflict { slot: Slot, first: String, other: String },
     /// No directory has these slots, and the options do not say what to do with later ones. `is_complete`: enough voters
     /// were read to prove that the first of them was never chosen.
-    Gap {
-        gaps: Vec<RangeInclusive<Slot>>,
-        later_entries: u64,
-        is_complete: bool,
-    },
+    Gap { gaps: Vec<RangeInclusive<Slot>>, later_entries: u64, is_complete: bool },
     /// This many slots are missing, too many to fill.
     GapTooLong(u64),
     /// A slot to skip is not among those that are applied, from the one after `covered` to `last`.
@@ -77,20 +73,15 @@ impl fmt::Display for SalvageError {
                 "{directory} holds no data of a founded cluster: its node has not joined one since the directory was \
                  created, restored or damaged; leave it out"
             ),
-            SalvageError::MixedClusters { first, other } => write!(
-                f,
-                "{other} belongs to another cluster than {first}; name the directories of one cluster only"
-            ),
+            SalvageError::MixedClusters { first, other } => {
+                write!(f, "{other} belongs to another cluster than {first}; name the directories of one cluster only")
+            }
             SalvageError::Conflict { slot, first, other } => write!(
                 f,
                 "{first} and {other} have different chosen entries in slot {slot}, so a node must have run on an old \
                  copy of its directory; salvage them separately, and compare the results with `synod export --backup`"
             ),
-            SalvageError::Gap {
-                gaps,
-                later_entries,
-                is_complete,
-            } => {
+            SalvageError::Gap { gaps, later_entries, is_complete } => {
                 let gaps = describe_gaps(gaps);
                 write!(f, "no directory has {gaps}; entries after the gap: {later_entries}. ")?;
                 f.write_str(match is_complete {
@@ -101,10 +92,9 @@ impl fmt::Display for SalvageError {
                     }
                 })
             }
-            SalvageError::GapTooLong(slots) => write!(
-                f,
-                "{slots} slots are missing, too many to keep the entries after them: use --after-gap drop"
-            ),
+            SalvageError::GapTooLong(slots) => {
+                write!(f, "{slots} slots are missing, too many to keep the entries after them: use --after-gap drop")
+            }
             SalvageError::CannotSkip { slot, covered, .. } if slot <= covered => write!(
                 f,
                 "slot {slot} cannot be skipped: the newest snapshot already includes all slots up to {covered}"

@@ -13,27 +13,19 @@ use synod_proto::wire::{Record, RosterEntry};
 
 /// The incarnation of a new directory, which its seed determines.
 fn incarnation_of(node: u16) -> Incarnation {
-    Incarnation {
-        generation: 1,
-        token: fastrand::Rng::with_seed(node.into()).u64(..),
-    }
+    Incarnation { generation: 1, token: fastrand::Rng::with_seed(node.into()).u64(..) }
 }
 
 fn roster() -> Vec<RosterEntry> {
-    let entry = |node| RosterEntry {
-        node: NodeId(node),
-        incarnation: incarnation_of(node),
-        base: hello::Base::default(),
-    };
+    let entry =
+        |node| RosterEntry { node: NodeId(node), incarnation: incarnation_of(node), base: hello::Base::default() };
     vec![entry(1), entry(2), entry(3)]
 }
 
 /// Appends each record as a unit of its own, at a new start of the node.
 fn append(disk: &SimDisk, (cluster, node): (&str, u16), records: &[Record]) -> storage::Identity {
-    let options = storage::Options {
-        segment_bytes: 1 << 20,
-        ..storage::Options::new(NodeId(node), cluster, node.into())
-    };
+    let options =
+        storage::Options { segment_bytes: 1 << 20, ..storage::Options::new(NodeId(node), cluster, node.into()) };
     let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
     storage.recover(|_| {}).unwrap();
     for record in records {
@@ -55,15 +47,8 @@ fn directory(node: u16, records: &[Record]) -> SimDisk {
 }
 
 fn batch(slot: u64, op: Op) -> Entry {
-    let command = Command {
-        writer: Writer::Client {
-            id: 7,
-            valid_until: LogTime(1_000),
-        },
-        number: slot,
-        low: slot,
-        op,
-    };
+    let command =
+        Command { writer: Writer::Client { id: 7, valid_until: LogTime(1_000) }, number: slot, low: slot, op };
     // Of version 2, as if the entry that raised the version were lost.
     let mut batch = body::Batch::new(LogTime(slot), Some(0), 0);
     batch.push(&command);
@@ -76,18 +61,11 @@ fn put(slot: u64, value: &'static str) -> Entry {
 }
 
 fn vote(slot: u64, round: u64, value: &'static str) -> Record {
-    Record::Accepted {
-        slot: Slot(slot),
-        ballot: ballot(round, 1),
-        entry: put(slot, value),
-    }
+    Record::Accepted { slot: Slot(slot), ballot: ballot(round, 1), entry: put(slot, value) }
 }
 
 fn learned(slot: u64, value: &'static str) -> Record {
-    Record::Learned {
-        slot: Slot(slot),
-        entry: put(slot, value),
-    }
+    Record::Learned { slot: Slot(slot), entry: put(slot, value) }
 }
 
 fn run_with(disks: &[&SimDisk], options: &Options) -> Result<Salvaged, SalvageError> {
@@ -135,16 +113,9 @@ fn damage(disk: &SimDisk, text: &str) {
 
 #[test]
 fn a_chosen_entry_wins_and_otherwise_the_vote_of_the_highest_ballot() {
-    let copied = Record::Copied {
-        slot: Slot(4),
-        ballot: ballot(3, 1),
-        entry: put(4, "copied"),
-    };
+    let copied = Record::Copied { slot: Slot(4), ballot: ballot(3, 1), entry: put(4, "copied") };
     let one = [vote(1, 1, "chosen"), Record::ChosenUpto(Slot(1)), vote(2, 1, "low")];
-    let one = directory(
-        1,
-        &[&one[..], &[vote(3, 1, "old"), vote(3, 3, "high"), copied]].concat(),
-    );
+    let one = directory(1, &[&one[..], &[vote(3, 1, "old"), vote(3, 3, "high"), copied]].concat());
     let two = directory(2, &[vote(2, 2, "high"), vote(3, 2, "low"), vote(4, 2, "low")]);
     for disks in [[&one, &two], [&two, &one]] {
         let salvaged = run(&disks);
@@ -157,33 +128,21 @@ fn a_chosen_entry_wins_and_otherwise_the_vote_of_the_highest_ballot() {
     assert!(!alone.coverage.is_complete() && !run(&[&one, &one]).coverage.is_complete());
     let source = &alone.sources[0];
     assert_eq!((source.chosen_upto, source.later_entries), (Slot(1), 3));
-    assert_eq!(
-        values(&run(&[&one, &directory(3, &[learned(2, "known")])])),
-        "chosen known high copied"
-    );
+    assert_eq!(values(&run(&[&one, &directory(3, &[learned(2, "known")])])), "chosen known high copied");
 }
 
 #[test]
 fn a_gap_is_refused_until_the_operator_decides() {
     let one = directory(1, &[vote(1, 1, "a"), vote(4, 1, "d"), vote(6, 1, "f")]);
     let words = refusal(&[&one]);
-    assert!(
-        words.contains("slots 2 to 3, 5;") && words.contains("--after-gap keep"),
-        "{words}"
-    );
+    assert!(words.contains("slots 2 to 3, 5;") && words.contains("--after-gap keep"), "{words}");
     assert!(refusal(&[&one, &directory(2, &[])]).contains("none of them was acknowledged"));
     for (after_gap, expected) in [(AfterGap::Drop, "a"), (AfterGap::Keep, "a - - d - f")] {
-        let options = Options {
-            after_gap: Some(after_gap),
-            ..Options::default()
-        };
+        let options = Options { after_gap: Some(after_gap), ..Options::default() };
         let salvaged = run_with(&[&one], &options).unwrap();
         assert_eq!((values(&salvaged).as_str(), salvaged.entries_after_gap), (expected, 2));
         let far = run_with(&[&directory(1, &[vote(1, 1, "a"), vote(1 << 40, 1, "z")])], &options);
-        assert_eq!(
-            matches!(far, Err(SalvageError::GapTooLong(_))),
-            after_gap == AfterGap::Keep
-        );
+        assert_eq!(matches!(far, Err(SalvageError::GapTooLong(_))), after_gap == AfterGap::Keep);
     }
     let two = directory(2, &[learned(2, "b"), vote(3, 1, "c"), vote(5, 1, "e")]);
     assert_eq!(values(&run(&[&one, &two])), "a b c d e f");
@@ -192,18 +151,12 @@ fn a_gap_is_refused_until_the_operator_decides() {
 #[test]
 fn an_entry_that_panics_is_named_and_can_be_skipped() {
     // No leader proposes so many actions: the space for their answers underflows.
-    let txn = Txn {
-        then: vec![Action::Get { key: "k".into() }; 40_000],
-        ..Txn::default()
-    };
+    let txn = Txn { then: vec![Action::Get { key: "k".into() }; 40_000], ..Txn::default() };
     let (slot, entry) = (Slot(2), batch(2, Op::Txn(Box::new(txn))));
     let one = directory(1, &[learned(1, "a"), Record::Learned { slot, entry }, learned(3, "c")]);
     assert!(refusal(&[&one]).contains("--skip 2"));
     let skipping = |slot| {
-        let options = Options {
-            skip: [Slot(slot)].into(),
-            ..Options::default()
-        };
+        let options = Options { skip: [Slot(slot)].into(), ..Options::default() };
         run_with(&[&one], &options)
     };
     assert_eq!(values(&skipping(2).unwrap()), "a - c");
@@ -226,10 +179,7 @@ fn votes_before_an_installed_snapshot_are_never_applied() {
     assert!(words.contains("slot 2") && words.contains("is damaged"), "{words}");
     add_snapshot(&two, &two);
     let salvaged = run(&[&one, &two]);
-    assert_eq!(
-        (values(&salvaged).as_str(), salvaged.harmless_damage.len()),
-        ("a b c", 1)
-    );
+    assert_eq!((values(&salvaged).as_str(), salvaged.harmless_damage.len()), ("a b c", 1));
 }
 
 #[test]
@@ -245,10 +195,7 @@ fn damage_is_refused_unless_it_is_a_torn_tail_or_a_snapshot_covers_it() {
     assert!(refusal(&[&damaged]).contains("dir1/wal-0000000001.log is damaged at offset"));
     add_snapshot(&damaged, &torn);
     let salvaged = run(&[&damaged]);
-    assert_eq!(
-        (values(&salvaged).as_str(), salvaged.harmless_damage.len()),
-        ("first last", 1)
-    );
+    assert_eq!((values(&salvaged).as_str(), salvaged.harmless_damage.len()), ("first last", 1));
 }
 
 #[test]
@@ -268,10 +215,7 @@ fn directories_that_do_not_belong_together_are_refused() {
 
 #[test]
 fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
-    let incarnation = Incarnation {
-        generation: 2,
-        token: 9,
-    };
+    let incarnation = Incarnation { generation: 2, token: 9 };
     let one = directory(1, &[vote(1, 1, "a")]);
     let two = directory(2, &[Record::Life(incarnation), learned(2, "b")]);
     let salvaged = run(&[&one, &two]);
@@ -282,11 +226,7 @@ fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
     let old_copy = two.fork();
     let start: Start = append(&two, ("test", 2), &[]).start();
     let node = NodeId(2);
-    let seen = Record::Peer {
-        node,
-        incarnation,
-        start,
-    };
+    let seen = Record::Peer { node, incarnation, start };
     append(&one, ("test", 1), &[seen]);
     assert!(run(&[&one, &two]).coverage.is_complete() && !run(&[&one, &old_copy]).coverage.is_complete());
 }
@@ -298,20 +238,13 @@ fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots(
         ..Member::new(NodeId(node), format!("db{node}:7001"), role)
     };
     let voters = [3, 4, 5].map(|node| member(node, MemberRole::Voter));
-    let next = Configuration {
-        number: 2,
-        first: Slot(3),
-        members: [&voters[..], &[member(6, MemberRole::Learner)]].concat(),
-    };
+    let next =
+        Configuration { number: 2, first: Slot(3), members: [&voters[..], &[member(6, MemberRole::Learner)]].concat() };
     let (slot, entry) = (Slot(1), body::config(ballot(1, 1), &next));
     let change = Record::Learned { slot, entry };
     let noop = body::noop(LogTime(0));
     let (slot, old) = (Slot(2), ballot(1, 1));
-    let last_is_voted = Record::Accepted {
-        slot,
-        ballot: old,
-        entry: noop.clone(),
-    };
+    let last_is_voted = Record::Accepted { slot, ballot: old, entry: noop.clone() };
     let last_is_chosen = Record::Learned { slot, entry: noop };
     let of = |node, records: &[&Record]| directory(node, &records.iter().copied().cloned().collect::<Vec<_>>());
     let counted = |disks: &[&SimDisk]| {
@@ -321,18 +254,12 @@ fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots(
 
     // The old voters have switched, so the new ones may have chosen anything.
     let (one, two) = (of(1, &[&change, &last_is_chosen]), of(2, &[&change]));
-    assert_eq!(
-        (counted(&[&one, &two]), counted(&[&two, &of(3, &[])])),
-        ((2, false), (1, true))
-    );
+    assert_eq!((counted(&[&one, &two]), counted(&[&two, &of(3, &[])])), ((2, false), (1, true)));
     // The new voters do not know what the old ones have chosen in their last slot.
     let (three, four) = (of(3, &[&change, &last_is_voted]), of(4, &[&change]));
     assert_eq!(counted(&[&three, &four]), (1, false));
     let learner = of(6, &[&change, &last_is_chosen]);
-    assert_eq!(
-        (counted(&[&three, &learner]), counted(&[&three, &four, &learner])),
-        ((2, false), (2, true))
-    );
+    assert_eq!((counted(&[&three, &learner]), counted(&[&three, &four, &learner])), ((2, false), (2, true)));
     let sources = run(&[&four, &learner]).sources;
     let found: Vec<(u64, bool)> = sources.iter().map(|source| (source.config, source.is_voter)).collect();
     assert_eq!(found, [(1, true), (2, false)]);
@@ -351,10 +278,7 @@ fn the_result_is_a_backup_of_the_cluster() {
     let (one, shelf) = (directory(1, &[vote(1, 1, "a")]), SimDisk::new(2));
     let name = add_snapshot(&shelf, &one);
     let header = backup::prove(shelf.open(&name).unwrap(), &name).unwrap().header;
-    assert_eq!(
-        (header.cluster_id, header.summary.keys),
-        (cluster_id("test", &roster()), 1)
-    );
+    assert_eq!((header.cluster_id, header.summary.keys), (cluster_id("test", &roster()), 1));
 }
 
 #[test]
@@ -373,10 +297,7 @@ fn an_unreadable_block_is_damage_like_any_other_unless_the_error_passes() {
     assert_eq!(result(with(&snapshot, 0, u64::MAX)), ("first last".into(), 1));
     assert_eq!(result(with(&snapshot, 0, 10)), ("first last".into(), 0));
     assert_eq!(result(with(&segment, UNITS_BEGIN, 10)), ("first last".into(), 0));
-    assert_eq!(
-        result(with(&segment, 2 * UNITS_BEGIN, u64::MAX)),
-        ("first last".into(), 0)
-    );
+    assert_eq!(result(with(&segment, 2 * UNITS_BEGIN, u64::MAX)), ("first last".into(), 0));
     let refused = refusal(&[&with(&segment, UNITS_BEGIN, u64::MAX)]);
     assert!(refused.contains("damaged at offset 4096 (unreadable)"), "{refused}");
 }
@@ -394,10 +315,7 @@ fn an_outage_of_the_disk_at_any_moment_is_no_damage() {
             break;
         };
         let text = error.to_string();
-        assert!(
-            text.contains("the error may pass") && !text.contains("damaged"),
-            "{reads}: {text}"
-        );
+        assert!(text.contains("the error may pass") && !text.contains("damaged"), "{reads}: {text}");
         // An outage that is over before the last look at the log.
         let copy = disk.fork();
         copy.fail_reads_after(reads, 15);

@@ -36,15 +36,7 @@ impl<Fs: Files> Snapshots<Fs> {
                     return self.begin_fetch(from, offer, context);
                 }
             }
-            (
-                Remote::Peer(from),
-                Transfer::Chunk {
-                    slot,
-                    offset,
-                    crc,
-                    bytes,
-                },
-            ) => {
+            (Remote::Peer(from), Transfer::Chunk { slot, offset, crc, bytes }) => {
                 let piece = (offset, crc, &bytes);
                 if let Err(failure) = self.transfer.on_piece(from, slot, piece, &mut context.transfer()) {
                     return self.refuse_fetch(from, slot, failure, context);
@@ -68,8 +60,7 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Offers a snapshot to a peer that requested entries from `first` on, which the log does not contain. False if
     /// there is none for it.
     pub(crate) fn offer(&mut self, to: NodeId, first: Slot, context: &mut TurnContext<'_, Fs>) -> bool {
-        self.transfer
-            .offer(to, first, self.kept.first(), &mut context.transfer())
+        self.transfer.offer(to, first, self.kept.first(), &mut context.transfer())
     }
 
     /// When a piece of a fetched snapshot is overdue, or an unreadable piece is read again for a client.
@@ -130,11 +121,7 @@ impl<Fs: Files> Snapshots<Fs> {
             let file = files.create(&name);
             file.map_err(|source| Failure::new("create", files.path(&name), source))
         } else {
-            Err(Failure::new(
-                "make room for",
-                files.path(&name),
-                ErrorKind::StorageFull.into(),
-            ))
+            Err(Failure::new("make room for", files.path(&name), ErrorKind::StorageFull.into()))
         };
         match made {
             Ok(file) => self.transfer.begin(from, offer, file, &mut context.transfer()),

@@ -53,13 +53,7 @@ pub(super) enum Defect {
 
 impl<F: File> FetchedFile<F> {
     pub(super) fn new(offer: Offer, file: F) -> FetchedFile<F> {
-        FetchedFile {
-            offer,
-            file,
-            unsynced_bytes: 0,
-            stage: Stage::Receiving,
-            may_load: true,
-        }
+        FetchedFile { offer, file, unsynced_bytes: 0, stage: Stage::Receiving, may_load: true }
     }
 
     /// Whether pieces are missing.
@@ -143,9 +137,7 @@ impl<F: File> FetchedFile<F> {
         let (reader, checker) = &mut *checking;
         let begin = reader.at();
         let Some(block) = reader.next_block()? else {
-            checker
-                .finish()
-                .map_err(|error| reader.damage(begin, error.to_string()))?;
+            checker.finish().map_err(|error| reader.damage(begin, error.to_string()))?;
             self.check_header(reader.header(), machine.cluster_id())?;
             return Ok(Stage::Proven(Proven::Checked));
         };

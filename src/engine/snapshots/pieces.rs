@@ -21,12 +21,7 @@ pub(super) struct Pieces {
 impl Pieces {
     /// The pieces of a file of `bytes` bytes, none of them requested.
     pub(super) fn new(bytes: u64, piece_bytes: u32) -> Pieces {
-        Pieces {
-            bytes,
-            piece_bytes,
-            next: 0,
-            missing: BTreeMap::new(),
-        }
+        Pieces { bytes, piece_bytes, next: 0, missing: BTreeMap::new() }
     }
 
     fn length_at(&self, offset: u64) -> u32 {

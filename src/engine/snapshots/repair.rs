@@ -59,12 +59,8 @@ impl<Fs: Files> Snapshots<Fs> {
     pub(crate) fn on_damage(&mut self, finding: Finding, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let Finding { place, damage } = finding;
         let file = damage.file.clone();
-        let found = DamageFinding {
-            file: damage.file,
-            offset: damage.offset,
-            kind: damage.kind.name(),
-            what: damage.what,
-        };
+        let found =
+            DamageFinding { file: damage.file, offset: damage.offset, kind: damage.kind.name(), what: damage.what };
         if self.damage.add(found.clone()) {
             context.note(Note::DamageFound(found));
         }

@@ -117,11 +117,7 @@ impl<F: File> RetiredFiles<F> {
 
 impl<F: File> RetiredFile<F> {
     fn new(slot: Slot, is_damaged: bool) -> RetiredFile<F> {
-        RetiredFile {
-            slot,
-            is_damaged,
-            withdrawn: None,
-        }
+        RetiredFile { slot, is_damaged, withdrawn: None }
     }
 
     /// Its length, once it is withdrawn.
@@ -147,10 +143,7 @@ impl<F: File> RetiredFile<F> {
             && *length > FILE_CUT_BYTES
         {
             *length -= FILE_CUT_BYTES;
-            match file
-                .truncate(*length)
-                .map_err(|source| Failure::new("cut", &path, source))
-            {
+            match file.truncate(*length).map_err(|source| Failure::new("cut", &path, source)) {
                 Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
                 cut => return cut.map(|()| false),
             }

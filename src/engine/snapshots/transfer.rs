@@ -177,13 +177,7 @@ impl<F: File> SnapshotTransfer<F> {
         let all = self.requests.iter().chain(&self.held);
         let waiting = all.filter(|request| request.from == from).count();
         if waiting < CHUNKS_WAITING_MAX {
-            self.requests.push_back(Request {
-                from,
-                slot,
-                offset,
-                length,
-                held_since: None,
-            });
+            self.requests.push_back(Request { from, slot, offset, length, held_since: None });
         }
     }
 
@@ -280,9 +274,8 @@ impl<F: File> SnapshotTransfer<F> {
         let source = fetch.and_then(|fetch| fetch.source);
         let is_known = fetch.is_some_and(|fetch| fetch.offer == offer);
         let is_useful = offer.slot > context.machine.replica().learner().chosen_upto() && offer.bytes > 0;
-        let is_declined = self
-            .declined
-            .is_some_and(|(node, until)| context.now < until && node.is_none_or(|node| node == from));
+        let is_declined =
+            self.declined.is_some_and(|(node, until)| context.now < until && node.is_none_or(|node| node == from));
         if !is_useful || self.is_loading() || is_declined {
             return false;
         }
@@ -481,11 +474,7 @@ impl<F: File> SnapshotTransfer<F> {
     fn continue_with<Fs: Files>(&mut self, source: NodeId, context: &mut TransferContext<'_, Fs>) {
         let Some(fetch) = &mut self.fetch else { return };
         (fetch.source, fetch.silences) = (Some(source), 0);
-        context.note(Note::FetchesSnapshot {
-            from: source,
-            slot: fetch.offer.slot,
-            bytes: fetch.offer.bytes,
-        });
+        context.note(Note::FetchesSnapshot { from: source, slot: fetch.offer.slot, bytes: fetch.offer.bytes });
         self.request_missing(context);
         self.request_more(context);
     }
@@ -558,11 +547,7 @@ impl<F: File> Fetch<F> {
 }
 
 fn offer_of(kept: &SnapshotInfo) -> Transfer {
-    Transfer::Offer {
-        slot: kept.slot,
-        bytes: kept.bytes,
-        content: kept.content,
-    }
+    Transfer::Offer { slot: kept.slot, bytes: kept.bytes, content: kept.content }
 }
 
 /// Reads a piece of a snapshot. `None` if the file ends before it.
@@ -596,11 +581,7 @@ mod tests {
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1), source, NodeId(3)]));
         let timeout = machine.election_timeout();
         let mut transfer = SnapshotTransfer::default();
-        let offer = Offer {
-            slot: Slot(5),
-            bytes: 10,
-            content: 7,
-        };
+        let offer = Offer { slot: Slot(5), bytes: 10, content: 7 };
         let (mut effects, mut outgoing) = (Vec::new(), Vec::new());
         let now = Time::from_millis(1);
         let file = files.create(&temporary_name(offer.slot)).unwrap();

@@ -49,14 +49,7 @@ impl<F: File> SnapshotWrite<F> {
         record: u64,
         expected_bytes: u64,
     ) -> SnapshotWrite<F> {
-        SnapshotWrite {
-            writer,
-            began: now,
-            since,
-            record,
-            expected_bytes,
-            stage: Stage::Writing,
-        }
+        SnapshotWrite { writer, began: now, since, record, expected_bytes, stage: Stage::Writing }
     }
 
     pub(super) fn slot(&self) -> Slot {

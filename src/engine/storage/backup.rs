@@ -97,12 +97,7 @@ fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
     let revision = revision.max(min_revision);
     let mut digest = Digest::resume(backup.digest);
     digest.word(revision);
-    (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary {
-        revision,
-        timeline,
-        digest: digest.value(),
-        ..backup
-    })
+    (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary { revision, timeline, digest: digest.value(), ..backup })
 }
 
 /// Writes the date into the header of a backup. Formats 1 and 2 have no such field and stay as they are, so that the
@@ -135,12 +130,7 @@ pub fn set_date<F: File>(file: F, path: &str, unix_ms: u64) -> Result<(), OpenEr
 
 /// The error for a file that is whole but is not the backup that it is said to be.
 pub fn not_what_it_says(path: &str, what: String) -> OpenError {
-    OpenError::Damage(Damage {
-        file: path.to_owned(),
-        offset: 0,
-        kind: DamageKind::SnapshotHeader,
-        what,
-    })
+    OpenError::Damage(Damage { file: path.to_owned(), offset: 0, kind: DamageKind::SnapshotHeader, what })
 }
 
 /// Makes `files` the directory of a node of a new cluster, from a verified backup. The directory must be empty or
@@ -223,10 +213,7 @@ mod tests {
     #[test]
     fn a_restored_directory_has_the_leases() {
         let mut log = Programs::new();
-        let actions = [
-            Action::grant("l", Duration::from_secs(9)),
-            Action::put_with_lease("k", "", "l"),
-        ];
+        let actions = [Action::grant("l", Duration::from_secs(9)), Action::put_with_lease("k", "", "l")];
         log.write(Op::Txn(Box::new(Txn::default().then(actions))));
         let (disk, target) = (SimDisk::new(1), SimDisk::new(2));
         let slot = write(&disk, &mut log.state);
@@ -254,11 +241,7 @@ mod tests {
             (restored.applied(), restored.version(), restored.revision()),
             (state.applied(), state.version(), state.revision() + REVISION_GAP)
         );
-        assert_ne!(
-            restored.digest(),
-            state.digest(),
-            "another base than an older build makes"
-        );
+        assert_ne!(restored.digest(), state.digest(), "another base than an older build makes");
         let format = target.contents(&snapshot_name(slot)).unwrap()[11];
         assert_eq!(u16::from(format), state.version(), "as old as the backup");
         let again = SimDisk::new(3);

@@ -217,12 +217,7 @@ impl fmt::Display for Failure {
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Damage {
-            file,
-            offset,
-            kind,
-            what,
-        } = self;
+        let Damage { file, offset, kind, what } = self;
         write!(f, "{file} is damaged at offset {offset} ({kind}): {what}")
     }
 }
@@ -328,33 +323,14 @@ impl fmt::Display for Finding<'_> {
                 "{file} holds at offset {offset} a record of kind {kind:02x}, which this build does not know: start the newer \
                  build"
             ),
-            OpenError::OtherNode {
-                directory,
-                found,
-                expected,
-            } => write!(
-                f,
-                "the data directory {directory} belongs to node {}, not to node {}",
-                found.0, expected.0
-            ),
-            OpenError::OtherCluster {
-                directory,
-                found,
-                expected,
-            } => write!(
-                f,
-                "the data directory {directory} belongs to cluster {found:?}, not to {expected:?}"
-            ),
-            OpenError::NoSnapshot {
-                directory,
-                needs,
-                newest,
-                damaged,
-            } => {
-                write!(
-                    f,
-                    "the log of {directory} begins behind a snapshot of slot {needs}, and "
-                )?;
+            OpenError::OtherNode { directory, found, expected } => {
+                write!(f, "the data directory {directory} belongs to node {}, not to node {}", found.0, expected.0)
+            }
+            OpenError::OtherCluster { directory, found, expected } => {
+                write!(f, "the data directory {directory} belongs to cluster {found:?}, not to {expected:?}")
+            }
+            OpenError::NoSnapshot { directory, needs, newest, damaged } => {
+                write!(f, "the log of {directory} begins behind a snapshot of slot {needs}, and ")?;
                 match newest {
                     Some(newest) => write!(f, "the newest that is whole is of slot {newest}")?,
                     None => write!(f, "there is none that is whole")?,

@@ -168,19 +168,12 @@ struct Reserve {
 impl Disk {
     /// The directory at `path`, which need not exist yet.
     pub fn new(path: impl Into<PathBuf>) -> Disk {
-        Disk {
-            directory: path.into(),
-            reserve: Arc::default(),
-            is_read_only: false,
-        }
+        Disk { directory: path.into(), reserve: Arc::default(), is_read_only: false }
     }
 
     /// Like [`Disk::new`], but existing files are opened for reading only, which also works on a read-only mount.
     pub fn read_only(path: impl Into<PathBuf>) -> Disk {
-        Disk {
-            is_read_only: true,
-            ..Disk::new(path)
-        }
+        Disk { is_read_only: true, ..Disk::new(path) }
     }
 
     fn join(&self, name: &str) -> PathBuf {
@@ -254,9 +247,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 /// Whether the process (EMFILE) or the system (ENFILE) has no descriptor left.
 fn is_out_of_descriptors(error: &io::Error) -> bool {
     let codes = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];
-    codes
-        .iter()
-        .any(|code| error.raw_os_error() == Some(code.raw_os_error()))
+    codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
 
 impl Files for Disk {
@@ -270,10 +261,7 @@ impl Files for Disk {
             }
             if found.mode() & 0o077 != 0 {
                 let directory = self.directory.display();
-                log::warn!(
-                    "the data directory {directory} is open to other users (mode {:o})",
-                    found.mode() & 0o777
-                );
+                log::warn!("the data directory {directory} is open to other users (mode {:o})", found.mode() & 0o777);
             }
             // The process that created the directory may not have synced its name. The parent may be unreadable for
             // this user.
@@ -282,10 +270,7 @@ impl Files for Disk {
             }
         } else {
             let changed = directories_to_change(&self.directory);
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&self.directory)?;
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
             changed.iter().try_for_each(|directory| sync_path(directory))?;
         }
         warn_if_volatile(&self.directory);
@@ -407,9 +392,7 @@ fn parent_of(path: &Path) -> &Path {
 
 /// The directories that get a new entry when `path` is created with all its missing parents.
 fn directories_to_change(path: &Path) -> Vec<PathBuf> {
-    let missing = path
-        .ancestors()
-        .take_while(|path| !path.as_os_str().is_empty() && !path.exists());
+    let missing = path.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists());
     missing.map(|path| parent_of(path).to_path_buf()).collect()
 }
 

@@ -108,12 +108,7 @@ impl Identity {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error).into()),
         };
-        let damage = |what| Damage {
-            file: path.clone(),
-            offset: 0,
-            kind: DamageKind::Identity,
-            what,
-        };
+        let damage = |what| Damage { file: path.clone(), offset: 0, kind: DamageKind::Identity, what };
         let length = file.length().map_err(failed)?;
         if length > FILE_BYTES_MAX {
             return Err(damage(format!("{length} bytes long, at most {FILE_BYTES_MAX} are possible")).into());
@@ -122,11 +117,9 @@ impl Identity {
         unreadable::read(&file, &path, &mut bytes, 0, retry)??;
         match Identity::parse(&bytes) {
             Ok(identity) => Ok(Some(identity)),
-            Err(IdentityFault::Newer(found)) => Err(OpenError::NewerFormat {
-                file: path,
-                found,
-                supported: DISK_FORMAT,
-            }),
+            Err(IdentityFault::Newer(found)) => {
+                Err(OpenError::NewerFormat { file: path, found, supported: DISK_FORMAT })
+            }
             Err(IdentityFault::Bad(what)) => Err(damage(what).into()),
         }
     }
@@ -152,21 +145,16 @@ impl Identity {
     pub(super) fn write_as<Fs: Files>(&self, files: &Fs, name: &str) -> Result<(), Failure> {
         let failed = |source| Failure::new("write", files.path(TEMPORARY_NAME), source);
         let mut file = files.create(TEMPORARY_NAME).map_err(failed)?;
-        file.write_all_at(&mut [IoSlice::new(&self.encode())], 0)
-            .map_err(failed)?;
+        file.write_all_at(&mut [IoSlice::new(&self.encode())], 0).map_err(failed)?;
         file.sync().map_err(failed)?;
         files.rename(TEMPORARY_NAME, name).map_err(failed)?;
-        files
-            .sync_directory()
-            .map_err(|source| Failure::new("sync", files.directory(), source))
+        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))
     }
 }
 
 fn format_of(bytes: &[u8]) -> Result<u32, String> {
     let mut from = Reader::copying(bytes);
-    let magic = from
-        .slice(IDENTITY_MAGIC.len(), "magic")
-        .map_err(|error| error.to_string())?;
+    let magic = from.slice(IDENTITY_MAGIC.len(), "magic").map_err(|error| error.to_string())?;
     if magic != IDENTITY_MAGIC {
         return Err("it does not begin with the magic of an identity".into());
     }
@@ -194,21 +182,12 @@ fn decode_content(content: &[u8]) -> Result<Identity, DecodeError> {
     let cluster_name = from.text8(CLUSTER_NAME_BYTES_MAX, "cluster name")?;
     let stated = from.u32("starts")? as usize;
     let count = from.items(stated, START_BYTES, "starts")?;
-    let starts = (0..count)
-        .map(|_| Start::take(&mut from, "start"))
-        .collect::<Result<Vec<Start>, DecodeError>>()?;
+    let starts = (0..count).map(|_| Start::take(&mut from, "start")).collect::<Result<Vec<Start>, DecodeError>>()?;
     from.finish()?;
     if !starts.is_sorted_by(|a, b| a.counter < b.counter) {
         return Err(DecodeError::NotAscending { field: "starts" });
     }
-    Ok(Identity {
-        format,
-        node,
-        cluster_name,
-        incarnation,
-        log_id,
-        starts,
-    })
+    Ok(Identity { format, node, cluster_name, incarnation, log_id, starts })
 }
 
 #[cfg(test)]
@@ -217,10 +196,7 @@ mod tests {
     use super::*;
 
     fn identity() -> Identity {
-        let incarnation = Incarnation {
-            generation: 1,
-            token: 0xabcd,
-        };
+        let incarnation = Incarnation { generation: 1, token: 0xabcd };
         let mut identity = Identity {
             format: DISK_FORMAT,
             node: NodeId(2),
@@ -263,10 +239,7 @@ mod tests {
         for end in 0..length {
             let copy = disk.fork();
             copy.open(IDENTITY_NAME).unwrap().truncate(end).unwrap();
-            assert!(
-                matches!(Identity::read(&copy), Err(OpenError::Damage(_))),
-                "cut at {end}"
-            );
+            assert!(matches!(Identity::read(&copy), Err(OpenError::Damage(_))), "cut at {end}");
         }
     }
 
@@ -299,10 +272,7 @@ mod tests {
                 let disk = SimDisk::new(seed);
                 identity().write_as(&disk, IDENTITY_NAME).unwrap();
                 disk.cut_power_after(step);
-                assert!(
-                    next.write_as(&disk, IDENTITY_NAME).is_err(),
-                    "a write is at least 5 operations"
-                );
+                assert!(next.write_as(&disk, IDENTITY_NAME).is_err(), "a write is at least 5 operations");
                 disk.crash();
                 let read = Identity::read(&disk).unwrap().unwrap();
                 assert!(read == identity() || read == next, "step {step} seed {seed}: {read:?}");

@@ -28,10 +28,7 @@ pub(super) struct SlotIndex {
     chunks: BTreeMap<u64, Box<[Place]>>,
 }
 
-const NOWHERE: Place = Place {
-    at: Position { segment: 0, offset: 0 },
-    bytes: 0,
-};
+const NOWHERE: Place = Place { at: Position { segment: 0, offset: 0 }, bytes: 0 };
 
 impl SlotIndex {
     /// Sets the place of the newest record of a slot.
@@ -88,10 +85,7 @@ mod tests {
     #[test]
     fn the_last_place_of_a_slot_is_kept_and_others_are_nowhere() {
         let mut index = SlotIndex::default();
-        let place = |offset| Place {
-            at: Position { segment: 1, offset },
-            bytes: 1,
-        };
+        let place = |offset| Place { at: Position { segment: 1, offset }, bytes: 1 };
         index.put(Slot(1), place(10));
         index.put(Slot(1), place(20));
         index.put(Slot(1 << 62), place(30));
@@ -106,10 +100,7 @@ mod tests {
     #[test]
     fn what_stood_in_removed_segments_is_forgotten_and_nothing_else() {
         let mut index = SlotIndex::default();
-        let place = |segment| Place {
-            at: Position { segment, offset: 1 },
-            bytes: 1,
-        };
+        let place = |segment| Place { at: Position { segment, offset: 1 }, bytes: 1 };
         for slot in 1..=2000 {
             index.put(Slot(slot), place(if slot <= 1000 { 1 } else { 2 }));
         }

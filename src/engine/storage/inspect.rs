@@ -175,14 +175,7 @@ fn newer(found: u32, supported: u32) -> String {
 impl<'a, F: File> Window<'a, F> {
     pub(super) fn new(file: &'a F, path: &'a str) -> Result<Window<'a, F>, Failure> {
         let length = file.length().map_err(|source| Failure::new("read", path, source))?;
-        Ok(Window {
-            file,
-            path,
-            length,
-            at: 0,
-            slice: Vec::new(),
-            unreadable: BTreeSet::new(),
-        })
+        Ok(Window { file, path, length, at: 0, slice: Vec::new(), unreadable: BTreeSet::new() })
     }
 
     /// Bytes of the file.
@@ -203,8 +196,7 @@ impl<'a, F: File> Window<'a, F> {
         let is_known = self.unreadable.range(range).next().is_some();
         let retry = if is_known { Retry::NoWait } else { Retry::Wait };
         let skipped = unreadable::read_around(self.file, &mut self.slice, at, retry);
-        self.unreadable
-            .extend(skipped.map_err(|source| Failure::new("read", self.path, source))?);
+        self.unreadable.extend(skipped.map_err(|source| Failure::new("read", self.path, source))?);
         self.at = at;
         Ok(&self.slice[..count])
     }

@@ -138,12 +138,7 @@ impl<Fs: Files> Storage<Fs> {
         identity.begin_start(rng.u64(..));
         // The sync of the directory also covers names that an earlier process may have created without a sync.
         identity.replace(&files)?;
-        let storage = Storage {
-            files,
-            wal,
-            identity: identity.clone(),
-            _lock: lock,
-        };
+        let storage = Storage { files, wal, identity: identity.clone(), _lock: lock };
         Ok((storage, identity))
     }
 
@@ -180,10 +175,7 @@ impl<Fs: Files> Storage<Fs> {
         if self.identity.format >= format {
             return Ok(());
         }
-        let raised = Identity {
-            format,
-            ..self.identity.clone()
-        };
+        let raised = Identity { format, ..self.identity.clone() };
         match raised.replace(&self.files) {
             Ok(()) => {}
             Err(failure) if failure.is_no_space() => return Ok(()),
@@ -192,11 +184,7 @@ impl<Fs: Files> Storage<Fs> {
         // A new cluster gets here moments after it is founded, and no older build has ever used its directories.
         let is_first_start = self.identity.starts.len() == 1;
         log::log!(
-            if is_first_start {
-                log::Level::Debug
-            } else {
-                log::Level::Info
-            },
+            if is_first_start { log::Level::Debug } else { log::Level::Info },
             "{} has format {format}: builds without version {version} of the protocol cannot open it any more",
             self.files.directory()
         );
@@ -270,11 +258,7 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     identity.log_id = rng.u64(..);
     identity.write_as(files, identity::IDENTITY_NAME)?;
     // No real start has this counter. It means that no peer had to report the loss.
-    let mark = Record::Peer {
-        node: identity.node,
-        incarnation: identity.incarnation,
-        start: Start::default(),
-    };
+    let mark = Record::Peer { node: identity.node, incarnation: identity.incarnation, start: Start::default() };
     Wal::create(files, &identity, options.segment_bytes, &[mark])
 }
 
@@ -294,19 +278,11 @@ fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) ->
     let directory = files.directory();
     if identity.cluster_name != options.cluster_name {
         let (found, expected) = (identity.cluster_name.clone(), options.cluster_name.clone());
-        return Err(OpenError::OtherCluster {
-            directory,
-            found,
-            expected,
-        });
+        return Err(OpenError::OtherCluster { directory, found, expected });
     }
     if identity.node != options.node {
         let (found, expected) = (identity.node, options.node);
-        return Err(OpenError::OtherNode {
-            directory,
-            found,
-            expected,
-        });
+        return Err(OpenError::OtherNode { directory, found, expected });
     }
     Ok(())
 }
@@ -322,16 +298,12 @@ fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
             || segment::segment_of(base).is_some()
             || snapshot::snapshot_of(base).is_some();
         if is_ours {
-            files
-                .remove(&name)
-                .map_err(|source| Failure::new("remove", files.path(&name), source))?;
+            files.remove(&name).map_err(|source| Failure::new("remove", files.path(&name), source))?;
             has_removed = true;
         }
     }
     if has_removed {
-        files
-            .sync_directory()
-            .map_err(|source| Failure::new("sync", files.directory(), source))?;
+        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
     }
     Ok(())
 }
@@ -339,10 +311,7 @@ fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
 /// Creates the log of a new directory, and its identity in memory, which [`Storage::open`] writes with the first start.
 /// The log comes first: then an identity without a log means that the log was lost, and [`Wal::open`] refuses it.
 fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> Result<Identity, OpenError> {
-    let log: Vec<String> = names(files)?
-        .into_iter()
-        .filter(|name| segment::segment_of(name).is_some())
-        .collect();
+    let log: Vec<String> = names(files)?.into_iter().filter(|name| segment::segment_of(name).is_some()).collect();
     for name in log {
         if !is_unused(files, &name)? {
             let reason = format!("{name} is there, and in use");
@@ -350,18 +319,13 @@ fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> R
             return Err(OpenError::Missing { file, reason });
         }
         // An earlier process was interrupted before the identity was durable.
-        files
-            .remove(&name)
-            .map_err(|source| Failure::new("remove", files.path(&name), source))?;
+        files.remove(&name).map_err(|source| Failure::new("remove", files.path(&name), source))?;
     }
     let identity = Identity {
         format: DISK_FORMAT_OF_VERSION_1,
         node: options.node,
         cluster_name: options.cluster_name.clone(),
-        incarnation: Incarnation {
-            generation: 1,
-            token: rng.u64(..),
-        },
+        incarnation: Incarnation { generation: 1, token: rng.u64(..) },
         log_id: rng.u64(..),
         starts: Vec::new(),
     };
@@ -398,7 +362,5 @@ fn resize(bytes: &mut Vec<u8>, length: usize) {
 }
 
 fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
-    files
-        .list()
-        .map_err(|source| Failure::new("list", files.directory(), source))
+    files.list().map_err(|source| Failure::new("list", files.directory(), source))
 }

@@ -95,14 +95,7 @@ impl Found {
 impl<Fs: Files> LogReader<Fs> {
     /// Reads about `slice_bytes` at once.
     pub(super) fn new(files: Fs, slice_bytes: usize) -> LogReader<Fs> {
-        LogReader {
-            files,
-            slice_bytes,
-            retry: Retry::Wait,
-            open: None,
-            slice_at: beginning_of(0),
-            slice: Vec::new(),
-        }
+        LogReader { files, slice_bytes, retry: Retry::Wait, open: None, slice_at: beginning_of(0), slice: Vec::new() }
     }
 
     /// About how many bytes are read at once.
@@ -199,17 +192,10 @@ impl<Fs: Files> LogReader<Fs> {
         match self.header_at(begin, size, log_id)? {
             Ok(unit) if unit.synced.segment + 1 == first => Ok(unit.synced),
             Ok(unit) => {
-                let what = format!(
-                    "the unit here continues {}, which is not the segment before",
-                    unit.synced
-                );
+                let what = format!("the unit here continues {}, which is not the segment before", unit.synced);
                 Err(ReadError::Damage(self.damage(begin, DamageKind::UnitHeader, what)))
             }
-            Err(fault) => Err(ReadError::Damage(self.damage(
-                begin,
-                DamageKind::UnitHeader,
-                fault.to_string(),
-            ))),
+            Err(fault) => Err(ReadError::Damage(self.damage(begin, DamageKind::UnitHeader, fault.to_string()))),
         }
     }
 
@@ -256,23 +242,16 @@ impl<Fs: Files> LogReader<Fs> {
 
     fn refusal(&self, at: Position, kind: DamageKind, fault: Fault) -> ReadError {
         match fault {
-            Fault::Newer(kind) => ReadError::Newer {
-                file: self.files.path(&segment_name(at.segment)),
-                offset: at.offset.into(),
-                kind,
-            },
+            Fault::Newer(kind) => {
+                ReadError::Newer { file: self.files.path(&segment_name(at.segment)), offset: at.offset.into(), kind }
+            }
             fault => self.damage(at, kind, fault.to_string()).into(),
         }
     }
 
     /// A report of damage at a position.
     pub(super) fn damage(&self, at: Position, kind: DamageKind, what: String) -> Damage {
-        Damage {
-            file: self.files.path(&segment_name(at.segment)),
-            offset: at.offset.into(),
-            kind,
-            what,
-        }
+        Damage { file: self.files.path(&segment_name(at.segment)), offset: at.offset.into(), kind, what }
     }
 }
 
@@ -299,9 +278,7 @@ impl<F: File> ReadAround<F> {
         let name = segment_name(segment);
         let path = files.path(&name);
         Ok(ReadAround {
-            file: files
-                .open(&name)
-                .map_err(|source| Failure::new("read", &path, source))?,
+            file: files.open(&name).map_err(|source| Failure::new("read", &path, source))?,
             path,
             size,
             slice: Vec::new(),
@@ -315,18 +292,10 @@ impl<F: File> LogBytes for ReadAround<F> {
 
     fn bytes_at(&mut self, at: Position, count: usize) -> Result<&[u8], Failure> {
         super::resize(&mut self.slice, count.min(self.size.saturating_sub(at.offset) as usize));
-        let retry = if self.skipped.is_none() {
-            Retry::Wait
-        } else {
-            Retry::NoWait
-        };
+        let retry = if self.skipped.is_none() { Retry::Wait } else { Retry::NoWait };
         let skipped = unreadable::read_around(&self.file, &mut self.slice, at.offset.into(), retry);
-        if let Some(&block) = skipped
-            .map_err(|source| Failure::new("read", &self.path, source))?
-            .first()
-        {
-            self.skipped
-                .get_or_insert_with(|| unreadable::damage(&self.path, block));
+        if let Some(&block) = skipped.map_err(|source| Failure::new("read", &self.path, source))?.first() {
+            self.skipped.get_or_insert_with(|| unreadable::damage(&self.path, block));
         }
         Ok(&self.slice)
     }

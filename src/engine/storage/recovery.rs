@@ -126,8 +126,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
         while at < unit.end() {
             let count = self.reader.slice_bytes().min((unit.end().offset - at.offset) as usize);
             let slice = self.reader.read(at, count, 0)?;
-            file.write_all_at(&mut [IoSlice::new(slice)], at.offset.into())
-                .map_err(failed)?;
+            file.write_all_at(&mut [IoSlice::new(slice)], at.offset.into()).map_err(failed)?;
             at = at.plus(count as u32);
         }
         Ok(())
@@ -164,14 +163,8 @@ impl<Fs: Files> Recovery<'_, Fs> {
         let is_in_next = stray.synced.segment > end.segment && self.segments.contains_key(&next.segment);
         let at = if is_in_next { next } else { end };
         let header = self.reader.header_at(at, self.segments[&at.segment], self.log_id)?;
-        let what = header.map_or_else(
-            |fault| fault.to_string(),
-            |_| "a unit that does not continue the log".into(),
-        );
-        Err(self
-            .reader
-            .damage(at, DamageKind::UnitHeader, proven_by(stray, &what))
-            .into())
+        let what = header.map_or_else(|fault| fault.to_string(), |_| "a unit that does not continue the log".into());
+        Err(self.reader.damage(at, DamageKind::UnitHeader, proven_by(stray, &what)).into())
     }
 
     /// `unreadable-is-never-torn`: refuses the log unless the places where a unit could continue it show that none did.
@@ -216,15 +209,10 @@ impl<Fs: Files> Recovery<'_, Fs> {
             "{path}: torn tail at offset {offset}: {}; {bytes} bytes that were never synced are cut off",
             damage.what
         );
-        let empty = UnitHeader {
-            length: 0,
-            records: 0,
-            ..torn
-        };
+        let empty = UnitHeader { length: 0, records: 0, ..torn };
         let failed = |source| Failure::new("cut the torn tail of", path.clone(), source);
         let mut file = self.files.open(&name).map_err(failed)?;
-        file.write_all_at(&mut [IoSlice::new(&empty.encode())], offset.into())
-            .map_err(failed)?;
+        file.write_all_at(&mut [IoSlice::new(&empty.encode())], offset.into()).map_err(failed)?;
         self.clear(empty.end())?;
         Ok(empty.end())
     }

@@ -36,9 +36,7 @@ pub(super) fn replace<Fs: Files>(files: &Fs, name: &str, bytes: &[u8]) -> Result
     file.truncate(bytes.len() as u64).map_err(failed)?;
     file.sync().map_err(failed)?;
     files.rename(&spare, name).map_err(failed)?;
-    files
-        .sync_directory()
-        .map_err(|source| Failure::new("sync", files.directory(), source))
+    files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))
 }
 
 /// Keeps space for the next version of `name`, which may be a little longer than the `bytes` of this one. If the disk

@@ -75,11 +75,7 @@ impl<Fs: Files> Restore<Fs> {
         }
         let lock = take_directory(&files)?;
         let content = content(&files)?; // a node may have started before the lock was taken
-        Ok(Restore {
-            files,
-            content,
-            _lock: lock,
-        })
+        Ok(Restore { files, content, _lock: lock })
     }
 
     /// The names of the files that belong to this restore.
@@ -146,9 +142,7 @@ pub(super) fn refuse_unfinished<Fs: Files>(files: &Fs) -> Result<(), OpenError> 
     let has_log = names.iter().any(|name| segment_of(name).is_some());
     let is_unfinished = |name: &String| name == MARKER_NAME || (!has_log && is_temporary_snapshot(name));
     match names.iter().any(is_unfinished) {
-        true => Err(OpenError::UnfinishedRestore {
-            directory: files.directory(),
-        }),
+        true => Err(OpenError::UnfinishedRestore { directory: files.directory() }),
         false => Ok(()),
     }
 }
@@ -164,10 +158,7 @@ fn content<Fs: Files>(files: &Fs) -> Result<Content, RestoreError> {
     match names.as_slice() {
         [only] if snapshot_of(only).is_some() => Ok(Content::Snapshot(only.clone())),
         all if all.iter().all(is_left_over) => Ok(Content::Nothing),
-        _ => Err(RestoreError::Occupied {
-            directory: files.directory(),
-            names,
-        }),
+        _ => Err(RestoreError::Occupied { directory: files.directory(), names }),
     }
 }
 

@@ -49,10 +49,7 @@ pub struct Pace {
 
 impl Default for Pace {
     fn default() -> Pace {
-        Pace {
-            bytes_per_second: 1 << 20,
-            rest: Duration::from_secs(10),
-        }
+        Pace { bytes_per_second: 1 << 20, rest: Duration::from_secs(10) }
     }
 }
 
@@ -191,10 +188,7 @@ impl Bad {
 impl<Fs: Files> Scrub<Fs> {
     /// A new pass.
     pub fn begin() -> Scrub<Fs> {
-        Scrub {
-            stage: Stage::Log(LogScrub::at(0)),
-            slice: Vec::new(),
-        }
+        Scrub { stage: Stage::Log(LogScrub::at(0)), slice: Vec::new() }
     }
 
     /// Goes back to the beginning of a file, whose rest was skipped for a read error that has passed.
@@ -242,12 +236,8 @@ impl<Fs: Files> Storage<Fs> {
 
     fn scrub_identity(&self) -> Result<Step, StorageError> {
         forget_cached(&self.files, IDENTITY_NAME);
-        let damage = |what| Damage {
-            file: self.files.path(IDENTITY_NAME),
-            offset: 0,
-            kind: DamageKind::Identity,
-            what,
-        };
+        let damage =
+            |what| Damage { file: self.files.path(IDENTITY_NAME), offset: 0, kind: DamageKind::Identity, what };
         let damage = match Identity::read_with(&self.files, Retry::NoWait) {
             Ok(Some(found)) if found == self.identity => None,
             Ok(Some(_)) => Some(damage("it is not what was written".into())),
@@ -270,23 +260,14 @@ impl<Fs: Files> Storage<Fs> {
     /// # Errors
     /// [`StorageError::Failed`]: final.
     pub fn write_identity_again(&self) -> Result<(), StorageError> {
-        Ok(replacement::replace(
-            &self.files,
-            IDENTITY_NAME,
-            &self.identity.encode(),
-        )?)
+        Ok(replacement::replace(&self.files, IDENTITY_NAME, &self.identity.encode())?)
     }
 }
 
 impl<Fs: Files> LogScrub<Fs> {
     /// At the beginning of a segment whose previous unit is unknown.
     fn at(segment: u32) -> LogScrub<Fs> {
-        LogScrub {
-            at: beginning_of(segment),
-            file: None,
-            chain: None,
-            unit: None,
-        }
+        LogScrub { at: beginning_of(segment), file: None, chain: None, unit: None }
     }
 
     fn step(&mut self, files: &Fs, extent: &Extent<'_>, slice: &mut [u8]) -> Result<Step, StorageError> {
@@ -296,10 +277,7 @@ impl<Fs: Files> LogScrub<Fs> {
         }
         let size = extent.segments.get(&self.at.segment);
         let Some(&size) = size.filter(|_| self.at < extent.synced) else {
-            return Ok(Step {
-                is_done: true,
-                ..Step::default()
-            });
+            return Ok(Step { is_done: true, ..Step::default() });
         };
         let is_last = self.at.segment == extent.synced.segment;
         let limit = if is_last { extent.synced.offset } else { size };
@@ -349,14 +327,8 @@ impl<Fs: Files> LogScrub<Fs> {
         match unreadable::read(file, &path, slice, self.at.offset.into(), Retry::NoWait) {
             Ok(Ok(())) => Ok((slice.len(), None)),
             Ok(Err(Damage { offset, kind, what, .. })) => {
-                let at = Position {
-                    offset: offset as u32,
-                    ..self.at
-                };
-                Ok((
-                    at.offset.saturating_sub(self.at.offset) as usize,
-                    Some(Bad::new(at, kind, what)),
-                ))
+                let at = Position { offset: offset as u32, ..self.at };
+                Ok((at.offset.saturating_sub(self.at.offset) as usize, Some(Bad::new(at, kind, what))))
             }
             Err(failure) if failure.source.kind() == io::ErrorKind::UnexpectedEof => {
                 Ok((0, Some(Bad::new(self.at, DamageKind::Unreadable, failure.to_string()))))
@@ -473,21 +445,13 @@ impl<Fs: Files> LogScrub<Fs> {
             what: bad.what,
         };
         let place = Place::Segment(bad.at.segment);
-        Step {
-            found: Some(Finding { place, damage }),
-            ..Step::default()
-        }
+        Step { found: Some(Finding { place, damage }), ..Step::default() }
     }
 }
 
 impl InBody {
     fn new(record: Position, body: BodyRef) -> InBody {
-        InBody {
-            record,
-            left: body.length,
-            stated: body.crc,
-            crc: Hasher::new(),
-        }
+        InBody { record, left: body.length, stated: body.crc, crc: Hasher::new() }
     }
 }
 
@@ -501,11 +465,7 @@ impl InUnit {
         body.left -= count;
         if body.left > 0 {
             self.body = Some(body);
-            return if count == 0 {
-                Checked::More
-            } else {
-                Checked::Bytes(count)
-            };
+            return if count == 0 { Checked::More } else { Checked::Bytes(count) };
         }
         let (computed, stated) = (body.crc.finalize(), body.stated);
         if computed == stated {
@@ -539,20 +499,14 @@ fn scrub_snapshot<Fs: Files>(
         return match more {
             Ok(more) => {
                 *under_way = more.then_some((slot, reader));
-                Ok(Step {
-                    bytes,
-                    ..Step::default()
-                })
+                Ok(Step { bytes, ..Step::default() })
             }
             Err(error) => found_in_snapshot(files, slot, begin, error),
         };
     }
     let next = snapshots.iter().find(|slot| last.is_none_or(|last| **slot < last));
     let Some(&slot) = next else {
-        return Ok(Step {
-            is_done: true,
-            ..Step::default()
-        });
+        return Ok(Step { is_done: true, ..Step::default() });
     };
     *last = Some(slot);
     let name = snapshot_name(slot);
@@ -561,10 +515,7 @@ fn scrub_snapshot<Fs: Files>(
         Ok(reader) if reader.header().summary.slot == slot => {
             let bytes = reader.at();
             *under_way = Some((slot, reader));
-            Ok(Step {
-                bytes,
-                ..Step::default()
-            })
+            Ok(Step { bytes, ..Step::default() })
         }
         Ok(reader) => {
             let what = format!("it is the snapshot of slot {}", reader.header().summary.slot);
@@ -589,8 +540,5 @@ fn found_in_snapshot<Fs: Files>(files: &Fs, slot: Slot, offset: u64, error: Open
         },
     };
     let place = Place::Snapshot(slot);
-    Ok(Step {
-        found: Some(Finding { place, damage }),
-        ..Step::default()
-    })
+    Ok(Step { found: Some(Finding { place, damage }), ..Step::default() })
 }

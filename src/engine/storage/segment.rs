@@ -30,10 +30,7 @@ pub(super) const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The position of the first unit of a segment.
 pub(super) fn beginning_of(segment: u32) -> Position {
-    Position {
-        segment,
-        offset: UNITS_BEGIN,
-    }
+    Position { segment, offset: UNITS_BEGIN }
 }
 
 /// The name of a segment's file.
@@ -54,26 +51,14 @@ pub(super) fn check_header<Fs: Files>(files: &Fs, segment: u32, log_id: u64, ret
     let failed = |source| Failure::new("read", path.clone(), source);
     let file = files.open(&name).map_err(failed)?;
     let length = file.length().map_err(failed)?;
-    let damage = |what: String| Damage {
-        file: path.clone(),
-        offset: 0,
-        kind: DamageKind::SegmentHeader,
-        what,
-    };
+    let damage = |what: String| Damage { file: path.clone(), offset: 0, kind: DamageKind::SegmentHeader, what };
     if length < u64::from(UNITS_BEGIN) {
-        return Err(damage(format!(
-            "the file is {length} bytes long, too short for a segment's header"
-        ))
-        .into());
+        return Err(damage(format!("the file is {length} bytes long, too short for a segment's header")).into());
     }
     let mut header = [0; SEGMENT_HEADER_BYTES];
     unreadable::read(&file, &path, &mut header, 0, retry)??;
     let stated = decode_header(&header, segment, log_id).map_err(|fault| match fault {
-        HeaderFault::Newer(found) => OpenError::NewerFormat {
-            file: path.clone(),
-            found,
-            supported: DISK_FORMAT,
-        },
+        HeaderFault::Newer(found) => OpenError::NewerFormat { file: path.clone(), found, supported: DISK_FORMAT },
         HeaderFault::Bad(what) => damage(what).into(),
     })?;
     if u64::from(stated) != length {
@@ -133,31 +118,21 @@ impl SegmentHeader {
         let stated = from.u32("crc").map_err(words)?;
         let computed = crc32fast::hash(&bytes[..SEGMENT_HEADER_BYTES - 4]);
         if stated != computed {
-            return Err(HeaderFault::Bad(format!(
-                "segment header has crc {computed:08x}, stated is {stated:08x}"
-            )));
+            return Err(HeaderFault::Bad(format!("segment header has crc {computed:08x}, stated is {stated:08x}")));
         }
         // The format is checked after the checksum, so that a flipped bit is damage and not a newer format. A format
         // with another place for the checksum is recognised by `IDENTITY`, which is read first.
         if format > DISK_FORMAT {
             return Err(HeaderFault::Newer(format));
         }
-        Ok(SegmentHeader {
-            format,
-            segment,
-            size,
-            log_id,
-        })
+        Ok(SegmentHeader { format, segment, size, log_id })
     }
 }
 
 fn decode_header(bytes: &[u8], segment: u32, log_id: u64) -> Result<u32, HeaderFault> {
     let header = SegmentHeader::parse(bytes)?;
     if header.segment != segment {
-        return Err(HeaderFault::Bad(format!(
-            "the header is that of segment {}",
-            header.segment
-        )));
+        return Err(HeaderFault::Bad(format!("the header is that of segment {}", header.segment)));
     }
     if header.log_id != log_id {
         return Err(HeaderFault::Bad("the segment belongs to another data directory".into()));
@@ -187,9 +162,7 @@ impl<F: File> NewSegment<F> {
         let name = temporary_name(segment);
         let failed = |source| Failure::new("create", files.path(&name), source);
         let made = match spare {
-            Some(spare) => files
-                .rename(&temporary_name(spare), &name)
-                .and_then(|()| files.open(&name)),
+            Some(spare) => files.rename(&temporary_name(spare), &name).and_then(|()| files.open(&name)),
             None => files.create(&name),
         };
         let mut file = made.map_err(failed)?;
@@ -203,12 +176,7 @@ impl<F: File> NewSegment<F> {
             return Err(failure);
         }
         let written = if spare.is_some() { size } else { header.len() as u32 };
-        Ok(NewSegment {
-            segment,
-            size,
-            written,
-            file,
-        })
+        Ok(NewSegment { segment, size, written, file })
     }
 
     /// Writes the first unit after the header. Must come before any other write.
@@ -241,9 +209,7 @@ impl<F: File> NewSegment<F> {
         self.file.sync().map_err(failed)?;
         let named = |source| Failure::new("rename", files.path(&name), source);
         files.rename(&name, &segment_name(self.segment)).map_err(named)?;
-        files
-            .sync_directory()
-            .map_err(|source| Failure::new("sync", files.directory(), source))?;
+        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
         Ok(true)
     }
 
@@ -277,24 +243,13 @@ mod tests {
     use super::*;
 
     fn header(segment: u32, size: u32) -> SegmentHeader {
-        SegmentHeader {
-            format: DISK_FORMAT,
-            segment,
-            size,
-            log_id: 7,
-        }
+        SegmentHeader { format: DISK_FORMAT, segment, size, log_id: 7 }
     }
 
     #[test]
     fn only_a_segments_own_name_means_it() {
         assert_eq!(segment_of("wal-0000000012.log"), Some(12));
-        for name in [
-            "wal-12.log",
-            "wal-0000000012.log.tmp",
-            "wal-00000000+1.log",
-            "IDENTITY",
-            "wal-9999999999.log",
-        ] {
+        for name in ["wal-12.log", "wal-0000000012.log.tmp", "wal-00000000+1.log", "IDENTITY", "wal-9999999999.log"] {
             assert_eq!(segment_of(name), None, "{name}");
         }
     }
@@ -317,28 +272,13 @@ mod tests {
         let mut segment = NewSegment::begin(&disk, header(1, 10_000), None).unwrap();
         segment.advance(&disk, u32::MAX).unwrap();
         let name = segment_name(1);
-        assert!(
-            check_header(&disk, 1, 8, Retry::Wait)
-                .unwrap_err()
-                .to_string()
-                .contains("another data directory")
-        );
+        assert!(check_header(&disk, 1, 8, Retry::Wait).unwrap_err().to_string().contains("another data directory"));
         disk.flip_bit(&name, 9, 3);
         let error = check_header(&disk, 1, 7, Retry::Wait).unwrap_err().to_string();
         assert!(error.contains("wal-0000000001.log is damaged at offset 0"), "{error}");
         disk.overwrite(&name, 0, &header(2, 10_000).encode());
-        assert!(
-            check_header(&disk, 1, 7, Retry::Wait)
-                .unwrap_err()
-                .to_string()
-                .contains("segment 2")
-        );
+        assert!(check_header(&disk, 1, 7, Retry::Wait).unwrap_err().to_string().contains("segment 2"));
         disk.overwrite(&name, 0, &header(1, 9_999).encode());
-        assert!(
-            check_header(&disk, 1, 7, Retry::Wait)
-                .unwrap_err()
-                .to_string()
-                .contains("10000 bytes long")
-        );
+        assert!(check_header(&disk, 1, 7, Retry::Wait).unwrap_err().to_string().contains("10000 bytes long"));
     }
 }

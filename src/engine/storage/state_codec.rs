@@ -31,20 +31,15 @@ const KIND_LEASE: u8 = 10;
 /// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
 
-const _: () = assert!(
-    KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX,
-    "a key and a value of maximum length fit"
-);
+const _: () =
+    assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "a key and a value of maximum length fit");
 
 const _: () = assert!(ELEMENT_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "an element fits");
 
 /// Bytes of the shortest item with a key. It bounds the number of keys in a given number of bytes.
 pub(crate) const KEY_ITEM_BYTES_MIN: usize = 23;
 
-const _: () = assert!(
-    ITEM_BYTES_MAX < BODY_BYTES_MAX,
-    "an item came in an entry, and is no larger"
-);
+const _: () = assert!(ITEM_BYTES_MAX < BODY_BYTES_MAX, "an item came in an entry, and is no larger");
 
 /// Appends an item; returns its length in bytes.
 pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
@@ -63,16 +58,8 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
             out.u64(head.low);
             out.length16(head.replies);
         }
-        ItemRef::Reply {
-            number,
-            valid_until,
-            done,
-        } => {
-            out.u8(if valid_until.is_some() {
-                KIND_CLIENT_REPLY
-            } else {
-                KIND_REPLY
-            });
+        ItemRef::Reply { number, valid_until, done } => {
+            out.u8(if valid_until.is_some() { KIND_CLIENT_REPLY } else { KIND_REPLY });
             out.u64(number);
             if let Some(valid_until) = valid_until {
                 valid_until.put(&mut out);
@@ -151,14 +138,10 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         KIND_EXPIRING_KEY => take_key(from, true),
         KIND_LEASE => take_lease(from),
         KIND_COLLECTION => take_collection(from),
-        KIND_ELEMENT => Ok(Item::Element {
-            subkey: take_part(from, "subkey")?,
-            value: take_part(from, "element value")?,
-        }),
-        byte => Err(DecodeError::Unknown {
-            field: "item kind",
-            byte,
-        }),
+        KIND_ELEMENT => {
+            Ok(Item::Element { subkey: take_part(from, "subkey")?, value: take_part(from, "element value")? })
+        }
+        byte => Err(DecodeError::Unknown { field: "item kind", byte }),
     }
 }
 
@@ -244,19 +227,13 @@ fn take_client(from: &mut Reader<'_>) -> Result<ClientHead, DecodeError> {
 fn take_reply_count(from: &mut Reader<'_>) -> Result<usize, DecodeError> {
     match from.u16("reply count")? {
         count if u64::from(count) <= IN_FLIGHT_MAX => Ok(count.into()),
-        count => Err(DecodeError::OutOfRange {
-            field: "reply count",
-            value: count.into(),
-        }),
+        count => Err(DecodeError::OutOfRange { field: "reply count", value: count.into() }),
     }
 }
 
 fn take_session(from: &mut Reader<'_>) -> Result<SessionHead, DecodeError> {
     Ok(SessionHead {
-        session: SessionRef {
-            id: from.u128("session id")?,
-            opened: Slot::take(from, "session opened")?,
-        },
+        session: SessionRef { id: from.u128("session id")?, opened: Slot::take(from, "session opened")? },
         opened_revision: from.count("session revision")?,
         last: Position {
             slot: Slot::take(from, "session last slot")?,
@@ -284,19 +261,12 @@ mod tests {
     }
 
     fn items() -> Vec<Item> {
-        let value = Versioned {
-            value: Bytes::from_static(b"v"),
-            created: 2,
-            version: 3,
-        };
+        let value = Versioned { value: Bytes::from_static(b"v"), created: 2, version: 3 };
         vec![
             Item::Session(SessionHead {
                 session: SessionRef { id: 7, opened: Slot(2) },
                 opened_revision: 1,
-                last: Position {
-                    slot: Slot(9),
-                    index: 4,
-                },
+                last: Position { slot: Slot(9), index: 4 },
                 last_time: LogTime(1_000),
                 low: 3,
                 replies: 1,
@@ -307,61 +277,29 @@ mod tests {
                 done: Done {
                     slot: Slot(9),
                     revision: 3,
-                    answer: Answer::Written {
-                        previous: Previous::Was(value.clone()),
-                    },
+                    answer: Answer::Written { previous: Previous::Was(value.clone()) },
                 },
             },
-            Item::Client(ClientHead {
-                id: 9,
-                until: LogTime(5_000),
-                low: 2,
-                replies: 1,
-            }),
+            Item::Client(ClientHead { id: 9, until: LogTime(5_000), low: 2, replies: 1 }),
             Item::Reply {
                 number: 3,
                 valid_until: Some(LogTime(5_000)),
-                done: Done {
-                    slot: Slot(11),
-                    revision: 5,
-                    answer: Answer::Never,
-                },
+                done: Done { slot: Slot(11), revision: 5, answer: Answer::Never },
             },
-            Item::Key {
-                key: b"k".as_slice().into(),
-                value: value.clone(),
-                expiry: None,
-            },
-            Item::Key {
-                key: b"l".as_slice().into(),
-                value,
-                expiry: Some(Expiry::new(LogTime(9_000), 3)),
-            },
+            Item::Key { key: b"k".as_slice().into(), value: value.clone(), expiry: None },
+            Item::Key { key: b"l".as_slice().into(), value, expiry: Some(Expiry::new(LogTime(9_000), 3)) },
             lease(LeaseNumber::LOADED_MAX),
             Item::Collection {
                 key: b"m".as_slice().into(),
-                head: CollectionHead {
-                    kind: 1,
-                    created: 2,
-                    version: 3,
-                    expiry: None,
-                    elements: 1,
-                },
+                head: CollectionHead { kind: 1, created: 2, version: 3, expiry: None, elements: 1 },
             },
-            Item::Element {
-                subkey: b"s".as_slice().into(),
-                value: b"v".as_slice().into(),
-            },
+            Item::Element { subkey: b"s".as_slice().into(), value: b"v".as_slice().into() },
         ]
     }
 
     fn lease(number: u64) -> Item {
         let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
-        let head = LeaseHead {
-            number,
-            ttl_ms: 5,
-            deadline,
-        };
+        let head = LeaseHead { number, ttl_ms: 5, deadline };
         Item::Lease { id, head }
     }
 
@@ -386,21 +324,14 @@ mod tests {
             assert_eq!(take_item(&mut from), Ok(item.clone()));
             from.finish().expect("nothing is left over");
             for end in 0..bytes.len() {
-                assert!(
-                    take_item(&mut Reader::copying(&bytes[..end])).is_err(),
-                    "{item:?} cut at {end}"
-                );
+                assert!(take_item(&mut Reader::copying(&bytes[..end])).is_err(), "{item:?} cut at {end}");
             }
         }
     }
 
     #[test]
     fn the_shortest_key_item_has_the_length_of_the_bound() {
-        let value = Versioned {
-            value: Bytes::new(),
-            created: 1,
-            version: 1,
-        };
+        let value = Versioned { value: Bytes::new(), created: 1, version: 1 };
         let (key, expiry) = (Box::default(), None);
         let item = Item::Key { key, value, expiry };
         assert_eq!(encoded(&item).len(), KEY_ITEM_BYTES_MIN);
@@ -408,24 +339,12 @@ mod tests {
 
     #[test]
     fn the_largest_item_is_within_the_bound() {
-        let value = Versioned {
-            value: vec![0; VALUE_BYTES_MAX].into(),
-            created: 1,
-            version: 1,
-        };
-        let key = Item::Key {
-            key: vec![1; KEY_BYTES_MAX].into(),
-            value: value.clone(),
-            expiry: None,
-        };
+        let value = Versioned { value: vec![0; VALUE_BYTES_MAX].into(), created: 1, version: 1 };
+        let key = Item::Key { key: vec![1; KEY_BYTES_MAX].into(), value: value.clone(), expiry: None };
         let reply = Item::Reply {
             number: 1,
             valid_until: None,
-            done: Done {
-                slot: Slot(1),
-                revision: 1,
-                answer: Answer::CasFailed { current: Some(value) },
-            },
+            done: Done { slot: Slot(1), revision: 1, answer: Answer::CasFailed { current: Some(value) } },
         };
         assert!(encoded(&key).len() <= ITEM_BYTES_MAX && encoded(&reply).len() <= ITEM_BYTES_MAX);
     }
@@ -438,21 +357,11 @@ mod tests {
             log.write(put_of(key(number), vec![0; 200_000]));
         }
         let get = |number| Action::Get { key: key(number % 20) };
-        let txn = Txn {
-            then: (0..ACTIONS_MAX).map(get).collect(),
-            ..Txn::default()
-        };
+        let txn = Txn { then: (0..ACTIONS_MAX).map(get).collect(), ..Txn::default() };
         let done = log.write(Op::Txn(Box::new(txn)));
         let (number, valid_until) = (1, Some(LogTime(1)));
-        let item = Item::Reply {
-            number,
-            valid_until,
-            done,
-        };
+        let item = Item::Reply { number, valid_until, done };
         let bytes = encoded(&item).len();
-        assert!(
-            (1_800_000..=ITEM_BYTES_MAX).contains(&bytes),
-            "{bytes} bytes, at most {ITEM_BYTES_MAX}"
-        );
+        assert!((1_800_000..=ITEM_BYTES_MAX).contains(&bytes), "{bytes} bytes, at most {ITEM_BYTES_MAX}");
     }
 }

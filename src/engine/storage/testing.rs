@@ -19,22 +19,13 @@ pub(super) fn entry(stamp: u64, bytes: usize) -> Entry {
         if_absent: false,
         want_previous: false,
     };
-    let command = Command {
-        writer: SessionRef::default().into(),
-        number: stamp,
-        low: 0,
-        op,
-    };
+    let command = Command { writer: SessionRef::default().into(), number: stamp, low: 0, op };
     body::batch(LogTime(stamp), &[command])
 }
 
 /// An accepted entry of slot `slot`.
 pub(super) fn accepted(slot: u64, bytes: usize) -> Record {
-    Record::Accepted {
-        slot: Slot(slot),
-        ballot: ballot(1),
-        entry: entry(slot, bytes),
-    }
+    Record::Accepted { slot: Slot(slot), ballot: ballot(1), entry: entry(slot, bytes) }
 }
 
 /// A ballot of node 1.
@@ -44,10 +35,7 @@ pub(super) fn ballot(round: u64) -> Ballot {
 
 /// The options of all test directories.
 pub(super) fn options() -> Options {
-    Options {
-        segment_bytes: SEGMENT_BYTES,
-        ..Options::new(NodeId(1), "test", 5)
-    }
+    Options { segment_bytes: SEGMENT_BYTES, ..Options::new(NodeId(1), "test", 5) }
 }
 
 /// Opens the directory and reads its log back.

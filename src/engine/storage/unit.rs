@@ -96,10 +96,7 @@ impl fmt::Display for Position {
 impl Position {
     /// The position `bytes` further in the same segment.
     pub(super) fn plus(self, bytes: u32) -> Position {
-        Position {
-            segment: self.segment,
-            offset: self.offset + bytes,
-        }
+        Position { segment: self.segment, offset: self.offset + bytes }
     }
 }
 
@@ -173,10 +170,7 @@ impl UnitHeader {
             at: Position { segment, offset },
             length,
             records,
-            synced: Position {
-                segment: synced_segment,
-                offset: synced_offset,
-            },
+            synced: Position { segment: synced_segment, offset: synced_offset },
             log_id: found_id,
         })
     }
@@ -188,9 +182,7 @@ pub(super) fn head_bytes(prefix: &[u8]) -> Result<usize, String> {
     let mut from = Reader::copying(&prefix[2..4]);
     match from.u16("head length").map_err(|error| error.to_string())? {
         length if usize::from(length) <= HEAD_BYTES_MAX => Ok(RECORD_PREFIX_BYTES + usize::from(length)),
-        length => Err(format!(
-            "record head of {length} bytes, at most {HEAD_BYTES_MAX} are possible"
-        )),
+        length => Err(format!("record head of {length} bytes, at most {HEAD_BYTES_MAX} are possible")),
     }
 }
 
@@ -223,10 +215,9 @@ impl fmt::Display for Fault {
             Fault::NoHeader => f.write_str("the segment ends here"),
             Fault::Cut => f.write_str("the file ends within a record"),
             Fault::TooLong(bytes) => write!(f, "unit of {bytes} bytes, longer than its segment"),
-            Fault::Newer(kind) => write!(
-                f,
-                "record of kind {kind:02x}, which a newer build wrote: this one does not know it"
-            ),
+            Fault::Newer(kind) => {
+                write!(f, "record of kind {kind:02x}, which a newer build wrote: this one does not know it")
+            }
             Fault::Bad(what) => f.write_str(what),
         }
     }
@@ -322,12 +313,7 @@ impl UnitBuffer {
             Some(body) => self.bytes.extend_from_slice(body),
             None => {}
         }
-        self.records.push(Placed {
-            slot: slot_of(record),
-            offset: self.length as u32,
-            length: length as u32,
-            head,
-        });
+        self.records.push(Placed { slot: slot_of(record), offset: self.length as u32, length: length as u32, head });
         self.length += length;
         true
     }
@@ -378,17 +364,11 @@ mod tests {
     use synod_paxos::{Ballot, LogTime, NodeId};
     use synod_proto::wire::body;
 
-    const AT: Position = Position {
-        segment: 2,
-        offset: 4096,
-    };
+    const AT: Position = Position { segment: 2, offset: 4096 };
     const SYNCED: Position = Position { segment: 1, offset: 77 };
 
     fn records() -> Vec<Record> {
-        let ballot = Ballot {
-            round: 3,
-            node: NodeId(2),
-        };
+        let ballot = Ballot { round: 3, node: NodeId(2) };
         let entry = body::noop(LogTime(9));
         let slot = Slot(5);
         vec![Record::Promised(ballot), Record::Accepted { slot, ballot, entry }]
@@ -427,10 +407,7 @@ mod tests {
         for bit in 0..UNIT_HEADER_BYTES * 8 {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(
-                UnitHeader::decode(&bad[..UNIT_HEADER_BYTES], AT, Some(7)).is_err(),
-                "bit {bit}"
-            );
+            assert!(UnitHeader::decode(&bad[..UNIT_HEADER_BYTES], AT, Some(7)).is_err(), "bit {bit}");
         }
         let head = UNIT_HEADER_BYTES..UNIT_HEADER_BYTES + head_bytes(&bytes[UNIT_HEADER_BYTES..]).unwrap();
         for bit in 0..head.len() * 8 {
@@ -446,16 +423,8 @@ mod tests {
     fn a_unit_of_another_place_or_log_is_refused() {
         let bytes = unit(&records());
         let header = &bytes[..UNIT_HEADER_BYTES];
-        assert!(
-            UnitHeader::decode(header, AT.plus(1), Some(7))
-                .unwrap_err()
-                .contains("another place")
-        );
-        assert!(
-            UnitHeader::decode(header, AT, Some(8))
-                .unwrap_err()
-                .contains("another log")
-        );
+        assert!(UnitHeader::decode(header, AT.plus(1), Some(7)).unwrap_err().contains("another place"));
+        assert!(UnitHeader::decode(header, AT, Some(8)).unwrap_err().contains("another log"));
         let head = &bytes[UNIT_HEADER_BYTES..UNIT_HEADER_BYTES + RECORD_PREFIX_BYTES + 10];
         assert!(check_head(head, AT).unwrap_err().to_string().contains("another place"));
     }
@@ -465,17 +434,10 @@ mod tests {
         let large = testing::accepted(1, 10_000);
         let body = large.body().unwrap().clone();
         let mut buffer = UnitBuffer::default();
-        assert_eq!(
-            buffer.fill(&[large.clone(), large.clone()], 15_000),
-            1,
-            "the second does not fit"
-        );
+        assert_eq!(buffer.fill(&[large.clone(), large.clone()], 15_000), 1, "the second does not fit");
         buffer.place(AT, SYNCED, 7);
         let pieces = buffer.pieces();
-        assert!(
-            pieces.iter().any(|piece| piece.as_ptr() == body.as_ptr()),
-            "no copy of a large body"
-        );
+        assert!(pieces.iter().any(|piece| piece.as_ptr() == body.as_ptr()), "no copy of a large body");
         assert_eq!(buffer.fill(&[large], 5_000), 0);
     }
 }

@@ -136,12 +136,7 @@ pub(super) fn record_at<B: LogBytes>(
     if bytes > left {
         return bad(format!("record of {bytes} bytes, {left} are left in the unit"));
     }
-    Ok(Ok(RecordPlace {
-        at,
-        head,
-        head_bytes,
-        bytes,
-    }))
+    Ok(Ok(RecordPlace { at, head, head_bytes, bytes }))
 }
 
 impl RecordPlace {
@@ -159,11 +154,7 @@ impl RecordPlace {
 impl UnitReader {
     /// Begins with the first record of `unit`.
     pub(super) fn new(unit: UnitHeader) -> UnitReader {
-        UnitReader {
-            unit,
-            at: unit.at.plus(UNIT_HEADER_BYTES as u32),
-            seen: 0,
-        }
+        UnitReader { unit, at: unit.at.plus(UNIT_HEADER_BYTES as u32), seen: 0 }
     }
 
     /// The header of the unit.
@@ -182,11 +173,7 @@ impl UnitReader {
                 return Ok(Ok(None));
             }
             let what = format!("the unit holds {seen} records, its header says {}", unit.records);
-            return Ok(Err(BadPart {
-                at: unit.at,
-                kind: DamageKind::UnitHeader,
-                fault: Fault::Bad(what),
-            }));
+            return Ok(Err(BadPart { at: unit.at, kind: DamageKind::UnitHeader, fault: Fault::Bad(what) }));
         }
         let kind = DamageKind::RecordHead;
         match record_at(bytes, at, unit.end_offset())? {
@@ -208,10 +195,7 @@ mod tests {
     use std::convert::Infallible;
     use synod_paxos::Slot;
 
-    const AT: Position = Position {
-        segment: 2,
-        offset: 4096,
-    };
+    const AT: Position = Position { segment: 2, offset: 4096 };
 
     /// A unit of which only a part has been read.
     struct Part<'a>(&'a [u8]);

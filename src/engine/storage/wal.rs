@@ -136,12 +136,7 @@ impl<Fs: Files> Wal<Fs> {
         records: &[Record],
     ) -> Result<(), OpenError> {
         let (size, log_id) = (segment_bytes.min(FIRST_SEGMENT_BYTES), identity.log_id);
-        let header = SegmentHeader {
-            format: identity.format,
-            segment: 1,
-            size,
-            log_id,
-        };
+        let header = SegmentHeader { format: identity.format, segment: 1, size, log_id };
         let mut new_segment = NewSegment::begin(files, header, None)?;
         if !records.is_empty() {
             let mut unit = UnitBuffer::default();
@@ -160,19 +155,14 @@ impl<Fs: Files> Wal<Fs> {
     /// The name of a segment that is missing or has a bad header.
     pub(super) fn open(files: Fs, identity: &Identity, segment_bytes: u32) -> Result<Wal<Fs>, OpenError> {
         let log_id = identity.log_id;
-        let names = files
-            .list()
-            .map_err(|source| Failure::new("list", files.directory(), source))?;
+        let names = files.list().map_err(|source| Failure::new("list", files.directory(), source))?;
         let mut segments = Segments::new();
         for number in names.iter().filter_map(|name| segment::segment_of(name)) {
             // The first segment may have any number, since truncation removes the earlier ones. The log itself must
             // confirm that.
             let expected = segments.last_key_value().map_or(number, |(last, _)| last + 1);
             if number != expected {
-                let reason = format!(
-                    "{} is there, and segments are numbered without gaps",
-                    segment_name(number)
-                );
+                let reason = format!("{} is there, and segments are numbered without gaps", segment_name(number));
                 let file = files.path(&segment_name(expected));
                 return Err(OpenError::Missing { file, reason });
             }
@@ -262,34 +252,21 @@ impl<Fs: Files> Wal<Fs> {
         let Some(at) = self.place(buffer.length())? else {
             return Ok(false);
         };
-        let attempt = Refused {
-            at,
-            records: buffer.records().len(),
-            bytes: buffer.length(),
-        };
+        let attempt = Refused { at, records: buffer.records().len(), bytes: buffer.length() };
         if let Some(refused) = self.refused {
-            assert!(
-                refused == attempt,
-                "refused-write-repeats: {attempt:?} after {refused:?}"
-            );
+            assert!(refused == attempt, "refused-write-repeats: {attempt:?} after {refused:?}");
         }
         let mut next = self.open_next(at)?;
         let size = self.segments[&at.segment];
         let log_id = self.log_id;
         let tip = self.tip()?;
         let synced = tip.synced;
-        assert!(
-            tip.end == synced,
-            "only-last-unit-unproven: a unit at {at}, synced only up to {synced}"
-        );
+        assert!(tip.end == synced, "only-last-unit-unproven: a unit at {at}, synced only up to {synced}");
         buffer.place(at, synced, log_id);
         let end = at.plus(buffer.length() as u32);
         let mut pieces = buffer.pieces();
         pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
-        let file = next
-            .as_mut()
-            .or(tip.file.as_mut())
-            .expect("a synced log has its segment");
+        let file = next.as_mut().or(tip.file.as_mut()).expect("a synced log has its segment");
         if let Err(source) = file.write_all_at(&mut pieces, at.offset.into()) {
             let failure = Failure::new("write to", self.files.path(&segment_name(at.segment)), source);
             if failure.is_no_space() {
@@ -308,10 +285,7 @@ impl<Fs: Files> Wal<Fs> {
         }
         for record in buffer.records() {
             if let Some(slot) = record.slot {
-                let place = Place {
-                    at: at.plus(record.offset),
-                    bytes: record.length,
-                };
+                let place = Place { at: at.plus(record.offset), bytes: record.length };
                 self.index.put(slot, place);
                 self.truncation.note_slot(at.segment, slot);
             }
@@ -483,11 +457,7 @@ impl<Fs: Files> Wal<Fs> {
             return Ok(0);
         }
         let segment = u64::from(self.segment_bytes);
-        let free = self
-            .files
-            .free_bytes()
-            .map_err(failed)?
-            .saturating_add(self.spares.count() * segment);
+        let free = self.files.free_bytes().map_err(failed)?.saturating_add(self.spares.count() * segment);
         let is_usable = free >= segment && !self.ahead.is_paused();
         Ok(self.sure_bytes().saturating_add(if is_usable { free } else { 0 }))
     }
@@ -524,11 +494,7 @@ impl<Fs: Files> Wal<Fs> {
     /// The durable part of the log; `None` while the log cannot be used.
     pub(super) fn extent(&self) -> Option<Extent<'_>> {
         let State::Open(tip) = &self.state else { return None };
-        Some(Extent {
-            segments: &self.segments,
-            log_id: self.log_id,
-            synced: tip.synced,
-        })
+        Some(Extent { segments: &self.segments, log_id: self.log_id, synced: tip.synced })
     }
 
     fn tip(&mut self) -> Result<&mut Tip<Fs::File>, StorageError> {

@@ -25,12 +25,7 @@ const TRANSFERS_WAITING_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Read {
     /// Entries from `first` to `last` for a peer.
-    Chosen {
-        to: NodeId,
-        first: Slot,
-        last: Slot,
-        bytes_max: usize,
-    },
+    Chosen { to: NodeId, first: Slot, last: Slot, bytes_max: usize },
     /// The records of the acceptor, after it has failed.
     Reread { restart: bool },
 }
@@ -96,18 +91,10 @@ impl<F: Files> Turn<F> {
 
     /// Does the reads whose records are synced; the machine gets the results in the next turn.
     fn read(&mut self, now: Time) -> Result<(), Fatal> {
-        let due = self
-            .reads
-            .0
-            .partition_point(|(record, _)| self.machine.is_synced(*record));
+        let due = self.reads.0.partition_point(|(record, _)| self.machine.is_synced(*record));
         for _ in 0..due {
             match self.reads.0.remove(0).1 {
-                Read::Chosen {
-                    to,
-                    first,
-                    last,
-                    bytes_max,
-                } => self.read_chosen(now, to, (first, last), bytes_max)?,
+                Read::Chosen { to, first, last, bytes_max } => self.read_chosen(now, to, (first, last), bytes_max)?,
                 Read::Reread { restart } => {
                     let (records, more) = self.storage.wal_mut().reread(restart).map_err(Fatal::Storage)?;
                     self.inputs.push(Input::Reread { records, more }.into());

@@ -61,13 +61,7 @@ impl<F: Files> Turn<F> {
             return Ok(());
         }
         let why = self.snapshots.repair_waits_for().unwrap_or("it takes too long");
-        let files: Vec<&str> = self
-            .snapshots
-            .damage()
-            .findings()
-            .iter()
-            .map(|found| found.file.as_str())
-            .collect();
+        let files: Vec<&str> = self.snapshots.damage().findings().iter().map(|found| found.file.as_str()).collect();
         log::error!(
             "{} is damaged, and was not repaired before shutdown: {why}. Start this node only while a \
              majority of the others is up: it recovers from them. A node without peers needs `synod salvage` or a backup (docs/operations.md, \"Damage\")",

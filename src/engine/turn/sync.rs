@@ -99,9 +99,7 @@ impl<F: Files> Turn<F> {
     /// proposing before the log has no room for its proposals. As long as the log's own segments have room for
     /// everything that this turn may propose, the disk need not be asked.
     pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
-        let needed = self
-            .machine
-            .proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine)) as u64
+        let needed = self.machine.proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine)) as u64
             + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
         if now < self.free_space_at && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
@@ -134,8 +132,7 @@ impl<F: Files> Turn<F> {
             let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
             let bytes = sure.saturating_sub(waiting);
             let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
-            self.inputs
-                .insert(is_reported.into(), Input::FreeSpace { bytes }.into());
+            self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
         }
         Ok(())
     }

@@ -93,10 +93,7 @@ impl Environment<SimFile> for RecordingEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let class = match reply.outcome {
-            Outcome::Done(Served::Done(Done {
-                answer: Answer::Opened { opened },
-                ..
-            })) => {
+            Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) => {
                 self.opened = opened;
                 "done".to_string()
             }
@@ -178,10 +175,7 @@ fn node_of_version(
     nodes: Vec<NodeId>,
     known: Option<Record>,
 ) -> (Turn<SimDisk>, RecordingEnvironment) {
-    let options = Options {
-        segment_bytes: 4 << 20,
-        ..Options::new(id, "test", 7)
-    };
+    let options = Options { segment_bytes: 4 << 20, ..Options::new(id, "test", 7) };
     let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
     let founder = |node: &NodeId| synod_proto::wire::RosterEntry {
         node: *node,
@@ -201,10 +195,7 @@ fn node_of_version(
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
     storage.recover(|record| machine.recover(record).unwrap()).unwrap();
-    roster
-        .into_iter()
-        .chain(known)
-        .for_each(|record| machine.recover(record).unwrap());
+    roster.into_iter().chain(known).for_each(|record| machine.recover(record).unwrap());
     let mut turn = Turn::new(machine, storage, None, proposal_bytes, 64 << 20).unwrap();
     let mut env = RecordingEnvironment::default();
     turn.start(&mut env).unwrap();
@@ -224,10 +215,7 @@ fn one_leader(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
 }
 
 fn open(request: u64) -> Input {
-    let session = SessionRef {
-        id: u128::from(request),
-        opened: Slot::ZERO,
-    };
+    let session = SessionRef { id: u128::from(request), opened: Slot::ZERO };
     from_client(request, session, 0, RequestOp::Write(Op::Open))
 }
 
@@ -235,13 +223,7 @@ fn open(request: u64) -> Input {
 fn from_client(request: u64, session: SessionRef, number: u64, op: RequestOp) -> Input {
     Input::Client {
         id: RequestId { connection: 1, request },
-        request: Request {
-            deadline_ms: 1000,
-            session,
-            number,
-            low: number,
-            op,
-        },
+        request: Request { deadline_ms: 1000, session, number, low: number, op },
     }
 }
 
@@ -253,12 +235,7 @@ fn stale_read(request: u64, at_least: Slot) -> Input {
 }
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> RequestOp {
-    RequestOp::Write(Op::Put {
-        key: key.into(),
-        value: value.into(),
-        if_absent: false,
-        want_previous: false,
-    })
+    RequestOp::Write(Op::Put { key: key.into(), value: value.into(), if_absent: false, want_previous: false })
 }
 
 #[test]
@@ -267,11 +244,7 @@ fn what_claims_durability_leaves_after_the_sync() {
     let (mut turn, mut env) = one_leader(&disk);
     env.arrivals.push_back(vec![open(1), open(2)]);
     turn.run(&mut env).unwrap();
-    assert_eq!(
-        env.lines,
-        ["sync", "synced", "reply 1 done", "reply 2 done"],
-        "one batch, one sync"
-    );
+    assert_eq!(env.lines, ["sync", "synced", "reply 1 done", "reply 2 done"], "one batch, one sync");
 }
 
 #[test]
@@ -314,10 +287,7 @@ fn follower_that_hears_of(disk: &SimDisk, first: &Entry) -> (Turn<SimDisk>, Reco
     let accept = |slot, chosen_upto| Input::Paxos {
         from: NodeId(1),
         message: Message::Accept {
-            ballot: Ballot {
-                round: 1,
-                node: NodeId(1),
-            },
+            ballot: Ballot { round: 1, node: NodeId(1) },
             config,
             slot: Slot(slot),
             chosen_upto: Slot(chosen_upto),
@@ -376,24 +346,17 @@ fn the_directory_gets_the_new_format_in_the_turn_that_applies_the_new_version() 
     disk.overwrite(IDENTITY_NAME, 8, &3u32.to_be_bytes());
     let content = disk.contents(IDENTITY_NAME).unwrap();
     let content = &content[..content.len() - 4];
-    disk.overwrite(
-        IDENTITY_NAME,
-        content.len() as u64,
-        &crc32fast::hash(content).to_be_bytes(),
-    );
+    disk.overwrite(IDENTITY_NAME, content.len() as u64, &crc32fast::hash(content).to_be_bytes());
     let (turn, _) = node(&disk, NodeId(2), (1..=3).map(NodeId).collect(), None);
     assert_eq!((turn.machine().state().version(), format(&disk)), (2, 4));
 }
 
 /// Enough clients for another gather, each with a request that is answered at once.
 fn many_stale_reads() -> Vec<Input> {
-    let mut reads: Vec<Input> = (100..100 + GATHER_AGAIN_MIN as u64)
-        .map(|request| stale_read(request, Slot::ZERO))
-        .collect();
+    let mut reads: Vec<Input> =
+        (100..100 + GATHER_AGAIN_MIN as u64).map(|request| stale_read(request, Slot::ZERO)).collect();
     for (read, connection) in reads.iter_mut().zip(2..) {
-        let Input::Client { id, .. } = read else {
-            unreachable!("a read")
-        };
+        let Input::Client { id, .. } = read else { unreachable!("a read") };
         id.connection = connection;
     }
     reads
@@ -408,11 +371,7 @@ fn what_the_answered_ask_next_joins_the_turn() {
     env.late_arrivals.push_back(vec![open(2)]);
     turn.run(&mut env).unwrap();
     let both = ["more", "sync", "synced", "reply 1 done", "reply 2 done"];
-    assert_eq!(
-        env.lines[GATHER_AGAIN_MIN..],
-        both,
-        "the reads are answered, and one sync serves both writes"
-    );
+    assert_eq!(env.lines[GATHER_AGAIN_MIN..], both, "the reads are answered, and one sync serves both writes");
 
     // After few answers the turn does not gather again.
     env.lines.clear();
@@ -443,11 +402,7 @@ fn a_turn_ends_however_much_comes_while_it_answers() {
     turn.run(&mut env).unwrap();
     let looks = env.lines.iter().filter(|line| *line == "more").count();
     assert_eq!(looks, MORE_GATHERS_MAX);
-    assert_eq!(
-        env.lines.len() - looks,
-        (1 + MORE_GATHERS_MAX) * GATHER_AGAIN_MIN,
-        "each is answered"
-    );
+    assert_eq!(env.lines.len() - looks, (1 + MORE_GATHERS_MAX) * GATHER_AGAIN_MIN, "each is answered");
 }
 
 /// An acceptor that took a later part of its log for the first one would lose earlier promises.
@@ -467,14 +422,9 @@ fn an_acceptor_that_fails_while_it_rereads_begins_anew() {
             Input::Reread { records, more } => Some((records.len(), *more)),
             _ => None,
         };
-        turn.inputs
-            .iter()
-            .filter_map(TurnInput::as_machine)
-            .filter_map(slice)
-            .collect()
+        turn.inputs.iter().filter_map(TurnInput::as_machine).filter_map(slice).collect()
     };
-    env.arrivals
-        .extend([vec![Input::AcceptorDown], vec![Input::AcceptorUp]]);
+    env.arrivals.extend([vec![Input::AcceptorDown], vec![Input::AcceptorUp]]);
     while slices(&turn).is_empty() {
         turn.run(&mut env).unwrap();
     }
@@ -509,18 +459,9 @@ fn what_was_answered_survives_the_crash_of_the_machine() {
 fn what_the_last_turn_left_and_what_comes_now_are_refused_room_together() {
     const KIB: usize = 1 << 10;
     let entry = |slot: u64, bytes: usize| {
-        let op = Op::Put {
-            key: "k".into(),
-            value: vec![7; bytes].into(),
-            if_absent: false,
-            want_previous: false,
-        };
-        let command = crate::kv::Command {
-            writer: SessionRef { id: 0, opened: Slot(0) }.into(),
-            number: 1,
-            low: 0,
-            op,
-        };
+        let op = Op::Put { key: "k".into(), value: vec![7; bytes].into(), if_absent: false, want_previous: false };
+        let command =
+            crate::kv::Command { writer: SessionRef { id: 0, opened: Slot(0) }.into(), number: 1, low: 0, op };
         body::batch(LogTime(slot), &[command])
     };
     for left in (0..2000).step_by(250) {
@@ -528,10 +469,7 @@ fn what_the_last_turn_left_and_what_comes_now_are_refused_room_together() {
         let nodes = (1..=3).map(NodeId).collect();
         let (mut turn, mut env) = node(&disk, NodeId(2), nodes, Some(Record::Founded));
         let config = turn.machine().replica().membership().number;
-        let ballot = Ballot {
-            round: 1,
-            node: NodeId(1),
-        };
+        let ballot = Ballot { round: 1, node: NodeId(1) };
         let accept = |slot: u64, bytes: usize| Input::Paxos {
             from: NodeId(1),
             message: Message::Accept {
@@ -546,18 +484,12 @@ fn what_the_last_turn_left_and_what_comes_now_are_refused_room_together() {
         turn.run(&mut env).unwrap();
         disk.set_capacity(disk.used_bytes());
         // What a follower learned in the last turn stands before what it is asked to accept in this one.
-        let learned = Record::Learned {
-            slot: Slot(1000),
-            entry: entry(1000, left * KIB),
-        };
+        let learned = Record::Learned { slot: Slot(1000), entry: entry(1000, left * KIB) };
         turn.records.push(learned);
         turn.records.appended -= 1; // the machine does not count it
         env.arrivals.push_back(vec![accept(2, 3000 * KIB)]);
         turn.run(&mut env).unwrap();
-        assert!(
-            turn.records.retry_at().is_none(),
-            "{left} KiB waited, and the log was asked for too much"
-        );
+        assert!(turn.records.retry_at().is_none(), "{left} KiB waited, and the log was asked for too much");
     }
 }
 
@@ -568,17 +500,11 @@ fn what_does_not_fit_a_segment_is_no_full_disk() {
     let nodes = (1..=3).map(NodeId).collect();
     let (mut turn, mut env) = node(&disk, NodeId(2), nodes, Some(Record::Founded));
     turn.run(&mut env).unwrap();
-    let entry = Entry {
-        body: vec![7; 2_500_000].into(),
-        ..body::batch(LogTime(1), &[])
-    };
+    let entry = Entry { body: vec![7; 2_500_000].into(), ..body::batch(LogTime(1), &[]) };
     let accept = |slot| Input::Paxos {
         from: NodeId(1),
         message: Message::Accept {
-            ballot: Ballot {
-                round: 1,
-                node: NodeId(1),
-            },
+            ballot: Ballot { round: 1, node: NodeId(1) },
             config: 1,
             slot: Slot(slot),
             chosen_upto: Slot(0),
@@ -601,17 +527,11 @@ fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhil
     turn.run(&mut env).unwrap();
     env.lines.clear();
     (1..=5).for_each(|nth| disk.fail(DiskOp::Write, nth, Fault::NoSpace));
-    let session = SessionRef {
-        id: 1,
-        opened: env.opened,
-    };
+    let session = SessionRef { id: 1, opened: env.opened };
     env.arrivals.push_back(vec![from_client(1, session, 1, put("k", "v"))]);
     turn.run(&mut env).unwrap();
     assert!(env.lines.is_empty(), "it is neither done nor refused");
-    assert!(
-        turn.wait(env.now).is_some_and(|wait| !wait.is_zero()),
-        "it does not spin"
-    );
+    assert!(turn.wait(env.now).is_some_and(|wait| !wait.is_zero()), "it does not spin");
     let told = ask(&mut turn, &mut env, 2, put("k", "w"));
     assert_eq!(told, "no_space", "what comes now is refused");
     while !env.lines.contains(&"reply 1 done".to_string()) {
@@ -623,10 +543,7 @@ fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhil
     drop(turn);
     disk.crash();
     let (turn, _) = one_leader(&disk);
-    assert_eq!(
-        turn.machine().state().get(b"k").map(|found| found.value),
-        Some("x".into())
-    );
+    assert_eq!(turn.machine().state().get(b"k").map(|found| found.value), Some("x".into()));
 }
 
 /// The outcome of one request of session 1, after the turns that it takes.
@@ -641,10 +558,7 @@ fn try_ask(
     number: u64,
     op: RequestOp,
 ) -> Result<String, Fatal> {
-    let session = SessionRef {
-        id: 1,
-        opened: env.opened,
-    };
+    let session = SessionRef { id: 1, opened: env.opened };
     env.lines.clear();
     env.arrivals.push_back(vec![from_client(number, session, number, op)]);
     for _ in 0..100 {
@@ -665,29 +579,15 @@ fn on_a_full_disk_writes_are_refused_before_they_are_proposed_and_all_else_goes_
     turn.run(&mut env).unwrap();
     disk.set_capacity(disk.used_bytes());
     let put = |number: u64| put(number.to_string(), vec![7; 200_000]);
-    let del = |number: u64| {
-        RequestOp::Write(Op::Del {
-            key: number.to_string().into(),
-            want_previous: false,
-        })
-    };
+    let del = |number: u64| RequestOp::Write(Op::Del { key: number.to_string().into(), want_previous: false });
     // Writes that fit are done, others are refused; none has an unknown outcome, and the node keeps running.
-    let puts: Vec<String> = (1..40)
-        .map(|number| ask(&mut turn, &mut env, number, put(number)))
-        .collect();
+    let puts: Vec<String> = (1..40).map(|number| ask(&mut turn, &mut env, number, put(number))).collect();
     let done = puts.iter().take_while(|class| *class == "done").count();
     assert!((5..39).contains(&done), "{puts:?}");
     assert!(puts[done..].iter().all(|class| class == "no_space"), "{puts:?}");
-    let dels: Vec<String> = (40..60)
-        .map(|number| ask(&mut turn, &mut env, number, del(number - 39)))
-        .collect();
-    assert!(
-        dels.iter().all(|class| class == "done"),
-        "deletes use the reserve: {dels:?}"
-    );
-    let get = |key: &str| RequestOp::Get {
-        key: key.to_owned().into(),
-    };
+    let dels: Vec<String> = (40..60).map(|number| ask(&mut turn, &mut env, number, del(number - 39))).collect();
+    assert!(dels.iter().all(|class| class == "done"), "deletes use the reserve: {dels:?}");
+    let get = |key: &str| RequestOp::Get { key: key.to_owned().into() };
     assert_eq!(ask(&mut turn, &mut env, 60, get("19")), "done", "reads need no room");
     // The deletes use the reserve, except the part for votes.
     let dels = (61..20_000).map(|number| ask(&mut turn, &mut env, number, del(number)));
@@ -700,8 +600,5 @@ fn on_a_full_disk_writes_are_refused_before_they_are_proposed_and_all_else_goes_
     drop(turn);
     disk.crash();
     let (turn, _) = one_leader(&disk);
-    assert_eq!(
-        turn.machine().state().get(b"1").map(|found| found.value.len()),
-        Some(200_000)
-    );
+    assert_eq!(turn.machine().state().get(b"1").map(|found| found.value.len()), Some(200_000));
 }

@@ -39,10 +39,7 @@ mod tests {
         let more = with_user(text, &ops);
         assert_eq!(more, format!("{text}\nops no-secret 'write=my app/'\n"));
         assert_eq!(without_user(&more, "ops"), Some(format!("{text}\n")));
-        assert_eq!(
-            without_user(text, "alice").as_deref(),
-            Some("# the shop\n\nbob no-secret admin")
-        );
+        assert_eq!(without_user(text, "alice").as_deref(), Some("# the shop\n\nbob no-secret admin"));
         assert_eq!(without_user(text, "shop"), None);
     }
 

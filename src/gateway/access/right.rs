@@ -130,23 +130,13 @@ mod tests {
     }
 
     fn range(start: &'static str, end: &'static str) -> Range {
-        Range {
-            start: start.into(),
-            end: end.into(),
-            ..Range::default()
-        }
+        Range { start: start.into(), end: end.into(), ..Range::default() }
     }
 
     #[test]
     fn a_prefix_covers_the_keys_and_ranges_that_begin_with_it() {
         let read = grant("read=app/");
-        for (key, is_covered) in [
-            ("app/", true),
-            ("app/x", true),
-            ("app", false),
-            ("apple", false),
-            ("b", false),
-        ] {
+        for (key, is_covered) in [("app/", true), ("app/x", true), ("app", false), ("apple", false), ("b", false)] {
             assert_eq!(read.permits(Right::Read(key.as_bytes())), is_covered, "{key}");
         }
         for (start, end, is_covered) in [
@@ -208,9 +198,6 @@ mod tests {
         let words = Right::Write(&long).to_string();
         assert!(words.starts_with("write \"kkk") && words.len() < 80, "{words}");
         let range = range("a", "b");
-        assert_eq!(
-            Right::ReadRange(&range).to_string(),
-            "read all keys from \"a\" to \"b\""
-        );
+        assert_eq!(Right::ReadRange(&range).to_string(), "read all keys from \"a\" to \"b\"");
     }
 }

@@ -109,10 +109,7 @@ impl Users {
 
     fn add(&mut self, user: User) -> Result<(), String> {
         if self.users.contains_key(&user.name) {
-            return Err(format!(
-                "{} already has a line; put all of a user's rights on one line",
-                user.name
-            ));
+            return Err(format!("{} already has a line; put all of a user's rights on one line", user.name));
         }
         if let Some(hash) = user.secret
             && let Some(other) = self.names.insert(hash, user.name.clone())
@@ -128,10 +125,7 @@ impl FromStr for Users {
     type Err = UsersError;
 
     fn from_str(text: &str) -> Result<Users, UsersError> {
-        let mut users = Users {
-            users: BTreeMap::new(),
-            names: BTreeMap::new(),
-        };
+        let mut users = Users { users: BTreeMap::new(), names: BTreeMap::new() };
         for (line, text) in (1..).zip(text.lines()) {
             let user = user_of_line(text).and_then(|user| user.map_or(Ok(()), |user| users.add(user)));
             user.map_err(|what| UsersError { line, what })?;
@@ -156,10 +150,7 @@ pub(super) fn user_of_line(line: &str) -> Result<Option<User>, String> {
         return Err(format!("after {name} comes {HASH_BEGINNING}… or {NO_SECRET}"));
     };
     let secret = secret_of_word(name, secret)?;
-    let grants = grants
-        .iter()
-        .map(|grant| grant.parse())
-        .collect::<Result<Vec<Grant>, String>>()?;
+    let grants = grants.iter().map(|grant| grant.parse()).collect::<Result<Vec<Grant>, String>>()?;
     User::new((*name).to_owned(), secret, grants).map(Some)
 }
 
@@ -169,9 +160,7 @@ fn secret_of_word(name: &str, word: &str) -> Result<Option<SecretHash>, String> 
     }
     if let Ok(secret) = word.parse::<Secret>() {
         let hash = SecretHash::of(&secret);
-        return Err(format!(
-            "this is the secret of {name} itself; its hash belongs here: {hash}"
-        ));
+        return Err(format!("this is the secret of {name} itself; its hash belongs here: {hash}"));
     }
     let hash = word.strip_prefix(HASH_BEGINNING).and_then(SecretHash::from_hex);
     hash.map(Some)
@@ -184,9 +173,7 @@ fn check_name(name: &str) -> Result<(), String> {
     if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_part) {
         return Ok(());
     }
-    Err(format!(
-        "{name:?} is not a valid user name: 1 to {NAME_BYTES_MAX} letters a to z, digits, and . _ @ -"
-    ))
+    Err(format!("{name:?} is not a valid user name: 1 to {NAME_BYTES_MAX} letters a to z, digits, and . _ @ -"))
 }
 
 impl User {
@@ -197,9 +184,7 @@ impl User {
     pub fn new(name: String, secret: Option<SecretHash>, grants: Vec<Grant>) -> Result<User, String> {
         check_name(&name)?;
         if grants.len() > 1 && grants.contains(&Grant::Admin) {
-            return Err(format!(
-                "{name} has admin, which includes all other rights: leave them out"
-            ));
+            return Err(format!("{name} has admin, which includes all other rights: leave them out"));
         }
         Ok(User { name, secret, grants })
     }
@@ -218,9 +203,7 @@ impl fmt::Display for User {
             Some(hash) => write!(f, "{hash}")?,
             None => f.write_str(NO_SECRET)?,
         }
-        self.grants
-            .iter()
-            .try_for_each(|grant| write!(f, " {}", quoted(&grant.to_string())))
+        self.grants.iter().try_for_each(|grant| write!(f, " {}", quoted(&grant.to_string())))
     }
 }
 
@@ -327,12 +310,7 @@ mod tests {
         assert!(alice.may(Right::Write(b"my app/x")) && !alice.may(Right::Write(b"app/x")));
         assert_eq!(users.user(&Identity::Certificate("alice".into())), Some(alice));
         assert_eq!(user_of_line(&alice.to_string()), Ok(Some(alice.clone())));
-        assert!(
-            users
-                .user(&Identity::Certificate("ops".into()))
-                .unwrap()
-                .may(Right::Admin)
-        );
+        assert!(users.user(&Identity::Certificate("ops".into())).unwrap().may(Right::Admin));
         assert!(users.user(&Identity::Secret(hash(2))).unwrap().may(Right::User));
         assert_eq!(users.user(&Identity::Secret(hash(3))), None);
     }
@@ -346,38 +324,19 @@ mod tests {
             ("alice\n".into(), 1, "after alice comes sha256:"),
             ("\nalice read=app/\n".into(), 2, "64 hexadecimal digits, or no-secret"),
             ("alice sha256:12 read\n".into(), 1, "64 hexadecimal digits"),
-            (
-                format!("alice {} read\n", secret.text()),
-                1,
-                "its hash belongs here: sha256:",
-            ),
+            (format!("alice {} read\n", secret.text()), 1, "its hash belongs here: sha256:"),
             (format!("alice {one} reads=app/\n"), 1, "\"reads=app/\" is not a right"),
             (format!("alice {one} read=\n"), 1, "read alone is for all keys"),
             (format!("alice {one} admin read=app/\n"), 1, "leave them out"),
-            (
-                format!("alice {one} read\nbob {one} read\n"),
-                2,
-                "bob has the same secret as alice",
-            ),
-            (
-                format!("alice {one} read\n\nalice no-secret\n"),
-                3,
-                "already has a line",
-            ),
+            (format!("alice {one} read\nbob {one} read\n"), 2, "bob has the same secret as alice"),
+            (format!("alice {one} read\n\nalice no-secret\n"), 3, "already has a line"),
             ("ali/ce no-secret\n".into(), 1, "is not a valid user name"),
-            (
-                "alice no-secret 'read=a\n".into(),
-                1,
-                "column 17: a quote is not closed",
-            ),
+            ("alice no-secret 'read=a\n".into(), 1, "column 17: a quote is not closed"),
         ] {
             let error = text.parse::<Users>().unwrap_err();
             assert_eq!(error.line, line, "{text:?}: {error}");
             assert!(error.what.contains(part), "{text:?}: {error}");
-            assert!(
-                !error.to_string().contains(secret.text()),
-                "a message repeats no secret"
-            );
+            assert!(!error.to_string().contains(secret.text()), "a message repeats no secret");
         }
     }
 
@@ -388,27 +347,11 @@ mod tests {
         assert_eq!(judge(Identity::Nobody, Right::Nothing), Ok(()));
         assert_eq!(judge(Identity::Secret(hash(1)), Right::Read(b"app/x")), Ok(()));
         for (identity, right, words) in [
-            (
-                Identity::Secret(hash(1)),
-                Right::Write(b"app/x"),
-                "alice may not write \"app/x\"",
-            ),
-            (
-                Identity::Secret(hash(1)),
-                Right::Admin,
-                "alice may not do this: it requires the admin right",
-            ),
-            (
-                Identity::Secret(hash(2)),
-                Right::User,
-                "no user of this node has the client's secret",
-            ),
+            (Identity::Secret(hash(1)), Right::Write(b"app/x"), "alice may not write \"app/x\""),
+            (Identity::Secret(hash(1)), Right::Admin, "alice may not do this: it requires the admin right"),
+            (Identity::Secret(hash(2)), Right::User, "no user of this node has the client's secret"),
             (Identity::Nobody, Right::User, "this needs a user"),
-            (
-                Identity::Certificate("bob".into()),
-                Right::User,
-                "names \"bob\", who is not in the users file",
-            ),
+            (Identity::Certificate("bob".into()), Right::User, "names \"bob\", who is not in the users file"),
         ] {
             let denied = judge(identity, right).unwrap_err();
             assert!(denied.contains(words), "{denied}");

@@ -212,11 +212,7 @@ mod tests {
                 output.push(Bytes::from_static(piece.as_bytes()));
             }
             assert_eq!(output.len(), 11);
-            let mut socket = Narrow {
-                each,
-                calls: 2,
-                taken: Vec::new(),
-            };
+            let mut socket = Narrow { each, calls: 2, taken: Vec::new() };
             let (first, flush) = output.write_to(&mut socket).unwrap();
             assert_eq!((flush, output.len()), (Flush::Blocked, 11 - first), "each={each}");
             socket.calls = 100;
@@ -237,20 +233,12 @@ mod tests {
             output.push(shared(3));
             output.push_frame(&frame(4), 0);
             assert_eq!(output.len(), 4 * shared(4).len());
-            let mut socket = Narrow {
-                each,
-                calls: 3,
-                taken: Vec::new(),
-            };
+            let mut socket = Narrow { each, calls: 3, taken: Vec::new() };
             output.write_to(&mut socket).unwrap();
             output.push_frame(&frame(5), 0);
             socket.calls = 1000;
             assert_eq!(output.write_to(&mut socket).unwrap().1, Flush::Empty, "each={each}");
-            assert_eq!(
-                socket.taken,
-                (1..=5).flat_map(shared).collect::<Vec<u8>>(),
-                "each={each}"
-            );
+            assert_eq!(socket.taken, (1..=5).flat_map(shared).collect::<Vec<u8>>(), "each={each}");
         }
     }
 
@@ -285,15 +273,8 @@ mod tests {
         for _ in 0..6 {
             output.push(piece.clone());
         }
-        let mut socket = Narrow {
-            each: 1 << 20,
-            calls: 100,
-            taken: Vec::new(),
-        };
-        assert_eq!(
-            output.write_to(&mut socket).unwrap(),
-            (WRITE_BUDGET_BYTES, Flush::Budget)
-        );
+        let mut socket = Narrow { each: 1 << 20, calls: 100, taken: Vec::new() };
+        assert_eq!(output.write_to(&mut socket).unwrap(), (WRITE_BUDGET_BYTES, Flush::Budget));
         assert_eq!(output.len(), (6 << 20) - WRITE_BUDGET_BYTES);
     }
 }

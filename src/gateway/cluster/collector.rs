@@ -127,9 +127,7 @@ impl Collector {
         let answers = question.answers.into_iter();
         Some(Answered {
             connection: question.connection,
-            answers: answers
-                .map(|(node, answer)| (node, answer.unwrap_or_else(silent)))
-                .collect(),
+            answers: answers.map(|(node, answer)| (node, answer.unwrap_or_else(silent))).collect(),
         })
     }
 }
@@ -149,9 +147,7 @@ mod tests {
 
     fn begin(collector: &mut Collector, ms: u64, connection: u64) -> u64 {
         let asker = connection;
-        collector
-            .begin(Time::from_millis(ms), asker, NODES, PATIENCE)
-            .expect("there is room")
+        collector.begin(Time::from_millis(ms), asker, NODES, PATIENCE).expect("there is room")
     }
 
     #[test]
@@ -172,19 +168,9 @@ mod tests {
         assert_eq!(collector.deadline(), Some(ms(1000)));
         assert!(collector.take(ms(999)).is_none());
         let late = collector.take(ms(1000)).expect("its time is over");
-        let reasons: Vec<Option<&str>> = late
-            .answers
-            .values()
-            .map(|answer| answer.as_ref().err().map(|why| &**why))
-            .collect();
-        assert_eq!(
-            reasons,
-            [
-                None,
-                Some("the connection closed before it answered"),
-                Some("no answer within 1s")
-            ]
-        );
+        let reasons: Vec<Option<&str>> =
+            late.answers.values().map(|answer| answer.as_ref().err().map(|why| &**why)).collect();
+        assert_eq!(reasons, [None, Some("the connection closed before it answered"), Some("no answer within 1s")]);
         assert_eq!(collector.deadline(), None);
     }
 

@@ -33,12 +33,7 @@ impl Joiner {
         if self.0.len() >= QUESTIONS_MAX {
             return false;
         }
-        self.0.push_back(Job {
-            connection,
-            answers,
-            reports: Vec::new(),
-            form,
-        });
+        self.0.push_back(Job { connection, answers, reports: Vec::new(), form });
         true
     }
 

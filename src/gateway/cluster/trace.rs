@@ -99,21 +99,12 @@ fn text_of(trace: &Trace) -> String {
     for node in &trace.nodes {
         push_line(&mut out, &node_line(node));
     }
-    let messages = trace
-        .messages
-        .iter()
-        .map(|message| (message.at_us(), message_line(message)));
+    let messages = trace.messages.iter().map(|message| (message.at_us(), message_line(message)));
     let syncs = trace.syncs.iter().map(|sync| {
         let took = sync.to_us - sync.from_us;
-        (
-            sync.from_us,
-            format!("{} syncs records={} took={took}us", sync.node, sync.records),
-        )
+        (sync.from_us, format!("{} syncs records={} took={took}us", sync.node, sync.records))
     });
-    let notes = trace
-        .notes
-        .iter()
-        .map(|note| (note.at_us, format!("{} {}", note.node, note.text)));
+    let notes = trace.notes.iter().map(|note| (note.at_us, format!("{} {}", note.node, note.text)));
     let mut lines: Vec<(Micros, String)> = messages.chain(syncs).chain(notes).collect();
     lines.sort_by_key(|(at_us, _)| *at_us);
     for (at_us, line) in &lines[lines.len().saturating_sub(ROWS_MAX)..] {
@@ -131,13 +122,7 @@ fn node_line(node: &Node) -> String {
     };
     match &node.problem {
         Some(problem) => format!("node {} missing: {problem}", node.id.0),
-        None => format!(
-            "node {} {} ballot={} applied={}",
-            node.id.0,
-            word("role"),
-            word("ballot"),
-            word("applied")
-        ),
+        None => format!("node {} {} ballot={} applied={}", node.id.0, word("role"), word("ballot"), word("applied")),
     }
 }
 
@@ -165,10 +150,7 @@ mod tests {
 
     #[test]
     fn a_report_that_cannot_be_used_is_named_and_the_others_are_shown() {
-        let good = Report {
-            node: NodeId(1),
-            ..Report::default()
-        };
+        let good = Report { node: NodeId(1), ..Report::default() };
         let good = format!("{}\nOK\n", good.to_json());
         let answers: BTreeMap<NodeId, Answer> = [
             (1, Ok(good.clone())),
@@ -182,29 +164,17 @@ mod tests {
         .into_iter()
         .map(|(id, answer): (u16, Result<String, String>)| (NodeId(id), answer.map(Bytes::from)))
         .collect();
-        let form = TraceForm::Page {
-            pages: BTreeMap::from([(NodeId(7), "127.0.0.1:7107".to_string())]),
-            more: vec![],
-        };
-        let reports: Vec<Report> = answers
-            .iter()
-            .map(|(node, answer)| read_report(*node, answer))
-            .collect();
+        let form = TraceForm::Page { pages: BTreeMap::from([(NodeId(7), "127.0.0.1:7107".to_string())]), more: vec![] };
+        let reports: Vec<Report> = answers.iter().map(|(node, answer)| read_report(*node, answer)).collect();
         let page: Value = serde_json::from_str(&join(&reports, NodeId(1), &form)).unwrap();
         let nodes = page["nodes"].as_array().unwrap();
         let problem = |place: usize| nodes[place]["problem"].as_str().unwrap_or_default();
         assert_eq!((nodes.len(), problem(0), problem(1)), (7, "", "ERR too_large"));
         assert!((2..5).all(|place| !problem(place).is_empty()), "{page}");
         assert_eq!((problem(5), problem(6)), ("it reports as node 1", "no connection"));
-        assert_eq!(
-            (&nodes[0]["page"], &nodes[6]["page"]),
-            (&Value::Null, &"127.0.0.1:7107".into())
-        );
+        assert_eq!((&nodes[0]["page"], &nodes[6]["page"]), (&Value::Null, &"127.0.0.1:7107".into()));
 
         let text = join(&reports, NodeId(1), &TraceForm::Text);
-        assert!(
-            text.starts_with("node 1 none ballot=none applied=none\nnode 2 missing: ERR too_large\n"),
-            "{text}"
-        );
+        assert!(text.starts_with("node 1 none ballot=none applied=none\nnode 2 missing: ERR too_large\n"), "{text}");
     }
 }

@@ -322,12 +322,7 @@ impl DataCommand {
 
     /// Chooses the id of a `lease grant`, unless it names one.
     pub fn name_lease(&mut self, random: impl FnOnce() -> u64) {
-        if let DataCommand::Lease {
-            command: LeaseCommand::Grant {
-                prefix, id: id @ None, ..
-            },
-        } = self
-        {
+        if let DataCommand::Lease { command: LeaseCommand::Grant { prefix, id: id @ None, .. } } = self {
             *id = Some(synod_client::lease::id(prefix.take().unwrap_or_default(), random()));
         }
     }
@@ -344,27 +339,17 @@ impl DataCommand {
             Ok(())
         };
         match self {
-            DataCommand::Put {
-                key, value, ttl, lease, ..
-            } => {
+            DataCommand::Put { key, value, ttl, lease, .. } => {
                 each(Part::Key, &mut [key].into_iter())?;
                 each(Part::Value, &mut [value].into_iter())?;
                 each(Part::Time, &mut ttl.iter_mut())?;
                 each(Part::Lease, &mut lease.iter_mut())
             }
-            DataCommand::Get {
-                key, more, at_least, ..
-            } => {
+            DataCommand::Get { key, more, at_least, .. } => {
                 each(Part::Key, &mut [key].into_iter().chain(more))?;
                 each(Part::Number, &mut at_least.iter_mut())
             }
-            DataCommand::List {
-                prefix,
-                from,
-                to,
-                limit,
-                ..
-            } => {
+            DataCommand::List { prefix, from, to, limit, .. } => {
                 each(Part::Bound, &mut prefix.iter_mut().chain(from).chain(to))?;
                 each(Part::Number, &mut limit.iter_mut())
             }
@@ -372,15 +357,7 @@ impl DataCommand {
                 each(Part::Key, &mut key.iter_mut().chain(more))?;
                 each(Part::Bound, &mut prefix.iter_mut())
             }
-            DataCommand::Cas {
-                key,
-                old,
-                version,
-                new,
-                ttl,
-                lease,
-                ..
-            } => {
+            DataCommand::Cas { key, old, version, new, ttl, lease, .. } => {
                 each(Part::Key, &mut [key].into_iter())?;
                 each(Part::Value, &mut [new].into_iter().chain(old))?;
                 each(Part::Number, &mut version.iter_mut())?;
@@ -401,10 +378,9 @@ impl DataCommand {
                 each(Part::Bound, &mut prefix.iter_mut())?;
                 each(Part::Number, &mut from.iter_mut())
             }
-            DataCommand::Lease { command } => command
-                .words_mut()
-                .into_iter()
-                .try_for_each(|(part, word)| visit(part, word)),
+            DataCommand::Lease { command } => {
+                command.words_mut().into_iter().try_for_each(|(part, word)| visit(part, word))
+            }
             DataCommand::Txn { lines, .. } => lines.each_word(visit),
             DataCommand::Settle { .. } | DataCommand::FinishUpgrade => Ok(()),
         }

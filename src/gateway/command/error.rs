@@ -43,9 +43,7 @@ impl ParseError {
 
     /// An error about an argument.
     pub fn usage(message: impl Into<String>) -> ParseError {
-        ParseError::Usage {
-            message: message.into(),
-        }
+        ParseError::Usage { message: message.into() }
     }
 
     /// The error code that the debug port sends after `ERR`.

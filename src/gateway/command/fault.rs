@@ -21,27 +21,15 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The forms of `fault` with their effects, for `help` and for error messages.
 pub const FAULT_FORMS: [(&str, &str); 11] = [
-    (
-        "fault acceptor down [5s]",
-        "the acceptor fails, and restarts from the disk",
-    ),
+    ("fault acceptor down [5s]", "the acceptor fails, and restarts from the disk"),
     ("fault acceptor up", "it restarts now"),
     ("fault drop <peer>[:in|:out] [30%] [10s]", "drop the messages on a link"),
-    (
-        "fault delay <peer> 20ms [10s]",
-        "delay the messages on a link, in both directions",
-    ),
+    ("fault delay <peer> 20ms [10s]", "delay the messages on a link, in both directions"),
     ("fault isolate [10s]", "cut off from all peers"),
     ("fault pause 2s", "the whole event loop sleeps"),
     ("fault slow-sync 50ms [10s]", "every sync takes this much longer"),
-    (
-        "fault duel [5s]",
-        "campaigns whenever it does not lead, without asking first: two such nodes duel",
-    ),
-    (
-        "fault corrupt",
-        "the applied state is altered permanently: digests differ after the next write",
-    ),
+    ("fault duel [5s]", "campaigns whenever it does not lead, without asking first: two such nodes duel"),
+    ("fault corrupt", "the applied state is altered permanently: digests differ after the next write"),
     ("fault crash", "the process aborts at once"),
     ("fault clear", "ends all faults"),
 ];
@@ -118,15 +106,10 @@ impl FaultCommand {
     pub fn from_words(words: &[OsString]) -> Result<FaultCommand, ParseError> {
         let words: Vec<&str> = words
             .iter()
-            .map(|word| {
-                word.to_str()
-                    .ok_or_else(|| wrong("the arguments of a fault must be text"))
-            })
+            .map(|word| word.to_str().ok_or_else(|| wrong("the arguments of a fault must be text")))
             .collect::<Result<_, _>>()?;
         match words.as_slice() {
-            ["acceptor", "down", rest @ ..] => Ok(FaultCommand::AcceptorDown {
-                duration: duration_or_default(rest)?,
-            }),
+            ["acceptor", "down", rest @ ..] => Ok(FaultCommand::AcceptorDown { duration: duration_or_default(rest)? }),
             ["acceptor", "up"] => Ok(FaultCommand::AcceptorUp),
             ["drop", peer, rest @ ..] => parse_drop(peer, rest),
             ["delay", peer, by, rest @ ..] => Ok(FaultCommand::Delay {
@@ -134,19 +117,12 @@ impl FaultCommand {
                 by: bounded(by, PAUSE_MAX)?,
                 duration: duration_or_default(rest)?,
             }),
-            ["isolate", rest @ ..] => Ok(FaultCommand::Isolate {
-                duration: duration_or_default(rest)?,
-            }),
-            ["pause", time] => Ok(FaultCommand::Pause {
-                duration: bounded(time, PAUSE_MAX)?,
-            }),
-            ["slow-sync", by, rest @ ..] => Ok(FaultCommand::SlowSync {
-                by: bounded(by, PAUSE_MAX)?,
-                duration: duration_or_default(rest)?,
-            }),
-            ["duel", rest @ ..] => Ok(FaultCommand::Duel {
-                duration: duration_or_default(rest)?,
-            }),
+            ["isolate", rest @ ..] => Ok(FaultCommand::Isolate { duration: duration_or_default(rest)? }),
+            ["pause", time] => Ok(FaultCommand::Pause { duration: bounded(time, PAUSE_MAX)? }),
+            ["slow-sync", by, rest @ ..] => {
+                Ok(FaultCommand::SlowSync { by: bounded(by, PAUSE_MAX)?, duration: duration_or_default(rest)? })
+            }
+            ["duel", rest @ ..] => Ok(FaultCommand::Duel { duration: duration_or_default(rest)? }),
             ["corrupt"] => Ok(FaultCommand::Corrupt),
             ["crash"] => Ok(FaultCommand::Crash),
             ["clear"] => Ok(FaultCommand::Clear),
@@ -170,12 +146,7 @@ fn parse_drop(peer: &str, rest: &[&str]) -> Result<FaultCommand, ParseError> {
         }
         _ => (100, rest),
     };
-    Ok(FaultCommand::Drop {
-        peer: node(peer)?,
-        direction,
-        percent,
-        duration: duration_or_default(rest)?,
-    })
+    Ok(FaultCommand::Drop { peer: node(peer)?, direction, percent, duration: duration_or_default(rest)? })
 }
 
 fn node(text: &str) -> Result<NodeId, ParseError> {
@@ -200,9 +171,7 @@ fn bounded(text: &str, most: Duration) -> Result<Duration, ParseError> {
 
 fn wrong(why: &str) -> ParseError {
     let forms = FAULT_FORMS.map(|(form, _)| form).join(" | ");
-    ParseError::Usage {
-        message: format!("{why}; the faults are: {forms}"),
-    }
+    ParseError::Usage { message: format!("{why}; the faults are: {forms}") }
 }
 
 impl fmt::Display for FaultCommand {
@@ -210,42 +179,21 @@ impl fmt::Display for FaultCommand {
         match self {
             FaultCommand::AcceptorDown { duration } => write!(f, "fault acceptor down {}", format_duration(*duration)),
             FaultCommand::AcceptorUp => write!(f, "fault acceptor up"),
-            FaultCommand::Drop {
-                peer,
-                direction,
-                percent,
-                duration,
-            } => {
+            FaultCommand::Drop { peer, direction, percent, duration } => {
                 let way = match direction {
                     Direction::In => ":in",
                     Direction::Out => ":out",
                     Direction::Both => "",
                 };
-                write!(
-                    f,
-                    "fault drop {}{way} {percent}% {}",
-                    peer.0,
-                    format_duration(*duration)
-                )
+                write!(f, "fault drop {}{way} {percent}% {}", peer.0, format_duration(*duration))
             }
             FaultCommand::Delay { peer, by, duration } => {
-                write!(
-                    f,
-                    "fault delay {} {} {}",
-                    peer.0,
-                    format_duration(*by),
-                    format_duration(*duration)
-                )
+                write!(f, "fault delay {} {} {}", peer.0, format_duration(*by), format_duration(*duration))
             }
             FaultCommand::Isolate { duration } => write!(f, "fault isolate {}", format_duration(*duration)),
             FaultCommand::Pause { duration } => write!(f, "fault pause {}", format_duration(*duration)),
             FaultCommand::SlowSync { by, duration } => {
-                write!(
-                    f,
-                    "fault slow-sync {} {}",
-                    format_duration(*by),
-                    format_duration(*duration)
-                )
+                write!(f, "fault slow-sync {} {}", format_duration(*by), format_duration(*duration))
             }
             FaultCommand::Duel { duration } => write!(f, "fault duel {}", format_duration(*duration)),
             FaultCommand::Corrupt => write!(f, "fault corrupt"),
@@ -278,16 +226,11 @@ impl FromStr for AcceptorFailures {
                 .split_once('=')
                 .ok_or_else(|| format!("`{part}` is not NAME=VALUE; write mtbf=10s,mttr=2s,seed=7"))?;
             let twice = match name.trim() {
-                "mtbf" => mtbf
-                    .replace(parse_positive_duration(value).map_err(|e| e.to_string())?)
-                    .is_some(),
-                "mttr" => mttr
-                    .replace(parse_positive_duration(value).map_err(|e| e.to_string())?)
-                    .is_some(),
+                "mtbf" => mtbf.replace(parse_positive_duration(value).map_err(|e| e.to_string())?).is_some(),
+                "mttr" => mttr.replace(parse_positive_duration(value).map_err(|e| e.to_string())?).is_some(),
                 "seed" => {
                     let value = value.trim().parse::<u64>();
-                    seed.replace(value.map_err(|_| "seed is a whole number".to_string())?)
-                        .is_some()
+                    seed.replace(value.map_err(|_| "seed is a whole number".to_string())?).is_some()
                 }
                 other => return Err(format!("`{other}` is not one of mtbf, mttr, seed")),
             };
@@ -326,16 +269,8 @@ mod tests {
     fn every_fault_is_read_and_shown_as_a_line_that_reads_back() {
         let second = Duration::from_secs;
         let table = [
-            (
-                "fault acceptor down",
-                FaultCommand::AcceptorDown {
-                    duration: FAULT_DEFAULT,
-                },
-            ),
-            (
-                "fault acceptor down 5s",
-                FaultCommand::AcceptorDown { duration: second(5) },
-            ),
+            ("fault acceptor down", FaultCommand::AcceptorDown { duration: FAULT_DEFAULT }),
+            ("fault acceptor down 5s", FaultCommand::AcceptorDown { duration: second(5) }),
             (
                 "fault drop 2",
                 FaultCommand::Drop {
@@ -347,39 +282,19 @@ mod tests {
             ),
             (
                 "fault drop n3:in 30% 4s",
-                FaultCommand::Drop {
-                    peer: NodeId(3),
-                    direction: Direction::In,
-                    percent: 30,
-                    duration: second(4),
-                },
+                FaultCommand::Drop { peer: NodeId(3), direction: Direction::In, percent: 30, duration: second(4) },
             ),
             (
                 "drop 3:out 1m",
-                FaultCommand::Drop {
-                    peer: NodeId(3),
-                    direction: Direction::Out,
-                    percent: 100,
-                    duration: second(60),
-                },
+                FaultCommand::Drop { peer: NodeId(3), direction: Direction::Out, percent: 100, duration: second(60) },
             ),
             (
                 "fault delay 2 20ms",
-                FaultCommand::Delay {
-                    peer: NodeId(2),
-                    by: Duration::from_millis(20),
-                    duration: FAULT_DEFAULT,
-                },
+                FaultCommand::Delay { peer: NodeId(2), by: Duration::from_millis(20), duration: FAULT_DEFAULT },
             ),
             ("fault isolate 3s", FaultCommand::Isolate { duration: second(3) }),
             ("fault pause 2s", FaultCommand::Pause { duration: second(2) }),
-            (
-                "fault slow-sync 50ms 8s",
-                FaultCommand::SlowSync {
-                    by: Duration::from_millis(50),
-                    duration: second(8),
-                },
-            ),
+            ("fault slow-sync 50ms 8s", FaultCommand::SlowSync { by: Duration::from_millis(50), duration: second(8) }),
             ("fault duel 3s", FaultCommand::Duel { duration: second(3) }),
             ("fault acceptor up", FaultCommand::AcceptorUp),
             ("fault corrupt", FaultCommand::Corrupt),
@@ -421,21 +336,10 @@ mod tests {
     #[test]
     fn failures_of_the_acceptor_are_read_from_their_specification() {
         let spec: AcceptorFailures = "mtbf=10s,mttr=2s,seed=7".parse().expect("parses");
-        let expected = AcceptorFailures {
-            mtbf: Duration::from_secs(10),
-            mttr: Duration::from_secs(2),
-            seed: 7,
-        };
+        let expected = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed: 7 };
         assert_eq!(spec, expected);
         assert_eq!(spec.to_string().parse(), Ok(expected));
-        for text in [
-            "",
-            "mtbf=10s",
-            "mttr=1s",
-            "mtbf=0s,mttr=1s",
-            "mtbf=1s,mtbf=1s,mttr=1s",
-            "mtbf=1s,mttr=1s,x=1",
-        ] {
+        for text in ["", "mtbf=10s", "mttr=1s", "mtbf=0s,mttr=1s", "mtbf=1s,mtbf=1s,mttr=1s", "mtbf=1s,mttr=1s,x=1"] {
             assert!(text.parse::<AcceptorFailures>().is_err(), "{text}");
         }
     }

@@ -94,19 +94,15 @@ impl LeaseCommand {
     pub(super) fn words_mut(&mut self) -> Vec<(Part, &mut Bytes)> {
         use LeaseCommand::*;
         let words = match self {
-            Grant { ttl, prefix, id } => vec![
-                (Part::Time, Some(ttl)),
-                (Part::Bound, prefix.as_mut()),
-                (Part::Lease, id.as_mut()),
-            ],
+            Grant { ttl, prefix, id } => {
+                vec![(Part::Time, Some(ttl)), (Part::Bound, prefix.as_mut()), (Part::Lease, id.as_mut())]
+            }
             KeepAlive { id, .. } | Revoke { id } | Show { id } => vec![(Part::Lease, Some(id))],
             Attach { id, key } => vec![(Part::Lease, Some(id)), (Part::Key, Some(key))],
             Keys { id, from } => vec![(Part::Lease, Some(id)), (Part::Bound, from.as_mut())],
-            List { prefix, from, limit } => vec![
-                (Part::Bound, prefix.as_mut()),
-                (Part::Bound, from.as_mut()),
-                (Part::Number, limit.as_mut()),
-            ],
+            List { prefix, from, limit } => {
+                vec![(Part::Bound, prefix.as_mut()), (Part::Bound, from.as_mut()), (Part::Number, limit.as_mut())]
+            }
             Run { ttl, prefix, .. } => vec![(Part::Time, Some(ttl)), (Part::Bound, prefix.as_mut())],
         };
         let given = words.into_iter().filter_map(|(part, word)| Some((part, word?)));

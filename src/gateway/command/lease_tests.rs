@@ -32,10 +32,7 @@ fn answers(answers: impl Into<Vec<ActionAnswer>>) -> Answer {
 fn writes_become_transactions() {
     let put = || Action::put_with_lease("k", "v", "L");
     for (line, expected) in [
-        (
-            "lease grant 10s --prefix svc/",
-            Txn::of(Action::grant("svc/00000000000000ab", TEN_SECONDS)),
-        ),
+        ("lease grant 10s --prefix svc/", Txn::of(Action::grant("svc/00000000000000ab", TEN_SECONDS))),
         ("lease grant 10s --id L", Txn::of(Action::grant("L", TEN_SECONDS))),
         ("lease keep-alive L", Txn::of(Action::keep_alive("L"))),
         ("lease revoke L", Txn::of(Action::revoke("L"))),
@@ -43,28 +40,18 @@ fn writes_become_transactions() {
         ("put k v --lease L", Txn::of(put())),
         (
             "cas k --old u v --lease L",
-            Txn::when([Condition::value("k", "u")])
-                .then([put()])
-                .otherwise([Action::get("k")]),
+            Txn::when([Condition::value("k", "u")]).then([put()]).otherwise([Action::get("k")]),
         ),
         (
             "txn if L alive; put k v --lease L; else; lease grant 10s --id L",
-            Txn::when([Condition::lease("L")])
-                .then([put()])
-                .otherwise([Action::grant("L", TEN_SECONDS)]),
+            Txn::when([Condition::lease("L")]).then([put()]).otherwise([Action::grant("L", TEN_SECONDS)]),
         ),
     ] {
         assert_eq!(request(line).0, RequestOp::Write(Op::Txn(Box::new(expected))), "{line}");
     }
-    let list = LeaseQuery::Range(Range {
-        limit: 3,
-        ..Range::of_prefix("svc/")
-    });
+    let list = LeaseQuery::Range(Range { limit: 3, ..Range::of_prefix("svc/") });
     assert_eq!(request("lease ls svc/ --limit 3").0, RequestOp::Query(list.into()));
-    assert_eq!(
-        request("lease keys L").0,
-        RequestOp::Query(LeaseQuery::keys("L").into())
-    );
+    assert_eq!(request("lease keys L").0, RequestOp::Query(LeaseQuery::keys("L").into()));
 }
 
 #[test]
@@ -95,10 +82,7 @@ fn a_mistake_is_named() {
         ("txn lease grant 1s", "without --id"),
         ("txn lease show L", "if ID alive"),
         ("txn if '' alive", "the lease id is empty"),
-        (
-            "txn if color != red",
-            "!= compares numbers, and \"red\" is not a whole number",
-        ),
+        ("txn if color != red", "!= compares numbers, and \"red\" is not a whole number"),
         ("txn if price > 1.5", "not a whole number"),
         ("txn if stock => 1", "`if KEY > N`"),
     ] {
@@ -111,47 +95,15 @@ fn a_mistake_is_named() {
 fn answers_are_shown_as_text_and_json() {
     let leases = |count| {
         let entries = vec![LeaseInfo::new("L".into(), 10_000, 40, 2).into_entry(); count];
-        Answer::Page(Box::new(Page {
-            entries,
-            count: count as u64,
-            ..Page::default()
-        }))
+        Answer::Page(Box::new(Page { entries, count: count as u64, ..Page::default() }))
     };
     let lease = json!({ "id": "L", "ttl_ms": 10_000, "remaining_ms": 40, "key_count": 2 });
     let number = |number| answers([ActionAnswer::Number(number)]);
     for (line, answer, kind, text, field, expected) in [
-        (
-            "lease grant 1s --id L",
-            answers([ActionAnswer::Done]),
-            "granted",
-            "id \"L\"",
-            "id",
-            json!("L"),
-        ),
-        (
-            "lease keep-alive L",
-            number(900),
-            "renewed",
-            "ttl_ms 900",
-            "ttl_ms",
-            json!(900),
-        ),
-        (
-            "lease revoke L",
-            number(2),
-            "revoked",
-            "key_count 2",
-            "key_count",
-            json!(2),
-        ),
-        (
-            "lease show L",
-            leases(1),
-            "found",
-            "id \"L\"",
-            "remaining_ms",
-            json!(40),
-        ),
+        ("lease grant 1s --id L", answers([ActionAnswer::Done]), "granted", "id \"L\"", "id", json!("L")),
+        ("lease keep-alive L", number(900), "renewed", "ttl_ms 900", "ttl_ms", json!(900)),
+        ("lease revoke L", number(2), "revoked", "key_count 2", "key_count", json!(2)),
+        ("lease show L", leases(1), "found", "id \"L\"", "remaining_ms", json!(40)),
         (
             "lease list",
             leases(1),
@@ -178,10 +130,7 @@ fn a_command_on_a_lease_that_is_gone_is_a_no() {
         ("lease revoke L", answers([gone()])),
         ("lease attach L k", answers([gone()])),
         ("put k v --lease L", answers([gone()])),
-        (
-            "cas k --version 3 v --lease L --prev",
-            answers([ActionAnswer::Absent, gone()]),
-        ),
+        ("cas k --version 3 v --lease L --prev", answers([ActionAnswer::Absent, gone()])),
     ] {
         let reply = reply(line, answer);
         assert_eq!(reply.no, Some(AnswerKind::NoLease), "{line}");

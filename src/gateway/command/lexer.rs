@@ -148,10 +148,7 @@ impl Lexer {
 
     /// Lets unquoted semicolons separate words, and marks the word after them.
     pub fn with_semicolons(self) -> Lexer {
-        Lexer {
-            has_semicolons: true,
-            ..self
-        }
+        Lexer { has_semicolons: true, ..self }
     }
 
     /// Reads the next line, which has no line end. Returns the words of the statement that it completes, which are none
@@ -237,9 +234,7 @@ impl Lexer {
         let is_special = |byte: &u8| !byte.is_ascii_graphic() || matches!(byte, b'"' | b'\'' | b'\\' | b';');
         let (plain, after) = rest.split_at(rest.iter().position(is_special).unwrap_or(rest.len()));
         word.bytes.extend_from_slice(plain);
-        self.column = self
-            .column
-            .saturating_add(u32::try_from(plain.len()).unwrap_or(u32::MAX));
+        self.column = self.column.saturating_add(u32::try_from(plain.len()).unwrap_or(u32::MAX));
         *rest = after;
     }
 
@@ -364,11 +359,7 @@ impl Lexer {
     }
 
     fn error(&self, fault: WordFault) -> WordError {
-        WordError {
-            line: self.line,
-            column: self.column,
-            fault,
-        }
+        WordError { line: self.line, column: self.column, fault }
     }
 }
 
@@ -403,15 +394,9 @@ pub fn statements(text: &[u8]) -> impl Iterator<Item = Result<Vec<Token>, WordEr
 /// # Errors
 /// [`WordError`] for the first character that is wrong.
 pub fn words(line: &str) -> Result<Vec<Word>, WordError> {
-    let as_text = |Token {
-                       bytes, line, column, ..
-                   }| match String::from_utf8(bytes) {
+    let as_text = |Token { bytes, line, column, .. }| match String::from_utf8(bytes) {
         Ok(text) => Ok(Word { text, column }),
-        Err(_) => Err(WordError {
-            line,
-            column,
-            fault: WordFault::NotText,
-        }),
+        Err(_) => Err(WordError { line, column, fault: WordFault::NotText }),
     };
     let tokens = Lexer::new(Origin::Person).split(line.as_bytes())?;
     tokens.into_iter().map(as_text).collect()
@@ -425,11 +410,9 @@ impl fmt::Display for WordFault {
                 f,
                 "{character} is a typographic quote: type ' or \", or \\{character} if it belongs to the word"
             ),
-            WordFault::Invisible { character } => write!(
-                f,
-                "an invisible character, U+{:04X}: delete it, or put it in quotes",
-                u32::from(*character)
-            ),
+            WordFault::Invisible { character } => {
+                write!(f, "an invisible character, U+{:04X}: delete it, or put it in quotes", u32::from(*character))
+            }
             WordFault::TooManyWords => write!(f, "more than {WORDS_MAX} words, which no command accepts"),
             WordFault::NotText => write!(f, "this word must be text, and its bytes are not UTF-8"),
         }
@@ -484,10 +467,7 @@ mod tests {
     #[test]
     fn quotes_and_backslashes_continue_a_statement() {
         for (text, expected) in [
-            (
-                "put k \"a\ndel b\n\nc\"\nget k\n",
-                &["put|k|a\ndel b\n\nc", "get|k"][..],
-            ),
+            ("put k \"a\ndel b\n\nc\"\nget k\n", &["put|k|a\ndel b\n\nc", "get|k"][..]),
             ("put k 'it'\\''s\r\n# all'\r\n", &["put|k|it's\n# all"]),
             ("cas k --old='a\nb' c", &["cas|k|--old=a\nb|c"]),
             ("put k \\\n  v\nput k \"a\\\nb\"", &["put|k|v", "put|k|ab"]),

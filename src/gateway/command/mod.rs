@@ -59,10 +59,7 @@ pub fn parse_line(line: impl AsRef<[u8]>) -> Result<DataCommand, ParseError> {
     }
     let clauses = line.trim_ascii_start();
     let lines = TxnLines::parse_line(clauses.strip_prefix(b"txn").unwrap_or(clauses))?;
-    let command = DataCommand::Txn {
-        file: bytes::Bytes::new(),
-        lines,
-    };
+    let command = DataCommand::Txn { file: bytes::Bytes::new(), lines };
     command.check()?;
     Ok(command)
 }

@@ -45,10 +45,7 @@ impl Class {
 /// `ERR`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
-#[expect(
-    missing_docs,
-    reason = "most are named after variants of `Served`, `Answer` and `ActionAnswer`"
-)]
+#[expect(missing_docs, reason = "most are named after variants of `Served`, `Answer` and `ActionAnswer`")]
 pub enum AnswerKind {
     Opened,
     Closed,
@@ -184,16 +181,10 @@ mod tests {
     #[test]
     fn error_codes_of_the_debug_port_have_a_class() {
         for (class, codes) in [
-            (
-                Class::No,
-                "not_found exists cas_failed not_held not_a_number overflow not_ready no_lease",
-            ),
+            (Class::No, "not_found exists cas_failed not_held not_a_number overflow not_ready no_lease"),
             (Class::Invalid, "bad_request unknown_command too_large"),
             (Class::Unknown, "leader_lost deadline_passed"),
-            (
-                Class::NotDone,
-                "no_quorum forbidden faults_off never compacted internal written",
-            ),
+            (Class::NotDone, "no_quorum forbidden faults_off never compacted internal written"),
         ] {
             for code in codes.split(' ') {
                 assert_eq!(Class::of_error_code(code), class, "{code}");

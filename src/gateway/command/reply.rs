@@ -61,11 +61,7 @@ impl Form {
             }
             served => (served, Shape::Plain),
         };
-        Reply {
-            no: self.no(&served, &shape),
-            served,
-            shape,
-        }
+        Reply { no: self.no(&served, &shape), served, shape }
     }
 
     fn read_answer(&self, answer: Answer) -> (Answer, Shape) {
@@ -128,9 +124,7 @@ impl Form {
         let Answer::Txn(TxnAnswer { held: true, answers }) = answer else {
             return None;
         };
-        let failed = answers
-            .last()
-            .filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
+        let failed = answers.last().filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
         failed.filter(|_| *self != Form::Plain).cloned().map(Shape::Action)
     }
 
@@ -145,10 +139,9 @@ impl Form {
             (Form::Get(keys), Answer::Page(page)) => {
                 (page.next.is_none() && page.count < *keys).then_some(AnswerKind::NotFound)
             }
-            (Form::Del, Answer::Txn(answer)) => answer
-                .answers
-                .contains(&ActionAnswer::Absent)
-                .then_some(AnswerKind::NotFound),
+            (Form::Del, Answer::Txn(answer)) => {
+                answer.answers.contains(&ActionAnswer::Absent).then_some(AnswerKind::NotFound)
+            }
             (_, Answer::Txn(answer)) => (!answer.held).then_some(AnswerKind::NotHeld),
             (_, Answer::Never) => Some(AnswerKind::Never),
             _ => is_no(served).then(|| AnswerKind::of(served)),

@@ -100,104 +100,40 @@ impl DataCommand {
     pub fn into_request(mut self) -> Result<(RequestOp, Form), ParseError> {
         self.each_word(&mut |part, word| part.check(word))?;
         let (op, form) = match self {
-            DataCommand::Put {
-                key,
-                value,
-                if_absent,
-                prev,
-                ttl: None,
-                lease: None,
-            } => plain(Op::Put {
-                key,
-                value,
-                if_absent,
-                want_previous: prev,
-            }),
-            DataCommand::Put {
-                key,
-                value,
-                if_absent,
-                prev,
-                ttl,
-                lease,
-            } => {
-                let test = if_absent.then_some(Test::Absent);
-                (
-                    put_for_a_time(put_action(key, value, ttl, lease)?, test, prev),
-                    Form::Put { prev },
-                )
+            DataCommand::Put { key, value, if_absent, prev, ttl: None, lease: None } => {
+                plain(Op::Put { key, value, if_absent, want_previous: prev })
             }
-            DataCommand::Get {
-                key,
-                more,
-                stale,
-                at_least,
-            } => get(key, more, stale, at_least)?,
-            DataCommand::Del {
-                key: Some(key),
-                more,
-                prev,
-                ..
-            } if more.is_empty() => plain(Op::Del {
-                key,
-                want_previous: prev,
-            }),
+            DataCommand::Put { key, value, if_absent, prev, ttl, lease } => {
+                let test = if_absent.then_some(Test::Absent);
+                (put_for_a_time(put_action(key, value, ttl, lease)?, test, prev), Form::Put { prev })
+            }
+            DataCommand::Get { key, more, stale, at_least } => get(key, more, stale, at_least)?,
+            DataCommand::Del { key: Some(key), more, prev, .. } if more.is_empty() => {
+                plain(Op::Del { key, want_previous: prev })
+            }
             DataCommand::Del { key: Some(_), .. } => (transaction(self)?, Form::Del),
             DataCommand::Del { key: None, .. } => {
                 let words =
                     "del --prefix takes several transactions, which only the command line runs; name the keys here";
                 return Err(ParseError::usage(words));
             }
-            DataCommand::Cas {
-                key,
-                old,
-                version,
-                new,
-                prev,
-                ttl: None,
-                lease: None,
-            } => {
-                let mut op = Op::Cas {
-                    key,
-                    expect: expected(old, version)?,
-                    value: new,
-                    want_previous: prev,
-                };
-                let form = if op.translate_version_zero() {
-                    Form::Cas { prev }
-                } else {
-                    Form::Plain
-                };
+            DataCommand::Cas { key, old, version, new, prev, ttl: None, lease: None } => {
+                let mut op = Op::Cas { key, expect: expected(old, version)?, value: new, want_previous: prev };
+                let form = if op.translate_version_zero() { Form::Cas { prev } } else { Form::Plain };
                 (RequestOp::Write(op), form)
             }
-            DataCommand::Cas {
-                key,
-                old,
-                version,
-                new,
-                prev,
-                ttl,
-                lease,
-            } => {
+            DataCommand::Cas { key, old, version, new, prev, ttl, lease } => {
                 let test = match expected(old, version)? {
                     Expect::Value(old) => Test::Value(old),
                     Expect::Version(version) => Test::of_version(version),
                 };
-                (
-                    put_for_a_time(put_action(key, new, ttl, lease)?, Some(test), prev),
-                    Form::Cas { prev },
-                )
+                (put_for_a_time(put_action(key, new, ttl, lease)?, Some(test), prev), Form::Cas { prev })
             }
             DataCommand::Incr { .. } => (transaction(self)?, Form::Incr),
             DataCommand::Expire { .. } => (transaction(self)?, Form::Expire),
             DataCommand::Ttl { key } => {
                 // A range leaves out the value, which may be large.
-                let range = Range {
-                    start: key.clone(),
-                    limit: 1,
-                    content: RangeContent::Keys,
-                    ..Range::default()
-                };
+                let range = Range { start: key.clone(), limit: 1, content: RangeContent::Keys, ..Range::default() };
                 (RequestOp::Query(Query::Range(range)), Form::Ttl(key))
             }
             DataCommand::List { values, .. } => {
@@ -211,9 +147,7 @@ impl DataCommand {
                 return Err(ParseError::usage(words));
             }
             DataCommand::Watch { ref command, .. } if !command.is_empty() => {
-                return Err(ParseError::usage(
-                    "only the command line runs a command for each change",
-                ));
+                return Err(ParseError::usage("only the command line runs a command for each change"));
             }
             DataCommand::Watch { .. } => {
                 let (range, after) = watched(self)?;
@@ -248,21 +182,15 @@ impl DataCommand {
     /// [`ParseError`] names the first invalid one.
     pub fn check(&self) -> Result<(), ParseError> {
         match self {
-            DataCommand::Del {
-                prefix: Some(prefix), ..
-            } if prefix.is_empty() => {
+            DataCommand::Del { prefix: Some(prefix), .. } if prefix.is_empty() => {
                 let words = "the prefix is empty, so it would match every key; use a longer prefix";
                 Err(ParseError::usage(words))
             }
-            DataCommand::Del {
-                prefix: Some(prefix), ..
-            } => Part::Bound.check(prefix),
+            DataCommand::Del { prefix: Some(prefix), .. } => Part::Bound.check(prefix),
             DataCommand::Watch { .. } => watched(self.clone()).map(drop),
             DataCommand::Settle { .. } => Ok(()),
             DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
-            DataCommand::Lease {
-                command: LeaseCommand::Run { ttl, prefix, .. },
-            } => {
+            DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, .. } } => {
                 let (ttl, prefix) = (ttl.clone(), prefix.clone());
                 let command = LeaseCommand::Grant { ttl, prefix, id: None };
                 DataCommand::Lease { command }.check_request()
@@ -278,10 +206,7 @@ fn plain(op: Op) -> (RequestOp, Form) {
 
 /// A command that consists of actions without conditions.
 fn transaction(command: DataCommand) -> Result<RequestOp, ParseError> {
-    let txn = Txn {
-        then: actions_of(command)?,
-        ..Txn::default()
-    };
+    let txn = Txn { then: actions_of(command)?, ..Txn::default() };
     Ok(RequestOp::Write(Op::Txn(Box::new(txn))))
 }
 
@@ -290,10 +215,7 @@ fn put_for_a_time(put: Action, test: Option<Test>, prev: bool) -> RequestOp {
     let get = Action::get(put.key().clone());
     let shows_previous = prev && test != Some(Test::Absent);
     let otherwise = test.is_some().then(|| get.clone());
-    let condition = test.map(|test| Condition {
-        key: put.key().clone(),
-        test,
-    });
+    let condition = test.map(|test| Condition { key: put.key().clone(), test });
     RequestOp::Write(Op::Txn(Box::new(Txn {
         conditions: condition.into_iter().collect(),
         then: shows_previous.then_some(get).into_iter().chain([put]).collect(),
@@ -304,9 +226,7 @@ fn put_for_a_time(put: Action, test: Option<Test>, prev: bool) -> RequestOp {
 fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError> {
     let read = |query: LeaseQuery, form| Ok((RequestOp::Query(query.into()), form));
     let form = match command.clone() {
-        LeaseCommand::Grant { id, .. } => Form::Grant {
-            id: id.unwrap_or_default(),
-        },
+        LeaseCommand::Grant { id, .. } => Form::Grant { id: id.unwrap_or_default() },
         LeaseCommand::KeepAlive { .. } => Form::KeepAlive,
         LeaseCommand::Revoke { .. } => Form::Revoke,
         LeaseCommand::Attach { .. } => Form::Expire,
@@ -316,10 +236,7 @@ fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError>
             return read(LeaseQuery::Keys { lease, start }, Form::Keys);
         }
         LeaseCommand::List { prefix, from, limit } => {
-            return read(
-                LeaseQuery::Range(bounded_range(prefix, from, None, limit)?),
-                Form::Leases,
-            );
+            return read(LeaseQuery::Range(bounded_range(prefix, from, None, limit)?), Form::Leases);
         }
         LeaseCommand::Run { .. } => {
             let words = "only the command line has lease run; use lease grant, keep-alive and revoke";
@@ -353,16 +270,7 @@ fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Re
 /// # Errors
 /// [`ParseError`] if a bound or the limit is not valid.
 pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
-    let DataCommand::List {
-        prefix,
-        from,
-        to,
-        values,
-        limit,
-        reverse,
-        count,
-    } = list
-    else {
+    let DataCommand::List { prefix, from, to, values, limit, reverse, count } = list else {
         return Err(ParseError::usage("only list has a range"));
     };
     Ok(Range {
@@ -391,9 +299,7 @@ fn bounded_range(
     }
     let limit = limit.map(|limit| whole_number(&limit)).transpose()?;
     if limit == Some(0) {
-        return Err(ParseError::usage(
-            "a limit must be above zero; without it, all keys are shown",
-        ));
+        return Err(ParseError::usage("a limit must be above zero; without it, all keys are shown"));
     }
     let prefix = prefix.unwrap_or_default();
     // An empty end is no bound, so the least of the others counts.

@@ -13,9 +13,7 @@ use synod_proto::kv::{
 use synod_proto::wire::{RequestOp, Served};
 
 fn op(line: &str) -> RequestOp {
-    parse_line(line)
-        .and_then(|command| command.into_request_op())
-        .unwrap_or_else(|error| panic!("{line}: {error}"))
+    parse_line(line).and_then(|command| command.into_request_op()).unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
 #[test]
@@ -71,10 +69,7 @@ fn values_may_look_like_flags_and_flags_stand_anywhere() {
     );
     assert_eq!(
         op("get k --stale --at-least 9"),
-        RequestOp::GetStale {
-            key: Bytes::from_static(b"k"),
-            at_least: Slot(9),
-        }
+        RequestOp::GetStale { key: Bytes::from_static(b"k"), at_least: Slot(9) }
     );
 }
 
@@ -106,10 +101,7 @@ fn a_bad_line_is_refused_in_one_line() {
         assert!(!error.to_string().contains('\n'), "{line}: {error}");
         assert!(!error.to_string().is_empty(), "{line}");
     }
-    assert_eq!(
-        parse_line("put k").expect_err("no value").to_string(),
-        "missing: <VALUE>"
-    );
+    assert_eq!(parse_line("put k").expect_err("no value").to_string(), "missing: <VALUE>");
 }
 
 #[test]
@@ -117,21 +109,11 @@ fn limits_of_sizes_are_named() {
     let key = "k".repeat(KEY_BYTES_MAX);
     assert!(parse_line(format!("get {key}")).is_ok());
     let error = parse_line(format!("get {key}k")).expect_err("too long");
-    assert_eq!(
-        error,
-        ParseError::KeyTooLong {
-            bytes: KEY_BYTES_MAX + 1
-        }
-    );
+    assert_eq!(error, ParseError::KeyTooLong { bytes: KEY_BYTES_MAX + 1 });
     let value = "v".repeat(VALUE_BYTES_MAX);
     assert!(parse_line(format!("put k {value}")).is_ok());
     let error = parse_line(format!("put k {value}v")).expect_err("too long");
-    assert_eq!(
-        error,
-        ParseError::ValueTooLong {
-            bytes: VALUE_BYTES_MAX + 1
-        }
-    );
+    assert_eq!(error, ParseError::ValueTooLong { bytes: VALUE_BYTES_MAX + 1 });
 }
 
 #[test]
@@ -155,26 +137,10 @@ fn key(text: &'static str) -> Bytes {
 
 #[test]
 fn what_version_1_has_is_sent_in_its_form() {
-    for line in [
-        "put k v",
-        "put k v --if-absent --prev",
-        "get k",
-        "get k --stale",
-        "del k --prev",
-        "cas k --old a b",
-    ] {
+    for line in ["put k v", "put k v --if-absent --prev", "get k", "get k --stale", "del k --prev", "cas k --old a b"] {
         assert_eq!(op(line).version(), 1, "{line}");
     }
-    for line in [
-        "put k v --ttl 1s",
-        "get a b",
-        "del a b",
-        "incr k",
-        "expire k 1s",
-        "ttl k",
-        "list",
-        "finish-upgrade",
-    ] {
+    for line in ["put k v --ttl 1s", "get a b", "del a b", "incr k", "expire k 1s", "ttl k", "list", "finish-upgrade"] {
         assert_eq!(op(line).version(), 2, "{line}");
     }
 }
@@ -182,34 +148,17 @@ fn what_version_1_has_is_sent_in_its_form() {
 #[test]
 fn commands_with_one_action_are_transactions() {
     let ttl = Ttl::After(30_000);
-    let put = Action::Put {
-        key: key("k"),
-        value: key("v"),
-        ttl,
-    };
+    let put = Action::Put { key: key("k"), value: key("v"), ttl };
     let get = Action::Get { key: key("k") };
     assert_eq!(txn("put k v --ttl 30s"), Txn::of(put.clone()));
     assert_eq!(txn("put k v --ttl 30s --prev").then, [get.clone(), put.clone()]);
-    let absent = Condition {
-        key: key("k"),
-        test: Test::Absent,
-    };
-    let if_absent = Txn {
-        conditions: vec![absent],
-        then: vec![put],
-        otherwise: vec![get],
-    };
+    let absent = Condition { key: key("k"), test: Test::Absent };
+    let if_absent = Txn { conditions: vec![absent], then: vec![put], otherwise: vec![get] };
     assert_eq!(txn("put k v --ttl 30s --if-absent"), if_absent);
     let add = |by| Txn::of(Action::Add { key: key("k"), by });
-    assert_eq!(
-        [txn("incr k"), txn("incr k -5"), txn("incr k 7")],
-        [add(1), add(-5), add(7)]
-    );
+    assert_eq!([txn("incr k"), txn("incr k -5"), txn("incr k 7")], [add(1), add(-5), add(7)]);
     let expire = |ttl| Txn::of(Action::Expire { key: key("k"), ttl });
-    assert_eq!(
-        [txn("expire k 30s"), txn("expire k never")],
-        [expire(ttl), expire(Ttl::Never)]
-    );
+    assert_eq!([txn("expire k 30s"), txn("expire k never")], [expire(ttl), expire(Ttl::Never)]);
     assert_eq!(txn("del a b").then.len(), 2);
 }
 
@@ -231,23 +180,12 @@ fn a_list_has_the_bounds_of_its_prefix_and_its_flags() {
         ("list --to ''", "", ""),
     ] {
         let found = range(line);
-        assert_eq!(
-            (&*found.start, &*found.end),
-            (start.as_bytes(), end.as_bytes()),
-            "{line}"
-        );
+        assert_eq!((&*found.start, &*found.end), (start.as_bytes(), end.as_bytes()), "{line}");
     }
     let all = range("list --values --limit 5 --reverse");
-    let expected = Range {
-        limit: 5,
-        reverse: true,
-        ..Range::default()
-    };
+    let expected = Range { limit: 5, reverse: true, ..Range::default() };
     assert_eq!(all, expected);
-    assert_eq!(
-        [range("list").content, range("list --count").content],
-        [RangeContent::Keys, RangeContent::Count]
-    );
+    assert_eq!([range("list").content, range("list --count").content], [RangeContent::Keys, RangeContent::Count]);
 }
 
 #[test]
@@ -315,18 +253,12 @@ fn bad_input_gets_one_sentence_that_names_the_cause() {
         ("txn then", "unknown command \"then\"; a transaction has"),
         ("txn put a", "missing: <VALUE>"),
     ] {
-        let error = parse_line(line)
-            .and_then(DataCommand::into_request)
-            .expect_err(line)
-            .to_string();
+        let error = parse_line(line).and_then(DataCommand::into_request).expect_err(line).to_string();
         assert!(error.contains(cause) && !error.contains('\n'), "{line}: {error}");
     }
     let many = "get k; ".repeat(1025);
     let error = parse_line(format!("txn {many}")).expect_err("too many actions");
-    assert_eq!(
-        (error.code(), error.to_string().as_str()),
-        ("too_large", "1025 actions, at most 1024")
-    );
+    assert_eq!((error.code(), error.to_string().as_str()), ("too_large", "1025 actions, at most 1024"));
 }
 
 #[test]
@@ -351,14 +283,8 @@ fn a_wrong_line_of_a_transaction_is_named() {
 fn a_long_transaction_is_refused_at_the_line_that_exceeds_the_limit() {
     for (text, expected) in [
         ("get a b\n".repeat(513) + "'", "line 513: 1026 actions, at most 1024"),
-        (
-            "if a exists\n".repeat(1025) + "'",
-            "line 1025: 1025 conditions, at most 1024",
-        ),
-        (
-            format!("del {}'", "k ".repeat(lexer::WORDS_MAX)),
-            "line 1: more than 65536 words",
-        ),
+        ("if a exists\n".repeat(1025) + "'", "line 1025: 1025 conditions, at most 1024"),
+        (format!("del {}'", "k ".repeat(lexer::WORDS_MAX)), "line 1: more than 65536 words"),
     ] {
         let error = TxnLines::parse_text(&text, None).expect_err(expected).to_string();
         assert!(error.starts_with(expected), "{error}");
@@ -380,10 +306,7 @@ fn only_an_unquoted_value_in_a_text_names_a_file() {
         values
     };
     let mut read_file = |name: &[u8]| Ok([b"in ", name].concat());
-    assert_eq!(
-        values(Some(&mut read_file)),
-        ["in f", "@f", "in f", "@f", "@", "in f g"]
-    );
+    assert_eq!(values(Some(&mut read_file)), ["in f", "@f", "in f", "@f", "@", "in f g"]);
     assert_eq!(values(None), ["@f", "@f", "@f", "@f", "@", "@f g"]);
     assert_eq!(txn("txn put a @f"), Txn::of(Action::put("a", "@f")));
 }
@@ -403,11 +326,7 @@ fn a_line_reads_the_quoting_of_replies() {
 /// The answer to a line's request, as the command shows it.
 fn reply(line: &str, answer: Answer) -> Reply {
     let (_, form) = parse_line(line).and_then(DataCommand::into_request).expect(line);
-    form.read(Served::Done(Done {
-        slot: Slot(9),
-        revision: 5,
-        answer,
-    }))
+    form.read(Served::Done(Done { slot: Slot(9), revision: 5, answer }))
 }
 
 fn txn_answer(held: bool, answers: Vec<ActionAnswer>) -> Answer {
@@ -415,57 +334,20 @@ fn txn_answer(held: bool, answers: Vec<ActionAnswer>) -> Answer {
 }
 
 fn blue() -> Versioned {
-    Versioned {
-        value: key("blue"),
-        created: 2,
-        version: 3,
-    }
+    Versioned { value: key("blue"), created: 2, version: 3 }
 }
 
 #[test]
 fn answers_of_transactions_are_shown_as_those_of_their_commands() {
-    let found = || ActionAnswer::Found {
-        value: blue(),
-        ttl_ms: None,
-    };
+    let found = || ActionAnswer::Found { value: blue(), ttl_ms: None };
     let failed = ActionAnswer::Failed(ActionError::NotANumber);
     // line, answer, name, name of a no, value
     for (line, answer, name, no, value) in [
-        (
-            "put k v --ttl 1s",
-            txn_answer(true, vec![ActionAnswer::Done]),
-            "written",
-            None,
-            None,
-        ),
-        (
-            "put k v --ttl 1s --prev",
-            txn_answer(true, vec![found(), ActionAnswer::Done]),
-            "written",
-            None,
-            Some("blue"),
-        ),
-        (
-            "put k v --ttl 1s --if-absent",
-            txn_answer(false, vec![found()]),
-            "exists",
-            Some("exists"),
-            Some("blue"),
-        ),
-        (
-            "cas k --old a b --ttl 1s",
-            txn_answer(true, vec![ActionAnswer::Done]),
-            "written",
-            None,
-            None,
-        ),
-        (
-            "cas k --old a b --ttl 1s",
-            txn_answer(false, vec![found()]),
-            "cas_failed",
-            Some("cas_failed"),
-            Some("blue"),
-        ),
+        ("put k v --ttl 1s", txn_answer(true, vec![ActionAnswer::Done]), "written", None, None),
+        ("put k v --ttl 1s --prev", txn_answer(true, vec![found(), ActionAnswer::Done]), "written", None, Some("blue")),
+        ("put k v --ttl 1s --if-absent", txn_answer(false, vec![found()]), "exists", Some("exists"), Some("blue")),
+        ("cas k --old a b --ttl 1s", txn_answer(true, vec![ActionAnswer::Done]), "written", None, None),
+        ("cas k --old a b --ttl 1s", txn_answer(false, vec![found()]), "cas_failed", Some("cas_failed"), Some("blue")),
         (
             "cas k --version 3 b --ttl 1s",
             txn_answer(false, vec![ActionAnswer::Absent]),
@@ -473,88 +355,31 @@ fn answers_of_transactions_are_shown_as_those_of_their_commands() {
             Some("cas_failed"),
             None,
         ),
-        (
-            "expire k 1s",
-            txn_answer(true, vec![ActionAnswer::Done]),
-            "written",
-            None,
-            None,
-        ),
-        (
-            "expire k 1s",
-            txn_answer(true, vec![ActionAnswer::Absent]),
-            "not_found",
-            Some("not_found"),
-            None,
-        ),
-        (
-            "incr k",
-            txn_answer(true, vec![ActionAnswer::Number(-4)]),
-            "number",
-            None,
-            Some("-4"),
-        ),
-        (
-            "incr k",
-            txn_answer(true, vec![failed.clone()]),
-            "failed",
-            Some("not_a_number"),
-            None,
-        ),
-        (
-            "del a b",
-            txn_answer(true, vec![ActionAnswer::Done, ActionAnswer::Absent]),
-            "txn",
-            Some("not_found"),
-            None,
-        ),
+        ("expire k 1s", txn_answer(true, vec![ActionAnswer::Done]), "written", None, None),
+        ("expire k 1s", txn_answer(true, vec![ActionAnswer::Absent]), "not_found", Some("not_found"), None),
+        ("incr k", txn_answer(true, vec![ActionAnswer::Number(-4)]), "number", None, Some("-4")),
+        ("incr k", txn_answer(true, vec![failed.clone()]), "failed", Some("not_a_number"), None),
+        ("del a b", txn_answer(true, vec![ActionAnswer::Done, ActionAnswer::Absent]), "txn", Some("not_found"), None),
         ("txn incr k", txn_answer(true, vec![failed]), "txn", None, None),
-        (
-            "txn if a absent; get a",
-            txn_answer(false, vec![]),
-            "txn",
-            Some("not_held"),
-            None,
-        ),
+        ("txn if a absent; get a", txn_answer(false, vec![]), "txn", Some("not_held"), None),
     ] {
         let reply = reply(line, answer);
         let shown = (reply.kind().name(), reply.no.map(AnswerKind::name), reply.value());
         assert_eq!(shown, (name, no, value.map(key)), "{line}");
     }
-    let previous = reply(
-        "put k v --ttl 1s --prev",
-        txn_answer(true, vec![ActionAnswer::Absent, ActionAnswer::Done]),
-    );
-    let expected = Answer::Written {
-        previous: Previous::Absent,
-    };
+    let previous = reply("put k v --ttl 1s --prev", txn_answer(true, vec![ActionAnswer::Absent, ActionAnswer::Done]));
+    let expected = Answer::Written { previous: Previous::Absent };
     assert!(matches!(previous.served, Served::Done(done) if done.answer == expected));
 }
 
 #[test]
 fn pages_are_shown_as_their_commands_need_them() {
-    let entry = |ttl_ms| Entry {
-        key: key("a\tb"),
-        value: blue(),
-        ttl_ms,
-    };
-    let page = |entries: Vec<Entry>| {
-        Answer::Page(
-            Page {
-                count: entries.len() as u64,
-                entries,
-                ..Page::default()
-            }
-            .into(),
-        )
-    };
+    let entry = |ttl_ms| Entry { key: key("a\tb"), value: blue(), ttl_ms };
+    let page =
+        |entries: Vec<Entry>| Answer::Page(Page { count: entries.len() as u64, entries, ..Page::default() }.into());
     let shown = |line: &str, answer| {
         let reply = reply(line, answer);
-        (
-            render::reply_lines(&reply).swap_remove(0),
-            render::reply_json(&reply),
-            reply.no.map(AnswerKind::name),
-        )
+        (render::reply_lines(&reply).swap_remove(0), render::reply_json(&reply), reply.no.map(AnswerKind::name))
     };
     let (line, object, no) = shown("list --values", page(vec![entry(Some(40))]));
     assert_eq!(line, r#"entry "a\x09b" value="blue" version=3 created=2 ttl_ms=40"#);
@@ -562,21 +387,11 @@ fn pages_are_shown_as_their_commands_need_them() {
     assert_eq!((&object["entries"], no), (&expected, None));
     let (line, object, _) = shown("list", page(vec![entry(None)]));
     assert_eq!(line, r#"entry "a\x09b" version=3 created=2"#);
-    assert_eq!(
-        object["entries"],
-        json!([{ "key": "a\tb", "version": 3, "created": 2 }])
-    );
-    assert_eq!(
-        shown("get a b", page(vec![entry(None)])).2,
-        Some("not_found"),
-        "one of two"
-    );
+    assert_eq!(object["entries"], json!([{ "key": "a\tb", "version": 3, "created": 2 }]));
+    assert_eq!(shown("get a b", page(vec![entry(None)])).2, Some("not_found"), "one of two");
 
     let ttl = |ttl_ms| shown("ttl 'a\tb'", page(vec![entry(ttl_ms)]));
-    assert_eq!(
-        (ttl(Some(40)).0.as_str(), ttl(None).0.as_str()),
-        ("ttl_ms 40", "ttl_ms none")
-    );
+    assert_eq!((ttl(Some(40)).0.as_str(), ttl(None).0.as_str()), ("ttl_ms 40", "ttl_ms none"));
     let expected = json!({ "outcome": "done", "answer": "found", "ttl_ms": null, "slot": 9, "revision": 5 });
     assert_eq!(ttl(None).1, expected);
     let absent = shown("ttl a", page(vec![entry(None)])).2;

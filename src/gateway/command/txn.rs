@@ -96,9 +96,7 @@ impl TxnLines {
                     self.otherwise = Some(Vec::new());
                     Ok(())
                 }
-                (None, _) => Err(ParseError::usage(
-                    "`else` must be on its own, with its commands after it",
-                )),
+                (None, _) => Err(ParseError::usage("`else` must be on its own, with its commands after it")),
                 (Some(_), _) => Err(ParseError::usage("a transaction has one `else`")),
             };
         }
@@ -106,9 +104,7 @@ impl TxnLines {
             ParseError::UnknownCommand { .. } => {
                 let actions: Vec<_> = Verb::all().filter(|verb| verb.is_action()).map(Verb::name).collect();
                 let actions = actions.join(", ");
-                ParseError::usage(format!(
-                    "{error}; a transaction has conditions (if), {actions}, and else"
-                ))
+                ParseError::usage(format!("{error}; a transaction has conditions (if), {actions}, and else"))
             }
             error => error,
         })?;
@@ -145,10 +141,7 @@ impl TxnLines {
 
     /// Checks the arguments of the clause that was added last.
     fn check_last(&self) -> Result<(), ParseError> {
-        match (
-            self.otherwise.as_ref().unwrap_or(&self.then).last(),
-            self.conditions.last(),
-        ) {
+        match (self.otherwise.as_ref().unwrap_or(&self.then).last(), self.conditions.last()) {
             (Some(command), _) => actions_of(command.clone()).map(drop),
             (None, Some(condition)) => condition.clone().into_condition().map(drop),
             (None, None) => Ok(()),
@@ -204,9 +197,7 @@ impl If {
 fn check_count(what: &str, count: usize) -> Result<(), ParseError> {
     match count <= ACTIONS_MAX {
         true => Ok(()),
-        false => Err(ParseError::TooLarge {
-            message: format!("{count} {what}, at most {ACTIONS_MAX}"),
-        }),
+        false => Err(ParseError::TooLarge { message: format!("{count} {what}, at most {ACTIONS_MAX}") }),
     }
 }
 
@@ -242,21 +233,13 @@ fn check_form(command: &DataCommand) -> Result<(), ParseError> {
 pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseError> {
     command.each_word(&mut |part, word| part.check(word))?;
     Ok(match command {
-        DataCommand::Put {
-            key, value, ttl, lease, ..
-        } => vec![put_action(key, value, ttl, lease)?],
-        DataCommand::Lease {
-            command: LeaseCommand::Grant { ttl, id: Some(id), .. },
-        } => vec![Action::grant(id, lease_ttl(&ttl)?)],
-        DataCommand::Lease {
-            command: LeaseCommand::KeepAlive { id, .. },
-        } => vec![Action::keep_alive(id)],
-        DataCommand::Lease {
-            command: LeaseCommand::Revoke { id },
-        } => vec![Action::revoke(id)],
-        DataCommand::Lease {
-            command: LeaseCommand::Attach { id, key },
-        } => vec![Action::attach(key, id)],
+        DataCommand::Put { key, value, ttl, lease, .. } => vec![put_action(key, value, ttl, lease)?],
+        DataCommand::Lease { command: LeaseCommand::Grant { ttl, id: Some(id), .. } } => {
+            vec![Action::grant(id, lease_ttl(&ttl)?)]
+        }
+        DataCommand::Lease { command: LeaseCommand::KeepAlive { id, .. } } => vec![Action::keep_alive(id)],
+        DataCommand::Lease { command: LeaseCommand::Revoke { id } } => vec![Action::revoke(id)],
+        DataCommand::Lease { command: LeaseCommand::Attach { id, key } } => vec![Action::attach(key, id)],
         DataCommand::Get { key, more, .. } => {
             let keys = [key].into_iter().chain(more);
             keys.map(|key| Action::Get { key }).collect()
@@ -265,10 +248,7 @@ pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseE
             let keys = key.into_iter().chain(more);
             keys.map(|key| Action::Del { key }).collect()
         }
-        DataCommand::Incr { key, by } => vec![Action::Add {
-            key,
-            by: signed_number(&by)?,
-        }],
+        DataCommand::Incr { key, by } => vec![Action::Add { key, by: signed_number(&by)? }],
         DataCommand::Expire { key, ttl } => vec![Action::Expire {
             key,
             ttl: match ttl.as_ref() {

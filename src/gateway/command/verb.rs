@@ -32,14 +32,8 @@ const LEASE_FORMS: [(&str, &str); 6] = [
     ("lease revoke ID", "end a lease and delete its keys"),
     ("lease attach ID KEY", "make an existing key end with a lease"),
     ("lease show ID", "show a lease's TTL, remaining time and number of keys"),
-    (
-        "lease keys ID [--from KEY]",
-        "list the keys of a lease, a page at a time",
-    ),
-    (
-        "lease list [PREFIX] [--from ID] [--limit N]",
-        "list leases, a page at a time",
-    ),
+    ("lease keys ID [--from KEY]", "list the keys of a lease, a page at a time"),
+    ("lease list [PREFIX] [--from ID] [--limit N]", "list leases, a page at a time"),
 ];
 
 static NAMES: LazyLock<Vec<PossibleValue>> =
@@ -98,14 +92,10 @@ impl Verb {
     /// The command's syntax and description, as `help` lists them on the debug port.
     pub fn help(self) -> (&'static str, &'static str) {
         match self {
-            Verb::Put => (
-                "put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID]",
-                "set a key, through consensus",
-            ),
-            Verb::Get => (
-                "get KEY… [--stale [--at-least SLOT]]",
-                "read keys: linearizable, or from this node's state",
-            ),
+            Verb::Put => {
+                ("put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID]", "set a key, through consensus")
+            }
+            Verb::Get => ("get KEY… [--stale [--at-least SLOT]]", "read keys: linearizable, or from this node's state"),
             Verb::List => (
                 "list [PREFIX] [--from KEY] [--to KEY] [--values] [--limit N] [--reverse] [--count]",
                 "list keys in order, a page at a time; next: where the next page begins",
@@ -118,10 +108,7 @@ impl Verb {
             Verb::Incr => ("incr KEY [N]", "add to an integer"),
             Verb::Expire => ("expire KEY TIME", "set a key's TTL; never: remove the TTL"),
             Verb::Ttl => ("ttl KEY", "show a key's remaining TTL"),
-            Verb::Lease => (
-                "lease grant TTL [--prefix PREFIX]",
-                "create a lease: one TTL for many keys",
-            ),
+            Verb::Lease => ("lease grant TTL [--prefix PREFIX]", "create a lease: one TTL for many keys"),
             Verb::Watch => (
                 "watch (KEY|--prefix PREFIX) [--from REV]",
                 "stream changes as this node applies them, until another line arrives",

@@ -65,12 +65,7 @@ fn ends_command(word: &[u8]) -> bool {
 
 /// A line of the debug port or of a script with one [`DataCommand`].
 #[derive(Debug, Parser)]
-#[command(
-    name = "line",
-    no_binary_name = true,
-    disable_help_flag = true,
-    disable_help_subcommand = true
-)]
+#[command(name = "line", no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
 #[command(disable_version_flag = true)]
 struct Line {
     #[command(subcommand)]
@@ -85,9 +80,7 @@ impl DataCommand {
     pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
         let verb = words.first().ok_or(ParseError::Empty)?;
         if Verb::parse(verb.as_bytes()).is_none() {
-            return Err(ParseError::UnknownCommand {
-                verb: verb.to_string_lossy().into_owned(),
-            });
+            return Err(ParseError::UnknownCommand { verb: verb.to_string_lossy().into_owned() });
         }
         let command = Line::try_parse_from(words)?.command;
         command.check_flags(words)?;
@@ -124,9 +117,7 @@ impl DataCommand {
 
 /// Whether a word begins with `--`, or with a dash and a letter. Word processors turn `--` into a long dash.
 fn looks_like_flag(word: &[u8]) -> bool {
-    let rest = ["-", "–", "—"]
-        .iter()
-        .find_map(|dash| word.strip_prefix(dash.as_bytes()));
+    let rest = ["-", "–", "—"].iter().find_map(|dash| word.strip_prefix(dash.as_bytes()));
     matches!(rest, Some([b'-', _, ..] | [b'a'..=b'z' | b'A'..=b'Z', ..]))
 }
 
@@ -183,16 +174,9 @@ mod tests {
         ] {
             assert!(check(line).unwrap_err().to_string().contains("one command"), "{line}");
         }
-        for line in [
-            "del a;",
-            "del a;b c",
-            "del 'a;' get b",
-            "del a\\; b",
-            "del a;'b c' d",
-            "del a \\| b",
-            "put a; b",
-            "del >",
-        ] {
+        for line in
+            ["del a;", "del a;b c", "del 'a;' get b", "del a\\; b", "del a;'b c' d", "del a \\| b", "put a; b", "del >"]
+        {
             assert_eq!(check(line), Ok(()), "{line}");
         }
     }
@@ -211,14 +195,7 @@ mod tests {
             let error = parse(line).expect_err(line).to_string();
             assert!(error.contains(cause), "{line}: {error}");
         }
-        for line in [
-            "del --odd",
-            "get --odd --stale",
-            "del -- --odd k",
-            "del k -- --odd",
-            "del -1 k",
-            "get - k",
-        ] {
+        for line in ["del --odd", "get --odd --stale", "del -- --odd k", "del k -- --odd", "del -1 k", "get - k"] {
             assert!(parse(line).is_ok(), "{line}");
         }
     }

@@ -147,38 +147,21 @@ impl LoggedEvent {
             Event::Received(peer, summary) => What::Received(report_frame(summary, *peer)),
             Event::Sent(peer, summary) => What::Sent(report_frame(summary, *peer)),
             Event::Dropped(peer, summary, why) => What::Dropped(report_frame(summary, *peer), Cow::Borrowed(why)),
-            Event::Request {
-                connection,
-                request,
-                name,
-            } => What::Request {
-                connection: *connection,
-                request: *request,
-                op: Cow::Borrowed(name),
-            },
-            Event::Reply {
-                connection,
-                request,
-                outcome,
-            } => What::Reply {
-                connection: *connection,
-                request: *request,
-                outcome: Cow::Borrowed(outcome),
-            },
-            Event::Synced { records, up_to, took } => What::Synced {
-                records: *records as u64,
-                up_to: *up_to,
-                took_us: micros(*took),
-            },
+            Event::Request { connection, request, name } => {
+                What::Request { connection: *connection, request: *request, op: Cow::Borrowed(name) }
+            }
+            Event::Reply { connection, request, outcome } => {
+                What::Reply { connection: *connection, request: *request, outcome: Cow::Borrowed(outcome) }
+            }
+            Event::Synced { records, up_to, took } => {
+                What::Synced { records: *records as u64, up_to: *up_to, took_us: micros(*took) }
+            }
             Event::LinkUp(peer) => What::LinkUp(*peer),
             Event::LinkDown(peer) => What::LinkDown(*peer),
             Event::PeerDied(peer) => What::Died(*peer),
             Event::Note(note) => What::Note(note.to_string()),
         };
-        event::Event {
-            at_us: at_us(self.at),
-            what,
-        }
+        event::Event { at_us: at_us(self.at), what }
     }
 }
 
@@ -189,16 +172,12 @@ impl fmt::Display for LoggedEvent {
             Event::Received(peer, summary) => write!(f, "<- {peer} {summary}"),
             Event::Sent(peer, summary) => write!(f, "-> {peer} {summary}"),
             Event::Dropped(peer, summary, why) => write!(f, "-x {peer} {summary} dropped: {why}"),
-            Event::Request {
-                connection,
-                request,
-                name,
-            } => write!(f, "<- client {connection} {name} request={request}"),
-            Event::Reply {
-                connection,
-                request,
-                outcome,
-            } => write!(f, "-> client {connection} {outcome} request={request}"),
+            Event::Request { connection, request, name } => {
+                write!(f, "<- client {connection} {name} request={request}")
+            }
+            Event::Reply { connection, request, outcome } => {
+                write!(f, "-> client {connection} {outcome} request={request}")
+            }
             Event::Synced { records, up_to, took } => {
                 write!(f, "synced records={records} up_to={up_to} took={}us", took.as_micros())
             }

@@ -68,9 +68,7 @@ mod tests {
     fn a_flood_of_one_kind_is_counted_and_hides_no_other_kind() {
         let mut log_limiter = LogLimiter::default();
         let now = Time::from_millis(10_000);
-        let shown = (0..100)
-            .filter(|_| log_limiter.allow("bad_magic", now).is_some())
-            .count();
+        let shown = (0..100).filter(|_| log_limiter.allow("bad_magic", now).is_some()).count();
         assert_eq!(shown, REFUSAL_LINES_PER_SECOND as usize);
         assert_eq!(log_limiter.allow("bad_length", now), Some(0));
         assert_eq!(log_limiter.allow("bad_magic", Time::from_millis(11_000)), Some(95));

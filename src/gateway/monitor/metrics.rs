@@ -354,11 +354,7 @@ impl Metrics {
                     .map(|(name, value)| (format!("{group}_{}", name.to_ascii_lowercase()), value)),
             );
         }
-        list.extend(
-            self.errors
-                .iter()
-                .map(|(code, value)| (format!("errors_{code}"), *value)),
-        );
+        list.extend(self.errors.iter().map(|(code, value)| (format!("errors_{code}"), *value)));
         list
     }
 }
@@ -388,10 +384,7 @@ mod tests {
         metrics.error(ErrorCode::BadChecksum);
         metrics.synced(3, Duration::from_micros(40));
         metrics.synced(1, Duration::from_micros(10));
-        metrics.reply(&Reply {
-            outcome: Outcome::Unknown { code: Code::LeaderLost },
-            leader: None,
-        });
+        metrics.reply(&Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None });
         let list = metrics.list(&Gauges::default());
         let value = |name: &str| list.iter().find(|(n, _)| n == name).map(|(_, value)| *value);
         assert_eq!(value("frames_in_heartbeat"), Some(2));

@@ -57,21 +57,14 @@ impl Monitor {
 
     pub(crate) fn request(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         self.event_log.recorder.request(at, id, op);
-        *self.event_log.next_event(at) = Event::Request {
-            connection: id.connection,
-            request: id.request,
-            name: op.name(),
-        };
+        *self.event_log.next_event(at) =
+            Event::Request { connection: id.connection, request: id.request, name: op.name() };
     }
 
     pub(crate) fn reply(&mut self, at: Time, id: RequestId, reply: &Reply) {
         self.metrics.reply(reply);
         let outcome = outcome_name(reply);
         self.event_log.recorder.reply(at, id, reply, outcome);
-        *self.event_log.next_event(at) = Event::Reply {
-            connection: id.connection,
-            request: id.request,
-            outcome,
-        };
+        *self.event_log.next_event(at) = Event::Reply { connection: id.connection, request: id.request, outcome };
     }
 }

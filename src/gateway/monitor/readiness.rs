@@ -37,21 +37,10 @@ impl Readiness {
         Readiness {
             alive: Part {
                 holds: !is_ending,
-                reason: if is_ending {
-                    "it is shutting down"
-                } else {
-                    "its event loop runs"
-                }
-                .into(),
+                reason: if is_ending { "it is shutting down" } else { "its event loop runs" }.into(),
             },
-            has_quorum: Part {
-                holds: status.has_quorum,
-                reason: quorum_reason(status, quorum),
-            },
-            can_write: Part {
-                holds: obstacle.is_none(),
-                reason: write_reason(status, obstacle),
-            },
+            has_quorum: Part { holds: status.has_quorum, reason: quorum_reason(status, quorum) },
+            can_write: Part { holds: obstacle.is_none(), reason: write_reason(status, obstacle) },
             has_joined: Part {
                 holds: join_obstacle.is_none(),
                 reason: join_obstacle.unwrap_or_else(|| "it is a member, and has caught up".into()),
@@ -73,12 +62,7 @@ impl Readiness {
     fn obstacle(&self) -> Option<&Part> {
         let is_cluster_full = self.can_write.reason.starts_with(Code::NoSpace.name());
         let can_write = (!is_cluster_full).then_some(&self.can_write);
-        let parts = [
-            Some(&self.alive),
-            Some(&self.has_quorum),
-            can_write,
-            Some(&self.has_joined),
-        ];
+        let parts = [Some(&self.alive), Some(&self.has_quorum), can_write, Some(&self.has_joined)];
         parts.into_iter().flatten().find(|part| !part.holds)
     }
 }

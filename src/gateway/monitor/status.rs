@@ -234,17 +234,12 @@ pub(crate) fn damage(findings: &[DamageFinding]) -> Vec<Value> {
 
 fn followers(status: &Status) -> Vec<Value> {
     let rows = status.followers.iter();
-    rows.map(|(node, chosen, heard)| json!({ "id": node.0, "chosen": chosen.0, "heard_ms": millis(*heard) }))
-        .collect()
+    rows.map(|(node, chosen, heard)| json!({ "id": node.0, "chosen": chosen.0, "heard_ms": millis(*heard) })).collect()
 }
 
 /// A ballot as `round.node`, or `config:round.node` after a change of members; null for none.
 pub(crate) fn ballot(ballot: Ballot) -> Value {
-    if ballot == Ballot::ZERO {
-        Value::Null
-    } else {
-        Value::String(ballot.to_string())
-    }
+    if ballot == Ballot::ZERO { Value::Null } else { Value::String(ballot.to_string()) }
 }
 
 /// Whole milliseconds.

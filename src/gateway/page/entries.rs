@@ -68,16 +68,11 @@ fn describe(op: &Op<&[u8]>, shows_values: bool) -> String {
         Op::Del { key, .. } => other("del", key),
         Op::Txn(txn) => match (&txn.conditions[..], &txn.then[..]) {
             ([], [Action::Put { key, value, .. }]) => put(key, value),
-            _ => txn
-                .actions()
-                .next()
-                .map_or("txn".into(), |action| other("txn", action.key())),
+            _ => txn.actions().next().map_or("txn".into(), |action| other("txn", action.key())),
         },
         Op::Effects(effects) => match effects.iter().next() {
             Some(Effect::Put { key, value, .. }) => put(key, value),
-            first => first
-                .and_then(|effect| effect.changed_key())
-                .map_or("redis".into(), |key| other("redis", key)),
+            first => first.and_then(|effect| effect.changed_key()).map_or("redis".into(), |key| other("redis", key)),
         },
         _ => op.name().into(),
     }
@@ -99,12 +94,7 @@ mod tests {
     use super::*;
 
     fn put<'a>(key: &'a [u8], value: &'a [u8]) -> Op<&'a [u8]> {
-        Op::Put {
-            key,
-            value,
-            if_absent: false,
-            want_previous: false,
-        }
+        Op::Put { key, value, if_absent: false, want_previous: false }
     }
 
     #[test]
@@ -113,9 +103,6 @@ mod tests {
         assert_eq!(describe(&put(b"color", b"blue"), false), "put color");
         assert_eq!(describe(&put(b"\xff", b"a\nb"), true), r#""\xff"="a\x0ab""#);
         let long = format!("a{}", "é".repeat(100));
-        assert_eq!(
-            describe(&put(b"k", long.as_bytes()), true),
-            format!("k=a{}…", "é".repeat(23))
-        );
+        assert_eq!(describe(&put(b"k", long.as_bytes()), true), format!("k=a{}…", "é".repeat(23)));
     }
 }

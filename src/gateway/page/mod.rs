@@ -113,14 +113,7 @@ pub fn check(document: &Document) {
         assert_eq!(document.html.matches(end).count(), 1, "{end} would end the element");
     }
     let resources = ["src=", "@import", "url(", "<iframe", "import("];
-    let parsers = [
-        "innerHTML",
-        "outerHTML",
-        "insertAdjacentHTML",
-        "document.write",
-        "DOMParser",
-        "eval(",
-    ];
+    let parsers = ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "DOMParser", "eval("];
     for forbidden in resources.into_iter().chain(parsers) {
         assert!(!document.html.contains(forbidden), "page-shows-text: {forbidden}");
     }

@@ -87,12 +87,7 @@ impl Session for BinarySession {
             // A snapshot has all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
-                    if let Transfer::Ask {
-                        slot,
-                        offset: OFFSET_OF_RECEIPT,
-                        ..
-                    } = transfer
-                    {
+                    if let Transfer::Ask { slot, offset: OFFSET_OF_RECEIPT, .. } = transfer {
                         audit::backup_stored(context, slot);
                     }
                     self.has_transfer = true;
@@ -103,10 +98,7 @@ impl Session for BinarySession {
             },
             Frame::Error { code, detail } => {
                 // Text from outside is quoted in the log.
-                let line = format!(
-                    "{} refuses this node's connection: {code}: {detail:?}",
-                    context.client.address()
-                );
+                let line = format!("{} refuses this node's connection: {code}: {detail:?}", context.client.address());
                 context.shared.monitor.warn("refused_by", context.now, &line);
                 context.close();
             }
@@ -145,10 +137,7 @@ impl Session for BinarySession {
             return context.admit(request, settle, cost);
         }
         if self.is_version_1
-            && let Outcome::NotDone {
-                code: code @ (Code::Forbidden | Code::WrongType),
-                ..
-            } = &mut reply.outcome
+            && let Outcome::NotDone { code: code @ (Code::Forbidden | Code::WrongType), .. } = &mut reply.outcome
         {
             *code = Code::BadRequest;
         }
@@ -162,9 +151,7 @@ impl Session for BinarySession {
     fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         match reply.outcome {
             // A refusal counts towards the limits of the client, which may send any number of such watches.
-            Outcome::NotDone {
-                code: Code::Forbidden, ..
-            } => self.on_reply(context, request, reply),
+            Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),
             _ => send(context, request, &Frame::Reply(reply)),
         }
     }
@@ -179,10 +166,7 @@ impl Session for BinarySession {
     }
 
     fn limits(&self) -> Limits {
-        Limits {
-            typed_bytes: 0,
-            ..Limits::TEXT
-        }
+        Limits { typed_bytes: 0, ..Limits::TEXT }
     }
 
     fn held_bytes(&self) -> usize {
@@ -212,11 +196,7 @@ impl BinarySession {
         if context.client.in_flight.contains(id) {
             return id_in_flight(id);
         }
-        let outcome = Outcome::NotDone {
-            code: Code::BadRequest,
-            retry_after_ms: 0,
-            detail,
-        };
+        let outcome = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail };
         self.on_reply(context, id, Reply { outcome, leader: None });
         Step::Taken
     }
@@ -251,10 +231,7 @@ impl BinarySession {
             }
             AnswerSize::Value(key) => ANSWER_HEAD_BYTES + node.machine.state().value_bytes(key),
         };
-        let cost = Cost {
-            waited: context.client.waited(context.now),
-            ..Cost::reserving(bytes)
-        };
+        let cost = Cost { waited: context.client.waited(context.now), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken
@@ -267,14 +244,10 @@ fn id_in_flight(id: u64) -> Step {
 
 /// The input holds no complete frame.
 fn await_rest(context: &mut Context<'_>) -> Step {
-    let Context {
-        client, shared, now, ..
-    } = context;
+    let Context { client, shared, now, .. } = context;
     if client.has_input_ended && !client.buffers.input.is_empty() {
         let detail = "the connection ended within a frame";
-        shared
-            .monitor
-            .connection_error(&client.address(), ErrorCode::BadBody, detail, *now);
+        shared.monitor.connection_error(&client.address(), ErrorCode::BadBody, detail, *now);
         client.buffers.discard_input();
     }
     let missing = frame::bytes_missing(&client.buffers.input);
@@ -323,10 +296,7 @@ mod tests {
             bench.send(id, format!("{line}\n").as_bytes());
             bench.pass(Duration::ZERO);
             let text = bench.text(id);
-            assert!(
-                text.lines().last().is_some_and(|last| last.starts_with(end)),
-                "{line}: {text}"
-            );
+            assert!(text.lines().last().is_some_and(|last| last.starts_with(end)), "{line}: {text}");
         }
         let clients = [Port::Binary, Port::Debug].map(|port| bench.gateway.clients(port));
         assert_eq!(clients, [10, 0]);

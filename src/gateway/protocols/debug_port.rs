@@ -22,11 +22,7 @@ pub(super) struct FirstLine(LineReader);
 
 impl Session for FirstLine {
     fn on_input(&mut self, context: &mut Context<'_>, _: &Node<'_>) -> Step {
-        let Client {
-            buffers,
-            has_input_ended,
-            ..
-        } = &mut *context.client;
+        let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let input = &mut buffers.input;
         let foreign = match self.0.find_end(input) {
             Some(end) if input[..end].trim_ascii().is_empty() => {
@@ -45,11 +41,7 @@ impl Session for FirstLine {
         };
         let is_api = api::is_for_api(input);
         // Anyone on this machine may use the port, as long as no other machine can reach it.
-        let is_allowed = if context.shared.is_debug_remote {
-            context.check_channel()
-        } else {
-            Ok(())
-        };
+        let is_allowed = if context.shared.is_debug_remote { context.check_channel() } else { Ok(()) };
         match (foreign, is_allowed) {
             (None, Ok(())) => return Step::Become(Port::Debug, Box::<DebugSession>::default()),
             (None, Err(why)) => return Step::Refuse(ErrorCode::NotAllowed, why),
@@ -62,13 +54,7 @@ impl Session for FirstLine {
             }
             (Some(Foreign::Http { .. }), Err(why)) => context.finish(Response::bad_request(&why).encode(false)),
             (Some(foreign), _) => {
-                let bytes = wrong_port(
-                    context.shared,
-                    Port::Debug,
-                    &context.client.address(),
-                    foreign,
-                    context.now,
-                );
+                let bytes = wrong_port(context.shared, Port::Debug, &context.client.address(), foreign, context.now);
                 context.finish(bytes);
             }
         }

@@ -40,15 +40,11 @@ pub(crate) enum Room {
 pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
     let (is_free, refusal): (bool, &[u8]) = match port {
         Port::Binary => (false, b""), // the handshake decides
-        Port::Debug => (
-            shared.connections(port).len() < DEBUG_CONNECTIONS_MAX,
-            b"ERR too_many_connections\n",
-        ),
+        Port::Debug => (shared.connections(port).len() < DEBUG_CONNECTIONS_MAX, b"ERR too_many_connections\n"),
         Port::Http | Port::Api => (true, b""), // `evicted` and `api::open` decide
-        Port::Redis | Port::Sentinel => (
-            shared.redis_connections() < shared.config.max_connections,
-            b"-ERR max number of clients reached\r\n",
-        ),
+        Port::Redis | Port::Sentinel => {
+            (shared.redis_connections() < shared.config.max_connections, b"-ERR max number of clients reached\r\n")
+        }
     };
     match is_free && has_descriptors {
         true => Room::Free,
@@ -95,10 +91,7 @@ pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> V
 
 /// The sessions that have news: from [`open_ports`], or from what the machine has applied.
 pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
-    let mut sessions = shared
-        .redis
-        .shared
-        .advance(node.machine.state(), || node.machine.scratch(now));
+    let mut sessions = shared.redis.shared.advance(node.machine.state(), || node.machine.scratch(now));
     if !sessions.is_empty() {
         redis::observe(shared, node, now);
     }

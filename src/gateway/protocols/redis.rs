@@ -53,9 +53,7 @@ impl RedisSession {
                 crate::audit::deletion(context, &op);
             }
             self.cluster.set_cluster(context.shared.redis.cluster);
-            let next = self
-                .cluster
-                .begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
+            let next = self.cluster.begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
     }
@@ -86,12 +84,7 @@ impl RedisSession {
     }
 
     fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
-        let members = node
-            .machine
-            .node_list(context.now)
-            .nodes
-            .into_iter()
-            .map(|member| member.node);
+        let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
         let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
         let line = question.line();
         let timeout = context.shared.redis.shared.timeout() / REDIS_QUESTION_TIMEOUT_DIVISOR;
@@ -104,14 +97,7 @@ impl RedisSession {
 /// Most replies are far smaller than their bound, so the memory must be free but is not reserved.
 fn admit(context: &mut Context<'_>, id: u64, request: Request) {
     let reply_bytes = answer_size(&request.op).bytes_max();
-    context.admit(
-        id,
-        request,
-        Cost {
-            reply_bytes,
-            ..Cost::SMALL
-        },
-    );
+    context.admit(id, request, Cost { reply_bytes, ..Cost::SMALL });
 }
 
 impl Session for RedisSession {
@@ -159,17 +145,13 @@ impl Session for RedisSession {
     fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
         let answers: Vec<Bytes> = answers.into_values().flatten().collect();
         self.wake(context, |session, context| {
-            run(context, |_, _, inner| {
-                session.commands.on_answers(Some(&answers), inner)
-            });
+            run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
             None
         });
     }
 
     fn on_notice(&mut self, context: &mut Context<'_>) {
-        self.wake(context, |session, context| {
-            run(context, |_, _, inner| session.commands.on_notice(inner))
-        });
+        self.wake(context, |session, context| run(context, |_, _, inner| session.commands.on_notice(inner)));
     }
 
     fn on_idle(&mut self) -> bool {
@@ -276,9 +258,7 @@ fn refusal(detail: &str) -> Bytes {
 /// Returns whether there are commands to run, and the client may run any.
 fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'_>) -> bool {
     if let Err(why) = context.check_channel() {
-        context.finish(format!(
-            "-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"
-        ));
+        context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
     }
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
@@ -303,13 +283,7 @@ fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
 /// Runs one step of the Redis protocol, and passes on its replies and denials.
 fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut session::Context<'_>) -> T) -> T {
     let unix_us = context.unix_us();
-    let Context {
-        now,
-        client,
-        shared,
-        others,
-        ..
-    } = context;
+    let Context { now, client, shared, others, .. } = context;
     let port = &mut shared.redis;
     let mut out = std::mem::take(&mut port.out);
     let mut inner = session::Context {

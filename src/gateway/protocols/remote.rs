@@ -44,10 +44,7 @@ pub(crate) fn open_command(shared: &mut Shared, requester: Requester) -> Option<
     }
     queries.commands_begun += 1;
     queries.commands_running += 1;
-    Some(Box::new(RemoteCommand {
-        interpreter: Interpreter::default(),
-        requester: Some(requester),
-    }))
+    Some(Box::new(RemoteCommand { interpreter: Interpreter::default(), requester: Some(requester) }))
 }
 
 fn answer(shared: &mut Shared, requester: Requester, text: Bytes) {

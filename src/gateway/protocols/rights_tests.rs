@@ -40,19 +40,11 @@ fn next_action(last: Option<&Action>) -> Option<Action> {
         Some(Action::Expire { .. }) => Action::Add { key, by: 1 },
         Some(Action::Add { .. }) => Action::AddDecimal { key, by: VALUE },
         Some(Action::AddDecimal { .. }) => Action::Append { key, suffix: VALUE },
-        Some(Action::Append { .. }) => Action::SetRange {
-            key,
-            offset: 0,
-            part: VALUE,
-        },
+        Some(Action::Append { .. }) => Action::SetRange { key, offset: 0, part: VALUE },
         Some(Action::SetRange { .. }) => Action::Grant { lease, ttl_ms: 1 },
         Some(Action::Grant { .. }) => Action::KeepAlive { lease },
         Some(Action::KeepAlive { .. }) => Action::Revoke { lease },
-        Some(Action::Revoke { .. }) => Action::PutWithLease {
-            key,
-            value: VALUE,
-            lease,
-        },
+        Some(Action::Revoke { .. }) => Action::PutWithLease { key, value: VALUE, lease },
         Some(Action::PutWithLease { .. }) => Action::Attach { key, lease },
         Some(Action::Attach { .. }) => return None,
     })
@@ -63,19 +55,9 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
     Some(match last {
         None => Op::Open,
         Some(Op::Open) => Op::Close,
-        Some(Op::Close) => Op::Put {
-            key,
-            value,
-            if_absent: false,
-            want_previous,
-        },
+        Some(Op::Close) => Op::Put { key, value, if_absent: false, want_previous },
         Some(Op::Put { .. }) => Op::Del { key, want_previous },
-        Some(Op::Del { .. }) => Op::Cas {
-            key,
-            expect: Expect::Version(1),
-            value,
-            want_previous,
-        },
+        Some(Op::Del { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
         Some(Op::Cas { .. }) => Op::Settle,
         Some(Op::Settle) => Op::Txn(Box::default()),
         Some(Op::Txn(_)) => Op::Load(Box::new(synod_proto::kv::Load {
@@ -93,19 +75,10 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
 
 /// Transactions with one key each, in every place where a transaction can name one.
 fn transactions() -> Vec<Txn> {
-    let condition = Condition {
-        key: KEY,
-        test: Test::Absent,
-    };
-    let conditional = Txn {
-        conditions: vec![condition],
-        ..Txn::default()
-    };
+    let condition = Condition { key: KEY, test: Test::Absent };
+    let conditional = Txn { conditions: vec![condition], ..Txn::default() };
     let then = all(next_action).into_iter().map(Txn::of);
-    let otherwise = all(next_action).into_iter().map(|action| Txn {
-        otherwise: vec![action],
-        ..Txn::default()
-    });
+    let otherwise = all(next_action).into_iter().map(|action| Txn { otherwise: vec![action], ..Txn::default() });
     [conditional].into_iter().chain(then).chain(otherwise).collect()
 }
 
@@ -126,44 +99,25 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
     let (key, at_least, valid_until) = (KEY, Slot(1), LogTime(1));
     Some(match last {
         None => RequestOp::Write(Op::Open),
-        Some(RequestOp::Write(_)) => RequestOp::WriteOnce {
-            valid_until,
-            op: Op::Settle,
-        },
+        Some(RequestOp::Write(_)) => RequestOp::WriteOnce { valid_until, op: Op::Settle },
         Some(RequestOp::WriteOnce { .. }) => RequestOp::Get { key },
         Some(RequestOp::Get { .. }) => RequestOp::GetStale { key, at_least },
         Some(RequestOp::GetStale { .. }) => RequestOp::Query(Query::Keys(vec![key])),
-        Some(RequestOp::Query(_)) => RequestOp::QueryStale {
-            query: Query::Keys(vec![key]),
-            at_least,
-        },
-        Some(RequestOp::QueryStale { .. }) => RequestOp::Watch {
-            range: Range::of_key(key),
-            after: 1,
-        },
+        Some(RequestOp::Query(_)) => RequestOp::QueryStale { query: Query::Keys(vec![key]), at_least },
+        Some(RequestOp::QueryStale { .. }) => RequestOp::Watch { range: Range::of_key(key), after: 1 },
         Some(RequestOp::Watch { .. }) => RequestOp::Unwatch { request_id: 1 },
-        Some(RequestOp::Unwatch { .. }) => RequestOp::Elements {
-            key,
-            version: 0,
-            rank: 0,
-        },
+        Some(RequestOp::Unwatch { .. }) => RequestOp::Elements { key, version: 0, rank: 0 },
         Some(RequestOp::Elements { .. }) => RequestOp::Status,
         Some(RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. }) => unreachable!("only nodes send it"),
         Some(RequestOp::Status) => RequestOp::Nodes,
         Some(RequestOp::Nodes) => RequestOp::FinishUpgrade,
         Some(RequestOp::FinishUpgrade) => members(MembersOp::List),
         Some(RequestOp::Members(request)) => match request.op {
-            MembersOp::List => members(MembersOp::Change {
-                add: Vec::new(),
-                remove: vec![NodeId(1)],
-            }),
+            MembersOp::List => members(MembersOp::Change { add: Vec::new(), remove: vec![NodeId(1)] }),
             MembersOp::Change { .. } => members(MembersOp::Cancel),
             MembersOp::Cancel => members(MembersOp::Prefer(Vec::new())),
             MembersOp::Prefer(_) => members(MembersOp::Leader(NodeId(1))),
-            MembersOp::Leader(_) => RequestOp::Init(Box::new(InitRequest {
-                is_trial: true,
-                founders: Vec::new(),
-            })),
+            MembersOp::Leader(_) => RequestOp::Init(Box::new(InitRequest { is_trial: true, founders: Vec::new() })),
         },
         Some(RequestOp::Init(_)) => return None,
     })
@@ -183,17 +137,11 @@ fn requests() -> Vec<RequestOp> {
     let writes = all(next_write).into_iter();
     let writes = writes.chain(transactions().into_iter().map(|txn| Op::Txn(Box::new(txn))));
     let writes = writes.flat_map(|op| {
-        let once = RequestOp::WriteOnce {
-            valid_until: LogTime(1),
-            op: op.clone(),
-        };
+        let once = RequestOp::WriteOnce { valid_until: LogTime(1), op: op.clone() };
         [RequestOp::Write(op), once]
     });
     let queries = all(next_query).into_iter().flat_map(|query| {
-        let stale = RequestOp::QueryStale {
-            query: query.clone(),
-            at_least: Slot(1),
-        };
+        let stale = RequestOp::QueryStale { query: query.clone(), at_least: Slot(1) };
         [RequestOp::Query(query), stale]
     });
     all(next_request).into_iter().chain(writes).chain(queries).collect()
@@ -250,11 +198,9 @@ fn serve(user: u8, op: &RequestOp) {
 #[test]
 fn attaching_needs_the_right_to_write_both_the_key_and_the_lease() {
     let users = users();
-    for (key, lease, is_allowed) in [
-        ("other/k", "other/l", true),
-        ("other/k", "apple", false),
-        ("apple", "other/l", false),
-    ] {
+    for (key, lease, is_allowed) in
+        [("other/k", "other/l", true), ("other/k", "apple", false), ("apple", "other/l", false)]
+    {
         for action in [Action::attach(key, lease), Action::put_with_lease(key, "", lease)] {
             let op = RequestOp::Write(Op::Txn(Box::new(Txn::of(action))));
             let verdict = of_request(&op, &mut |needed| users.judge(&identity(1), needed));
@@ -294,17 +240,9 @@ fn every_request_needs_the_right_to_every_key_that_it_names() {
 fn a_request_for_keys_of_several_prefixes_needs_the_right_to_all_of_them() {
     let users = users();
     let (own, foreign) = (KEY, Bytes::from_static(b"other/x"));
-    let put = |key: &Bytes| Action::Put {
-        key: key.clone(),
-        value: VALUE,
-        ttl: Ttl::Never,
-    };
-    let txn = |keys: [&Bytes; 2]| {
-        RequestOp::Write(Op::Txn(Box::new(Txn {
-            then: keys.map(put).into(),
-            ..Txn::default()
-        })))
-    };
+    let put = |key: &Bytes| Action::Put { key: key.clone(), value: VALUE, ttl: Ttl::Never };
+    let txn =
+        |keys: [&Bytes; 2]| RequestOp::Write(Op::Txn(Box::new(Txn { then: keys.map(put).into(), ..Txn::default() })));
     let range = |start: &'static [u8], end: &'static [u8]| {
         RequestOp::Query(Query::Range(Range {
             start: Bytes::from_static(start),
@@ -333,9 +271,7 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         None => Command::Help,
         Some(Command::Help) => Command::Ping,
         Some(Command::Ping) => Command::Ready,
-        Some(Command::Ready) => Command::Auth {
-            secret: Secret::of_bits([0; 20]),
-        },
+        Some(Command::Ready) => Command::Auth { secret: Secret::of_bits([0; 20]) },
         Some(Command::Auth { .. }) => Command::Quit,
         Some(Command::Quit) => Command::Data(DataCommand::FinishUpgrade),
         Some(Command::Data(_)) => Command::Status,
@@ -352,14 +288,8 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         Some(Command::Scrub { .. }) => Command::Tail { count: 1 },
         Some(Command::Tail { .. }) => Command::Follow,
         Some(Command::Follow) => Command::TailAfter { seen: 0 },
-        Some(Command::TailAfter { .. }) => Command::On {
-            node: NodeId(2),
-            line: b"ping".into(),
-        },
-        Some(Command::On { .. }) => Command::Report {
-            events: 1,
-            rows: (1, 1),
-        },
+        Some(Command::TailAfter { .. }) => Command::On { node: NodeId(2), line: b"ping".into() },
+        Some(Command::On { .. }) => Command::Report { events: 1, rows: (1, 1) },
         Some(Command::Report { .. }) => Command::Trace { events: 1 },
         Some(Command::Trace { .. }) => Command::Fault(FaultCommand::Clear),
         Some(Command::Fault(_)) => return None,
@@ -385,10 +315,7 @@ fn the_debug_port_is_for_admins_except_for_a_few_commands() {
 #[test]
 fn probes_need_no_user_and_measurements_have_a_port_of_their_own() {
     for page in [Page::Index, Page::Live, Page::Ready] {
-        assert_eq!(
-            [true, false].map(|is_public| page.right(is_public)),
-            [Right::Nothing; 2]
-        );
+        assert_eq!([true, false].map(|is_public| page.right(is_public)), [Right::Nothing; 2]);
     }
     assert_eq!(Page::Metrics.right(true), Right::Nothing);
     assert_eq!(Page::Metrics.right(false), Right::Admin);

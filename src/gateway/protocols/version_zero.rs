@@ -47,13 +47,7 @@ impl VersionZero {
                 }
                 None
             }
-            (
-                Awaited::Settle(mut settle),
-                Outcome::NotDone {
-                    code: Code::NumberReused,
-                    ..
-                },
-            ) => {
+            (Awaited::Settle(mut settle), Outcome::NotDone { code: Code::NumberReused, .. }) => {
                 mark(&mut settle);
                 self.0.insert(id, Awaited::Cas);
                 Some(*settle)

@@ -17,17 +17,14 @@ pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign:
     };
     let this = format!("this is the {port} port of synod node {}; {hint}", shared.config.node.0);
     let (what, message) = match foreign {
-        Foreign::Tls => (
-            "TLS",
-            format!("ERR no_tls {this}; it speaks no TLS: start it with --tls-cert, --tls-key and --tls-ca\n"),
-        ),
+        Foreign::Tls => {
+            ("TLS", format!("ERR no_tls {this}; it speaks no TLS: start it with --tls-cert, --tls-key and --tls-ca\n"))
+        }
         Foreign::Http { is_head } => ("HTTP", Response::bad_request(&this).encode(is_head)),
         Foreign::Other if port == Port::Debug => ("something else", format!("ERR unknown_command {this}\n")),
         Foreign::Other => ("text", format!("ERR binary_port {this}\n")),
     };
     shared.monitor.metrics.text += 1;
-    shared
-        .monitor
-        .warn("text", now, &format!("{remote}: {what} on the {port} port"));
+    shared.monitor.warn("text", now, &format!("{remote}: {what} on the {port} port"));
     message.into()
 }

@@ -128,10 +128,7 @@ mod tests {
             ("news", "read=a", true, false),
             ("news.*", "read=news", true, true),
         ] {
-            let channel = Channel {
-                name: name.into(),
-                is_pattern: name.contains('*'),
-            };
+            let channel = Channel { name: name.into(), is_pattern: name.contains('*') };
             let grant: Grant = grant.parse().unwrap();
             let judge = |needed: Right<'_>| grant.permits(needed).then_some(()).ok_or(());
             let found = [false, true].map(|has_publish| channel.judge(has_publish, judge).is_ok());

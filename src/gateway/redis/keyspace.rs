@@ -104,10 +104,7 @@ pub struct Unexpected;
 
 /// Whether a command concerns all keys.
 pub fn is_paged(command: &DataCommand) -> bool {
-    matches!(
-        command.spec.name,
-        "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan"
-    )
+    matches!(command.spec.name, "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan")
 }
 
 /// Calls `judge` for the right that such a command needs.
@@ -136,23 +133,13 @@ impl Task {
         };
         let mut task = Task(match command.spec.name {
             "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors)),
-            "keys" => Kind::Keys {
-                pages: Pages::new(db, &args[0]),
-                pattern: args[0].clone(),
-                keys: Vec::new(),
-                bytes: 0,
-            },
-            "randomkey" => Kind::Random {
-                pages: Pages::new(db, b""),
-                rng: Rng::with_seed(seed),
-                seen: 0,
-                chosen: None,
-            },
-            "dbsize" => Kind::Count {
-                ranges,
-                current: None,
-                keys: 0,
-            },
+            "keys" => {
+                Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
+            }
+            "randomkey" => {
+                Kind::Random { pages: Pages::new(db, b""), rng: Rng::with_seed(seed), seen: 0, chosen: None }
+            }
+            "dbsize" => Kind::Count { ranges, current: None, keys: 0 },
             _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None })?,
         });
         task.begin_next_range();
@@ -165,20 +152,9 @@ impl Task {
             Kind::Scan(scan) => scan.next_op(),
             Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
             Kind::Keys { pages, .. } | Kind::Random { pages, .. } => pages.next_op(0),
-            Kind::Count {
-                ranges: Ranges::Unknown,
-                ..
-            }
-            | Kind::Flush {
-                ranges: Ranges::Unknown,
-                ..
-            } => {
+            Kind::Count { ranges: Ranges::Unknown, .. } | Kind::Flush { ranges: Ranges::Unknown, .. } => {
                 let content = RangeContent::Count;
-                Some(RequestOp::Query(Query::Range(Range {
-                    content,
-                    limit: 1,
-                    ..other_databases()
-                })))
+                Some(RequestOp::Query(Query::Range(Range { content, limit: 1, ..other_databases() })))
             }
             Kind::Count { current, .. } => current.as_ref()?.next_op(),
             Kind::Flush { current, .. } => current.as_ref()?.next_op(),
@@ -189,49 +165,26 @@ impl Task {
     pub fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
         match &mut self.0 {
             Kind::Scan(scan) => scan.receive(done)?,
-            Kind::Keys {
-                pages,
-                pattern,
-                keys,
-                bytes,
-            } => {
-                for key in pages
-                    .receive(page_of(done)?, 0)
-                    .into_iter()
-                    .filter(|key| glob::matches(pattern, key))
-                {
+            Kind::Keys { pages, pattern, keys, bytes } => {
+                for key in pages.receive(page_of(done)?, 0).into_iter().filter(|key| glob::matches(pattern, key)) {
                     *bytes += key.len() + size_of::<Bytes>();
                     keys.push(key);
                 }
             }
             // Each key replaces the chosen one with a probability that makes all equally likely.
-            Kind::Random {
-                pages,
-                rng,
-                seen,
-                chosen,
-            } => {
+            Kind::Random { pages, rng, seen, chosen } => {
                 for key in pages.receive(page_of(done)?, 0) {
                     *seen += 1;
-                    *chosen = if rng.u64(0..*seen) == 0 {
-                        Some(key)
-                    } else {
-                        chosen.take()
-                    };
+                    *chosen = if rng.u64(0..*seen) == 0 { Some(key) } else { chosen.take() };
                 }
             }
-            Kind::Count {
-                current: Some(count), ..
-            } => count.receive(Served::Done(done)).map_err(|_| Unexpected)?,
-            Kind::Flush {
-                current: Some(removal), ..
-            } => removal.receive(Served::Done(done)).map_err(|_| Unexpected)?,
+            Kind::Count { current: Some(count), .. } => count.receive(Served::Done(done)).map_err(|_| Unexpected)?,
+            Kind::Flush { current: Some(removal), .. } => {
+                removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
+            }
             Kind::Count { ranges, .. } | Kind::Flush { ranges, .. } => {
-                *ranges = Ranges::Known(if page_of(done)?.count == 0 {
-                    vec![Range::default()]
-                } else {
-                    first_database()
-                });
+                *ranges =
+                    Ranges::Known(if page_of(done)?.count == 0 { vec![Range::default()] } else { first_database() });
             }
         }
         self.begin_next_range();
@@ -243,21 +196,11 @@ impl Task {
             return;
         }
         match &mut self.0 {
-            Kind::Count {
-                ranges: Ranges::Known(ranges),
-                current,
-                keys,
-            } => {
-                *keys += current
-                    .take()
-                    .and_then(|count| count.into_count())
-                    .map_or(0, |(keys, _)| keys);
+            Kind::Count { ranges: Ranges::Known(ranges), current, keys } => {
+                *keys += current.take().and_then(|count| count.into_count()).map_or(0, |(keys, _)| keys);
                 *current = ranges.pop().map(|range| Box::new(Count::new(range)));
             }
-            Kind::Flush {
-                ranges: Ranges::Known(ranges),
-                current,
-            } => *current = ranges.pop().map(Removal::new),
+            Kind::Flush { ranges: Ranges::Known(ranges), current } => *current = ranges.pop().map(Removal::new),
             _ => {}
         }
     }
@@ -295,17 +238,11 @@ impl Task {
 
 impl Pages {
     fn new(db: u8, pattern: &[u8]) -> Pages {
-        Pages {
-            db,
-            range: Some(keys_like(db, pattern)),
-        }
+        Pages { db, range: Some(keys_like(db, pattern)) }
     }
 
     fn next_op(&self, limit: u32) -> Option<RequestOp> {
-        Some(RequestOp::Query(Query::Range(Range {
-            limit,
-            ..self.range.clone()?
-        })))
+        Some(RequestOp::Query(Query::Range(Range { limit, ..self.range.clone()? })))
     }
 
     /// Returns the names in a page that was read with this limit.
@@ -328,10 +265,7 @@ impl Pages {
             db if db == self.db || db == 0 => next_key(stored),
             other => end_of_prefix(database::prefix(other)),
         };
-        let range = self
-            .range
-            .take()
-            .filter(|range| !start.is_empty() && range.contains(&start));
+        let range = self.range.take().filter(|range| !start.is_empty() && range.contains(&start));
         self.range = range.map(|range| Range { start, ..range });
     }
 }
@@ -344,21 +278,12 @@ impl Scan {
             pages.range = None;
         }
         // A key outside the range is from another scan, perhaps of another user, and must have no effect.
-        let last = cursors
-            .keys
-            .get(&options.cursor)
-            .map(|name| database::stored_key(db, name));
+        let last = cursors.keys.get(&options.cursor).map(|name| database::stored_key(db, name));
         let last = last.filter(|last| pages.range.as_ref().is_some_and(|range| range.contains(last)));
         if let Some(last) = &last {
             pages.go_on_after(last);
         }
-        Scan {
-            pages,
-            is_seeking: options.cursor != 0 && last.is_none(),
-            options,
-            keys: None,
-            last: None,
-        }
+        Scan { pages, is_seeking: options.cursor != 0 && last.is_none(), options, keys: None, last: None }
     }
 
     fn limit(&self) -> u32 {
@@ -372,20 +297,8 @@ impl Scan {
         // Pages do not show types, so a program reads them.
         self.options.kind.as_ref().filter(|_| !keys.is_empty())?;
         let commands = keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
-        let units = vec![Unit {
-            db: self.pages.db,
-            body: Body::Transaction {
-                watched: Vec::new(),
-                commands,
-            },
-        }];
-        Some(RequestOp::ReadProgram(
-            Program {
-                units,
-                ..Program::default()
-            }
-            .encode(),
-        ))
+        let units = vec![Unit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
+        Some(RequestOp::ReadProgram(Program { units, ..Program::default() }.encode()))
     }
 
     fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
@@ -416,9 +329,7 @@ impl Scan {
         };
         let wanted = [b"+", &self.options.kind.take()?[..], b"\r\n"].concat();
         let mut types = types.iter();
-        self.keys
-            .as_mut()?
-            .retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
+        self.keys.as_mut()?.retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
         Some(())
     }
 }
@@ -443,10 +354,7 @@ impl Cursors {
 fn keys_like(db: u8, pattern: &[u8]) -> Range {
     let mut prefix = [database::prefix(db), &glob::prefix(pattern)].concat();
     prefix.truncate(KEY_BYTES_MAX);
-    Range {
-        content: RangeContent::Keys,
-        ..Range::of_prefix(prefix)
-    }
+    Range { content: RangeContent::Keys, ..Range::of_prefix(prefix) }
 }
 
 /// The prefixes of databases 1 to 15, in the order of their keys.
@@ -459,28 +367,15 @@ fn other_prefixes() -> Vec<&'static [u8]> {
 /// A range with all keys of databases 1 to 15, and hardly any of database 0.
 fn other_databases() -> Range {
     let prefixes = other_prefixes();
-    Range {
-        start: prefixes[0].into(),
-        end: end_of_prefix(prefixes[prefixes.len() - 1]),
-        ..Range::default()
-    }
+    Range { start: prefixes[0].into(), end: end_of_prefix(prefixes[prefixes.len() - 1]), ..Range::default() }
 }
 
 /// The ranges between the other databases.
 fn first_database() -> Vec<Range> {
     let prefixes = other_prefixes();
-    let starts = [Bytes::new()]
-        .into_iter()
-        .chain(prefixes.iter().map(|prefix| end_of_prefix(prefix)));
+    let starts = [Bytes::new()].into_iter().chain(prefixes.iter().map(|prefix| end_of_prefix(prefix)));
     let ends = prefixes.iter().map(|prefix| Bytes::from(*prefix)).chain([Bytes::new()]);
-    starts
-        .zip(ends)
-        .map(|(start, end)| Range {
-            start,
-            end,
-            ..Range::default()
-        })
-        .collect()
+    starts.zip(ends).map(|(start, end)| Range { start, end, ..Range::default() }).collect()
 }
 
 fn page_of(done: Done) -> Result<Page, Unexpected> {

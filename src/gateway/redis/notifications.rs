@@ -35,9 +35,7 @@ impl Flags {
             b'A' => Some(ALL),
             _ => Some(1 << LETTERS.iter().position(|known| *known == letter)?),
         };
-        text.iter()
-            .try_fold(0, |all, letter| Some(all | bits(*letter)?))
-            .map(Flags)
+        text.iter().try_fold(0, |all, letter| Some(all | bits(*letter)?)).map(Flags)
     }
 
     /// The letters of both.
@@ -74,31 +72,15 @@ impl fmt::Display for Flags {
             false => ("", &LETTERS[..]),
         };
         let letters = letters.iter().filter(|letter| self.has(**letter));
-        write!(
-            f,
-            "{all}{}",
-            letters.map(|letter| char::from(*letter)).collect::<String>()
-        )
+        write!(f, "{all}{}", letters.map(|letter| char::from(*letter)).collect::<String>())
     }
 }
 
 impl Event {
-    pub(super) const SET: Event = Event {
-        name: "set",
-        class: b'$',
-    };
-    pub(super) const DEL: Event = Event {
-        name: "del",
-        class: b'g',
-    };
-    pub(super) const NEW: Event = Event {
-        name: "new",
-        class: b'n',
-    };
-    pub(super) const EXPIRED: Event = Event {
-        name: "expired",
-        class: b'x',
-    };
+    pub(super) const SET: Event = Event { name: "set", class: b'$' };
+    pub(super) const DEL: Event = Event { name: "del", class: b'g' };
+    pub(super) const NEW: Event = Event { name: "new", class: b'n' };
+    pub(super) const EXPIRED: Event = Event { name: "expired", class: b'x' };
 
     /// The event that is reported until the setting is changed. Subscribers of version 0.2.0 know only `set`, `del` and
     /// `expired` for the commands that it has.

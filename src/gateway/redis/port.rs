@@ -121,10 +121,7 @@ impl RedisPort {
         } else if (was_lost || was_lagging) && self.view.is_serving {
             log::info!("accepting Redis clients again");
         }
-        Some(OpenPorts {
-            redis: self.view.is_serving,
-            sentinel: !is_lost,
-        })
+        Some(OpenPorts { redis: self.view.is_serving, sentinel: !is_lost })
     }
 
     /// The figures of INFO that cost too much for every command.

@@ -48,9 +48,7 @@ impl Question {
             Question::Subscribers(channels) => ("subscribers", &channels[..]),
             Question::Patterns => ("patterns", &[][..]),
         };
-        let line = names
-            .iter()
-            .fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
+        let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
         match line.len() <= DEBUG_LINE_BYTES_MAX {
             true => line,
             false => Question::Channels("*".into()).line(),
@@ -90,11 +88,7 @@ impl Question {
                 }
             }
         }
-        if answer.len() > DEBUG_REPLY_BYTES_MAX {
-            TOO_LONG.into()
-        } else {
-            answer.into()
-        }
+        if answer.len() > DEBUG_REPLY_BYTES_MAX { TOO_LONG.into() } else { answer.into() }
     }
 
     /// `None`: matching takes too long.
@@ -111,10 +105,7 @@ impl Question {
                 }
                 matching
             }
-            Question::Subscribers(names) => names
-                .iter()
-                .map(|name| (name.clone(), subscribers.count(name)))
-                .collect(),
+            Question::Subscribers(names) => names.iter().map(|name| (name.clone(), subscribers.count(name))).collect(),
             Question::Patterns => subscribers.counts(true).map(owned).collect(),
             Question::Script(_) | Question::FlushScripts | Question::Notify(_) => BTreeMap::new(),
         })
@@ -123,15 +114,11 @@ impl Question {
     /// The numbers of subscribers at this node and at the peers that have answered. There may be more names than were
     /// asked for.
     pub(super) fn counts(&self, subscribers: &Subscribers, answers: &[Bytes]) -> Result<BTreeMap<Bytes, usize>, Error> {
-        let own = self
-            .own_counts(subscribers)
-            .filter(|_| answers.iter().all(|answer| answer != TOO_LONG));
+        let own = self.own_counts(subscribers).filter(|_| answers.iter().all(|answer| answer != TOO_LONG));
         let mut counts = own.ok_or(Error::new(
             "ERR the channels of a node exceed the limit of 1 MiB or of 10 million comparisons: use a narrower pattern",
         ))?;
-        let lines = contents(answers)
-            .filter_map(|content| str::from_utf8(content).ok())
-            .flat_map(str::lines);
+        let lines = contents(answers).filter_map(|content| str::from_utf8(content).ok()).flat_map(str::lines);
         for (name, count) in lines.filter_map(|line| line.split_once(' ')) {
             if let (Ok(name), Ok(count)) = (BASE64.decode(name), count.parse::<u32>()) {
                 *counts.entry(name.into()).or_default() += count as usize;
@@ -164,10 +151,7 @@ mod tests {
             assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
         }
         let many = Question::Subscribers(vec!["channel".into(); 1000]);
-        assert_eq!(
-            Question::parse(many.line().as_bytes()),
-            Some(Question::Channels("*".into()))
-        );
+        assert_eq!(Question::parse(many.line().as_bytes()), Some(Question::Channels("*".into())));
         assert_eq!(Question::parse(b"status"), None);
     }
 }

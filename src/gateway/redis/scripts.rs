@@ -115,11 +115,7 @@ mod tests {
     #[test]
     fn new_scripts_are_compiled_only_for_a_share_of_the_time() {
         let (mut scripts, text) = (Scripts::default(), vec![b')'; 50_000]);
-        let mut checked = |ms| {
-            (0..1_000)
-                .filter(|_| scripts.check(&text, Time::from_millis(ms)).is_err())
-                .count()
-        };
+        let mut checked = |ms| (0..1_000).filter(|_| scripts.check(&text, Time::from_millis(ms)).is_err()).count();
         assert_eq!([1_000, 1_000, 1_040, 2_000].map(&mut checked), [2, 0, 1, 2]);
 
         static READINGS: AtomicU64 = AtomicU64::new(0);
@@ -132,10 +128,7 @@ mod tests {
 
     #[test]
     fn a_script_that_was_loaded_unchecked_is_checked_when_it_is_loaded_again() {
-        let mut scripts = Scripts {
-            checked_until: Time::from_millis(1_000),
-            ..Scripts::default()
-        };
+        let mut scripts = Scripts { checked_until: Time::from_millis(1_000), ..Scripts::default() };
         let is_loaded = |ms| scripts.load(b"hash", b")", Time::from_millis(ms)).is_ok();
         assert_eq!([0, 1_000].map(is_loaded), [true, false]);
     }

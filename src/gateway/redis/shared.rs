@@ -19,18 +19,8 @@ use synod_redis::executor::Options;
 use synod_redis::lua::Clocks;
 
 /// The error codes that are counted. The others count as `ERR`.
-pub const COUNTED_ERRORS: [&str; 10] = [
-    "ERR",
-    "LOADING",
-    "TRYAGAIN",
-    "NOTDONE",
-    "UNCERTAIN",
-    "MISCONF",
-    "NOAUTH",
-    "WRONGPASS",
-    "NOPERM",
-    "EXECABORT",
-];
+pub const COUNTED_ERRORS: [&str; 10] =
+    ["ERR", "LOADING", "TRYAGAIN", "NOTDONE", "UNCERTAIN", "MISCONF", "NOAUTH", "WRONGPASS", "NOPERM", "EXECABORT"];
 
 /// The state that belongs to no single connection.
 #[derive(Debug, Default)]
@@ -101,11 +91,8 @@ impl Shared {
     /// An executor with this node's settings. The gateway's own one gets the same.
     pub fn executor(&mut self, clocks: Option<Clocks>) -> Executor {
         self.scripts.clocks = clocks;
-        let options = Options {
-            clocks,
-            refuses_scripts: self.refuses_scripts,
-            subscribers: self.subscribers.shared_counts(),
-        };
+        let options =
+            Options { clocks, refuses_scripts: self.refuses_scripts, subscribers: self.subscribers.shared_counts() };
         self.runner.executor = Executor::new(options.clone());
         Executor::new(options)
     }

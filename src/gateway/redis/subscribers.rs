@@ -67,10 +67,7 @@ pub(super) struct Gap;
 impl Position {
     /// The end of what was applied.
     pub fn of(state: &State) -> Position {
-        Position {
-            slot: state.applied(),
-            revision: state.revision(),
-        }
+        Position { slot: state.applied(), revision: state.revision() }
     }
 }
 
@@ -123,8 +120,7 @@ impl Subscribers {
         self.shared_counts.set(&channel.name, channel.is_pattern, count);
         if count == 1 {
             self.keyspace_channels += usize::from(channel.is_keyspace());
-            self.lock_channels
-                .extend(channel.is_of_locks().then(|| channel.clone()));
+            self.lock_channels.extend(channel.is_of_locks().then(|| channel.clone()));
         }
     }
 
@@ -168,10 +164,7 @@ impl Subscribers {
         if self.keyspace_channels == 0 && self.lock_channels.is_empty() {
             self.position.revision = state.revision();
         }
-        let lists = (
-            state.notices_after(self.position.slot),
-            state.changes_after(self.position.revision),
-        );
+        let lists = (state.notices_after(self.position.slot), state.changes_after(self.position.revision));
         let (Some(notices), Some(changes)) = lists else {
             self.position = Position::of(state);
             return Err(Gap);
@@ -261,10 +254,7 @@ impl Subscribers {
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
         self.work += self.patterns.len() * (1 + channel.len() / BYTES_PER_WORK);
-        let matching = self
-            .patterns
-            .keys()
-            .filter(|pattern| synod_redis::glob::matches(pattern, channel));
+        let matching = self.patterns.keys().filter(|pattern| synod_redis::glob::matches(pattern, channel));
         let matching: Vec<Bytes> = matching.cloned().collect();
         let subscriptions = matching.into_iter().map(|name| (true, name));
         for (is_pattern, name) in std::iter::once((false, channel.clone())).chain(subscriptions) {
@@ -274,12 +264,7 @@ impl Subscribers {
 
     fn deliver(&mut self, to: &Channel, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
         let all = if to.is_pattern { &self.patterns } else { &self.channels };
-        for (connection, _) in all
-            .get(&to.name)
-            .into_iter()
-            .flatten()
-            .filter(|(_, since)| is_new(since))
-        {
+        for (connection, _) in all.get(&to.name).into_iter().flatten().filter(|(_, since)| is_new(since)) {
             self.work += 1 + message.len() / BYTES_PER_WORK;
             self.inboxes.entry(*connection).or_default().push(Delivery {
                 pattern: to.is_pattern.then(|| to.name.clone()),
@@ -293,8 +278,5 @@ impl Subscribers {
 /// `None`: a later build has written this code.
 fn event_of(code: u8) -> Option<Event> {
     let event = synod_redis::event::Event::from_code(code)?;
-    Some(Event {
-        name: event.name(),
-        class: event.class(),
-    })
+    Some(Event { name: event.name(), class: event.class() })
 }

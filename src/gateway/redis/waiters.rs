@@ -109,11 +109,7 @@ impl Waiters {
         self.trials.remove(&ticket);
         self.verdicts.remove(&connection);
         for key in &command.keys {
-            if self
-                .by_key
-                .get_mut(key)
-                .is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty())
-            {
+            if self.by_key.get_mut(key).is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty()) {
                 self.by_key.remove(key);
             }
         }
@@ -145,16 +141,10 @@ impl Waiters {
     /// verdict.
     pub(super) fn advance(&mut self, state: &State, view: &mut dyn View, executor: &mut Executor) -> Vec<u64> {
         self.note_changes(state);
-        let mut scratch = Scratch {
-            view,
-            executor,
-            replayed: BTreeSet::new(),
-            tried: BTreeSet::new(),
-        };
+        let mut scratch = Scratch { view, executor, replayed: BTreeSet::new(), tried: BTreeSet::new() };
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
-        let (last, others): (Vec<_>, Vec<_>) = due
-            .map(|(ticket, trial)| (*ticket, *trial))
-            .partition(|(_, trial)| matches!(trial, Trial::Last(_)));
+        let (last, others): (Vec<_>, Vec<_>) =
+            due.map(|(ticket, trial)| (*ticket, *trial)).partition(|(_, trial)| matches!(trial, Trial::Last(_)));
         for (ticket, trial) in last {
             self.try_waiter(ticket, Some(trial), &mut scratch);
         }
@@ -171,22 +161,12 @@ impl Waiters {
     }
 
     fn note_changes(&mut self, state: &State) {
-        let (seen, revision) = (
-            std::mem::replace(&mut self.revision, state.revision()),
-            state.revision(),
-        );
+        let (seen, revision) = (std::mem::replace(&mut self.revision, state.revision()), state.revision());
         let (by_key, changed) = (&self.by_key, &mut self.changed);
         let awaited = |key: &[u8]| by_key.get_key_value(key).map(|(key, _)| key.clone());
         self.attempts.retain(|_, attempt| {
             let has_ended = attempt.ends_at.is_some_and(|end| end <= revision);
-            changed.extend(
-                attempt
-                    .command
-                    .keys
-                    .iter()
-                    .filter(|_| has_ended)
-                    .filter_map(|key| awaited(key)),
-            );
+            changed.extend(attempt.command.keys.iter().filter(|_| has_ended).filter_map(|key| awaited(key)));
             !has_ended
         });
         // A waiter that has had no trial yet needs no earlier change.
@@ -201,11 +181,7 @@ impl Waiters {
     /// Returns `false` if the turn has no time left.
     fn try_key(&mut self, key: &Bytes, scratch: &mut Scratch<'_>) -> bool {
         let mut after = 0;
-        while let Some(ticket) = self
-            .by_key
-            .get(key)
-            .and_then(|tickets| tickets.range(after..).next().copied())
-        {
+        while let Some(ticket) = self.by_key.get(key).and_then(|tickets| tickets.range(after..).next().copied()) {
             after = ticket + 1;
             let is_due = !self.trials.contains_key(&ticket) && scratch.tried.insert(ticket);
             if is_due && !self.try_waiter(ticket, None, scratch) {

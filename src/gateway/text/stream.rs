@@ -35,13 +35,7 @@ pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read 
     let input = Cursor::new(head.split_off(mark)).chain(input);
     let input: Box<dyn Read> = match unit {
         None => Box::new(input),
-        Some(unit) => Box::new(Utf16 {
-            input,
-            unit,
-            rest: Vec::new(),
-            converted: Cursor::default(),
-            lines: 0,
-        }),
+        Some(unit) => Box::new(Utf16 { input, unit, rest: Vec::new(), converted: Cursor::default(), lines: 0 }),
     };
     Ok(BufReader::with_capacity(BUFFER_BYTES, input))
 }
@@ -80,9 +74,7 @@ impl<R: Read> Read for Utf16<R> {
                 _ => 2 * (pairs.len() - usize::from(pairs.last().is_some_and(is_high_surrogate))),
             };
             let text = utf16(&self.rest[..complete], self.unit).map_err(|fault| match fault {
-                TextFault::NotUtf16 { line } => invalid(TextFault::NotUtf16 {
-                    line: self.lines + line,
-                }),
+                TextFault::NotUtf16 { line } => invalid(TextFault::NotUtf16 { line: self.lines + line }),
                 fault => invalid(fault),
             })?;
             self.rest.drain(..complete);
@@ -118,12 +110,7 @@ pub struct Line<'a> {
 impl<R: BufRead> Lines<R> {
     /// Begins with line 1.
     pub fn new(input: R) -> Lines<R> {
-        Lines {
-            input,
-            line: Vec::new(),
-            number: 0,
-            is_after_cr: false,
-        }
+        Lines { input, line: Vec::new(), number: 0, is_after_cr: false }
     }
 
     /// The input.
@@ -165,11 +152,7 @@ impl<R: BufRead> Lines<R> {
             }
             if is_complete {
                 self.number += 1;
-                return Ok(Some(Line {
-                    number: self.number,
-                    bytes: &self.line,
-                    follows,
-                }));
+                return Ok(Some(Line { number: self.number, bytes: &self.line, follows }));
             }
         }
     }

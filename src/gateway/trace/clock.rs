@@ -58,10 +58,7 @@ impl Bounds {
     fn offset(&self, a: NodeId, b: NodeId) -> Option<(Micros, u64)> {
         let (upper, lower) = (self.0.get(&(a, b))?, -self.0.get(&(b, a))?);
         // Rounded up, so that the interval is covered.
-        Some((
-            (upper + lower).div_euclid(2),
-            (upper - lower).unsigned_abs().div_ceil(2),
-        ))
+        Some(((upper + lower).div_euclid(2), (upper - lower).unsigned_abs().div_ceil(2)))
     }
 
     /// The clocks of `nodes`, each on the way with the least error from the viewpoint. `fallback`: the offset of a node

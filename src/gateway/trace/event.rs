@@ -35,11 +35,7 @@ pub enum What {
     /// A request of a client.
     Request { connection: u64, request: u64, op: Name },
     /// The reply to it.
-    Reply {
-        connection: u64,
-        request: u64,
-        outcome: Name,
-    },
+    Reply { connection: u64, request: u64, outcome: Name },
     /// One append to the log with its sync, which has just ended.
     Synced { records: u64, up_to: u64, took_us: u64 },
     /// The connection that this node dialled to a peer is up.
@@ -109,12 +105,7 @@ impl From<Gist> for Says {
             Gist::Answer { granted } => says.granted = Some(granted),
             Gist::Refusal { promised } => says.promised = Some(promised),
             Gist::NoVotes => says.reported = Some(0),
-            Gist::Votes {
-                count,
-                slot,
-                ballot,
-                checksum,
-            } => {
+            Gist::Votes { count, slot, ballot, checksum } => {
                 (says.reported, says.checksum) = (Some(count.into()), Some(checksum.into()));
                 (says.reported_slot, says.reported_ballot) = (Some(slot), Some(ballot));
             }
@@ -254,21 +245,15 @@ impl From<Event> for Flat {
                 flat = frame.into();
                 flat.reason = Some(reason);
             }
-            What::Request {
-                connection,
-                request,
-                op,
-            } => (flat.connection, flat.request, flat.op) = (Some(connection), Some(request), Some(op)),
-            What::Reply {
-                connection,
-                request,
-                outcome,
-            } => (flat.connection, flat.request, flat.outcome) = (Some(connection), Some(request), Some(outcome)),
-            What::Synced {
-                records,
-                up_to,
-                took_us,
-            } => (flat.records, flat.up_to, flat.took_us) = (Some(records), Some(up_to), Some(took_us)),
+            What::Request { connection, request, op } => {
+                (flat.connection, flat.request, flat.op) = (Some(connection), Some(request), Some(op))
+            }
+            What::Reply { connection, request, outcome } => {
+                (flat.connection, flat.request, flat.outcome) = (Some(connection), Some(request), Some(outcome))
+            }
+            What::Synced { records, up_to, took_us } => {
+                (flat.records, flat.up_to, flat.took_us) = (Some(records), Some(up_to), Some(took_us))
+            }
             What::LinkUp(peer) | What::LinkDown(peer) | What::Died(peer) => flat.peer = Some(peer),
             What::Note(text) => flat.text = Some(text),
             What::Unknown(_) => {}

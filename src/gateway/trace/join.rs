@@ -17,21 +17,11 @@ impl Trace {
     /// one. Of several reports of one node, the last counts.
     pub fn join(reports: &[Report], viewpoint: NodeId) -> Trace {
         let by_node: BTreeMap<NodeId, &Report> = reports.iter().map(|report| (report.node, report)).collect();
-        let present: Vec<&Report> = by_node
-            .values()
-            .copied()
-            .filter(|report| report.problem.is_none())
-            .collect();
-        let viewpoint = present
-            .iter()
-            .find(|report| report.node == viewpoint)
-            .or(present.first());
+        let present: Vec<&Report> = by_node.values().copied().filter(|report| report.problem.is_none()).collect();
+        let viewpoint = present.iter().find(|report| report.node == viewpoint).or(present.first());
         let Some(viewpoint) = viewpoint.copied() else {
             let nodes = by_node.values().map(|report| missing(report)).collect();
-            return Trace {
-                nodes,
-                ..Trace::default()
-            };
+            return Trace { nodes, ..Trace::default() };
         };
         let mut joiner = Joiner::new(&present, viewpoint);
         let messages = joiner.messages.join(&joiner.clocks, &joiner.covered_from());
@@ -49,9 +39,7 @@ impl Trace {
         };
         let from_us = trace.from_us;
         let is_whole = |sent: Option<Micros>, received: Option<Micros>| sent.is_some() && received.is_some();
-        trace
-            .messages
-            .retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
+        trace.messages.retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
         trace
     }
 }
@@ -77,13 +65,7 @@ impl<'a> Joiner<'a> {
             report.map_or(0, |report| start(viewpoint) - start(report))
         };
         let (clocks, bounds) = messages.clocks(viewpoint.node, &nodes, by_day);
-        Joiner {
-            reports,
-            messages,
-            clocks,
-            bounds,
-            forwards: BTreeMap::new(),
-        }
+        Joiner { reports, messages, clocks, bounds, forwards: BTreeMap::new() }
     }
 
     fn index_forwards(&mut self, messages: &[Message]) {
@@ -108,9 +90,7 @@ impl<'a> Joiner<'a> {
     fn complete_from(&self) -> Micros {
         let cut = self.reports.iter().filter(|report| report.events_missed > 0);
         let latest = cut.map(|report| self.time(report.node, report.events_from_us)).max();
-        latest
-            .or_else(|| self.covered_from().into_values().min())
-            .unwrap_or_default()
+        latest.or_else(|| self.covered_from().into_values().min()).unwrap_or_default()
     }
 
     fn node(&self, report: &Report) -> Node {
@@ -139,12 +119,8 @@ impl<'a> Joiner<'a> {
             sync_us: report.sync_us,
             rates: report.rates.clone(),
             latency_us: times(report, |_| true),
-            read_us: times(report, |request| {
-                request.outcome == "done" && report::is_read(&request.op)
-            }),
-            write_us: times(report, |request| {
-                request.outcome == "done" && !report::is_read(&request.op)
-            }),
+            read_us: times(report, |request| request.outcome == "done" && report::is_read(&request.op)),
+            write_us: times(report, |request| request.outcome == "done" && !report::is_read(&request.op)),
             links: links.collect(),
             page: None,
         }
@@ -179,11 +155,7 @@ impl<'a> Joiner<'a> {
                     _ => return None,
                 };
                 let at_us = self.time(report.node, event.at_us);
-                Some(Note {
-                    node: report.node,
-                    at_us,
-                    text,
-                })
+                Some(Note { node: report.node, at_us, text })
             }));
         }
         notes.sort_by_key(|note| note.at_us);
@@ -225,25 +197,14 @@ impl<'a> Joiner<'a> {
         let at_us = self.time(node, request.at_us);
         let answered_us = at_us + request.took_us as Micros;
         let step = |at_us, node, what| Step { at_us, node, what };
-        let mut steps = vec![
-            step(at_us, node, Stage::Received),
-            step(answered_us, node, Stage::Answered),
-        ];
+        let mut steps = vec![step(at_us, node, Stage::Received), step(answered_us, node, Stage::Answered)];
         if let Some((sent_us, received_us)) = request.relay.and_then(|relay| self.forwards.get(&(node, relay))) {
             steps.extend(sent_us.map(|at_us| step(at_us, node, Stage::Forwarded)));
             let leader = request.forwarded_to.zip(*received_us);
             steps.extend(leader.map(|(leader, at_us)| step(at_us, leader, Stage::ForwardReceived)));
         }
-        for (place, times) in request
-            .slot
-            .into_iter()
-            .flat_map(|slot| self.slot_times(slot, node, request))
-        {
-            let accept = if times.leader {
-                Stage::AcceptSent
-            } else {
-                Stage::AcceptReceived
-            };
+        for (place, times) in request.slot.into_iter().flat_map(|slot| self.slot_times(slot, node, request)) {
+            let accept = if times.leader { Stage::AcceptSent } else { Stage::AcceptReceived };
             let own = [
                 (times.accept_us, accept),
                 (times.synced_us, Stage::Synced),
@@ -251,14 +212,8 @@ impl<'a> Joiner<'a> {
                 (times.applied_us, Stage::Applied),
             ];
             let own = own.into_iter().filter_map(|(at_us, what)| Some((at_us?, place, what)));
-            let votes = times
-                .votes
-                .iter()
-                .map(|(voter, at_us)| (*at_us, *voter, Stage::VoteReceived));
-            steps.extend(
-                own.chain(votes)
-                    .map(|(at, node, what)| step(self.time(place, at), node, what)),
-            );
+            let votes = times.votes.iter().map(|(voter, at_us)| (*at_us, *voter, Stage::VoteReceived));
+            steps.extend(own.chain(votes).map(|(at, node, what)| step(self.time(place, at), node, what)));
         }
         // A read, and a write that is repeated, name a slot whose first steps were earlier. A read waits only for its own
         // node.
@@ -299,9 +254,7 @@ impl<'a> Joiner<'a> {
                 }
                 view.taken_over |= times.taken_over;
                 let progress = match times {
-                    SlotTimes {
-                        applied_us: Some(_), ..
-                    } => Progress::Applied,
+                    SlotTimes { applied_us: Some(_), .. } => Progress::Applied,
                     SlotTimes { chosen_us: Some(_), .. } => Progress::Chosen,
                     _ => Progress::Accepted,
                 };
@@ -326,9 +279,5 @@ fn times(report: &Report, is_counted: impl Fn(&report::Request) -> bool) -> Time
 }
 
 fn missing(report: &Report) -> Node {
-    Node {
-        id: report.node,
-        problem: report.problem.clone(),
-        ..Node::default()
-    }
+    Node { id: report.node, problem: report.problem.clone(), ..Node::default() }
 }

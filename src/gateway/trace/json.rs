@@ -35,10 +35,7 @@ pub struct ReportError {
 
 impl ReportError {
     pub(super) fn new(field: &str, expected: impl fmt::Display) -> ReportError {
-        ReportError {
-            field: field.into(),
-            expected: expected.to_string(),
-        }
+        ReportError { field: field.into(), expected: expected.to_string() }
     }
 
     /// Names the field, unless an inner one is named already.

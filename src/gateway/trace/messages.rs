@@ -55,10 +55,7 @@ pub(super) struct Messages<'a> {
 
 impl<'a> Messages<'a> {
     pub(super) fn of(reports: &[&'a Report]) -> Messages<'a> {
-        let mut messages = Messages {
-            ends: BTreeMap::new(),
-            dropped: Vec::new(),
-        };
+        let mut messages = Messages { ends: BTreeMap::new(), dropped: Vec::new() };
         reports.iter().for_each(|report| messages.add(report));
         messages
     }
@@ -83,17 +80,8 @@ impl<'a> Messages<'a> {
                 _ => continue,
             };
             let Some(place) = frame.place else { continue };
-            let (from, to) = if is_sent {
-                (report.node, frame.peer)
-            } else {
-                (frame.peer, report.node)
-            };
-            let end = End {
-                at_us,
-                frame,
-                dropped,
-                broke: is_sent && open.has_broken(frame.peer, place),
-            };
+            let (from, to) = if is_sent { (report.node, frame.peer) } else { (frame.peer, report.node) };
+            let end = End { at_us, frame, dropped, broke: is_sent && open.has_broken(frame.peer, place) };
             let identity = (from, to, place, &*frame.kind, frame.ballot, frame.slot, frame.request);
             let ends = self.ends.entry(identity).or_default();
             if is_sent { &mut ends.sent } else { &mut ends.received }.push(end);
@@ -111,9 +99,7 @@ impl<'a> Messages<'a> {
         let clocks = rough.align(viewpoint, nodes, fallback);
         let pairs = self.ends.iter().flat_map(|(identity, ends)| {
             let pairs = fit(ends, clocks.get(&identity.0), clocks.get(&identity.1));
-            pairs
-                .into_iter()
-                .filter_map(|(sent, received)| Some(pair(identity, sent?, received?)))
+            pairs.into_iter().filter_map(|(sent, received)| Some(pair(identity, sent?, received?)))
         });
         let bounds = Bounds::of(&pairs.collect::<Vec<Pair>>());
         (bounds.align(viewpoint, nodes, fallback), bounds)
@@ -121,13 +107,10 @@ impl<'a> Messages<'a> {
 
     /// Messages whose identity no other message has.
     fn unique(&self) -> Vec<Pair> {
-        let pairs = self
-            .ends
-            .iter()
-            .filter_map(|(identity, ends)| match (&ends.sent[..], &ends.received[..]) {
-                ([sent], [received]) => Some(pair(identity, *sent, *received)),
-                _ => None,
-            });
+        let pairs = self.ends.iter().filter_map(|(identity, ends)| match (&ends.sent[..], &ends.received[..]) {
+            ([sent], [received]) => Some(pair(identity, *sent, *received)),
+            _ => None,
+        });
         pairs.collect()
     }
 
@@ -197,12 +180,7 @@ fn message(from: NodeId, to: NodeId, frame: &Frame) -> Message {
 }
 
 fn pair((from, to, ..): &Identity<'_>, sent: End<'_>, received: End<'_>) -> Pair {
-    Pair {
-        from: *from,
-        to: *to,
-        sent_us: sent.at_us,
-        received_us: received.at_us,
-    }
+    Pair { from: *from, to: *to, sent_us: sent.at_us, received_us: received.at_us }
 }
 
 /// The connections of a node with its peers, seen from the present back.

@@ -141,11 +141,7 @@ pub fn is_read(op: &str) -> bool {
 impl Report {
     /// Stands for the report of a node that did not answer.
     pub fn missing(node: NodeId, problem: String) -> Report {
-        Report {
-            node,
-            problem: Some(problem),
-            ..Report::default()
-        }
+        Report { node, problem: Some(problem), ..Report::default() }
     }
 
     /// The report as a JSON object.
@@ -175,12 +171,7 @@ impl Report {
 
     /// Leaves out the older half of everything. Returns `false` if nothing was left.
     fn halve(&mut self) -> bool {
-        let lengths = [
-            self.events.len(),
-            self.requests.len(),
-            self.slots.len(),
-            self.slowest.len(),
-        ];
+        let lengths = [self.events.len(), self.requests.len(), self.slots.len(), self.slowest.len()];
         let [events, requests, slots, slowest] = lengths.map(|length| length.div_ceil(2));
         self.events.drain(..events);
         self.requests.drain(..requests);
@@ -219,11 +210,7 @@ impl Times {
         let last = took.last().copied();
         took.sort_unstable();
         let at = |hundredths: usize| took.get((took.len() * hundredths / 100).min(took.len().saturating_sub(1)));
-        Times {
-            p50: at(50).copied(),
-            p99: at(99).copied(),
-            last,
-        }
+        Times { p50: at(50).copied(), p99: at(99).copied(), last }
     }
 }
 

@@ -47,11 +47,7 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
     let clocks: Vec<Clock> = (0..NODES)
         .map(|_| Clock {
             start_us: -rng.i64(0..3_600_000_000),
-            drift: if max_drift == 0 {
-                0
-            } else {
-                rng.i64(-max_drift..=max_drift)
-            },
+            drift: if max_drift == 0 { 0 } else { rng.i64(-max_drift..=max_drift) },
         })
         .collect();
     let mut events: Vec<Vec<(Micros, What)>> = clocks.iter().map(|_| Vec::new()).collect();
@@ -78,10 +74,7 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
                 slot: Some(Slot(slot)),
                 last_slot: None,
                 request: 0,
-                place: Some(Place {
-                    dialled_by: sender,
-                    number,
-                }),
+                place: Some(Place { dialled_by: sender, number }),
                 delayed_us: 0,
                 says: None,
             };
@@ -101,12 +94,7 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
         events.sort_by_key(|(at_us, _)| *at_us);
         let missed = events.len().saturating_sub(rng.usize(events_max / 2..=events_max));
         let kept = events.drain(..).skip(missed);
-        let events: Vec<Event> = kept
-            .map(|(at_us, what)| Event {
-                at_us: clock.show(at_us),
-                what,
-            })
-            .collect();
+        let events: Vec<Event> = kept.map(|(at_us, what)| Event { at_us: clock.show(at_us), what }).collect();
         Report {
             node: NodeId(node),
             now_us: clock.show(RUN_US),
@@ -136,10 +124,7 @@ fn joined_times_are_true_within_the_stated_error() {
             assert!(error < 10_000, "seed {seed}: {error} µs");
             if let Some(sent_us) = message.sent_us {
                 let off = sent_us - (truth.at_us - origin_us);
-                assert!(
-                    off.abs() <= error,
-                    "seed {seed}: {off} µs off, {error} stated: {message:?}"
-                );
+                assert!(off.abs() <= error, "seed {seed}: {off} µs off, {error} stated: {message:?}");
             }
             match message.state {
                 Delivery::Lost => assert!(truth.is_lost, "seed {seed}: {message:?} arrived"),
@@ -149,10 +134,7 @@ fn joined_times_are_true_within_the_stated_error() {
             lost += usize::from(message.state == Delivery::Lost);
         }
         let is_visible = |sent: &&Sent| sent.is_lost && sent.at_us - origin_us > trace.from_us + 10_000;
-        assert!(
-            lost >= sent.values().filter(is_visible).count(),
-            "seed {seed}: a lost message is missing"
-        );
+        assert!(lost >= sent.values().filter(is_visible).count(), "seed {seed}: a lost message is missing");
     }
 }
 
@@ -168,10 +150,7 @@ fn no_message_goes_back_in_time_beyond_the_error_although_clocks_drift() {
                 matched += 1;
                 let early = sent_us - received_us;
                 let stated = error(message.from) + error(message.to);
-                assert!(
-                    early <= stated,
-                    "seed {seed}: {early} µs too early, {stated} stated: {message:?}"
-                );
+                assert!(early <= stated, "seed {seed}: {early} µs too early, {stated} stated: {message:?}");
             }
         }
         assert!(matched > 1000, "seed {seed}");

@@ -31,11 +31,7 @@ fn way(trace: &Trace, message: &Message) -> Option<(i64, i64)> {
 fn a_report_survives_json() {
     let all: Value = serde_json::from_str(THREE_NODES).unwrap();
     for (report, json) in reports().iter().zip(all["reports"].as_array().unwrap()) {
-        assert_eq!(
-            report.clone().to_text(usize::MAX),
-            json.to_string(),
-            "the same fields in the same order"
-        );
+        assert_eq!(report.clone().to_text(usize::MAX), json.to_string(), "the same fields in the same order");
     }
     let missing = Report::missing(NodeId(3), "no answer".into());
     assert_eq!(Report::from_json(&missing.to_json()).unwrap(), missing);
@@ -53,15 +49,9 @@ fn a_text_that_is_no_report_is_refused_with_the_name_of_its_field() {
         (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "votes"),
         (r#"{"node":1,"now_us":288230376151711745}"#, "now_us"),
         (r#"{"node":1,"events":[{"event":"new","at_us":-1}]}"#, "at_us"),
-        (
-            r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#,
-            "chosen_us",
-        ),
+        (r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#, "chosen_us"),
         (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "forwarded_to"),
-        (
-            r#"{"node":1,"requests":[{"key_base64":"?"}]}"#,
-            "an element of requests",
-        ),
+        (r#"{"node":1,"requests":[{"key_base64":"?"}]}"#, "an element of requests"),
         (r#"{"node":1,"sync_us":[1,2,3]}"#, "sync_us"),
     ] {
         let error = Report::from_json(&serde_json::from_str(text).unwrap()).expect_err(text);
@@ -77,10 +67,7 @@ fn a_report_of_another_build_is_read() {
         "requests": [{ "op": null, "key": null, "key_base64": "/w==", "new": {} }, {}],
     }));
     let event = |at_us, what| Event { at_us, what };
-    let binary_key = Request {
-        key: Some(vec![0xff]),
-        ..Request::default()
-    };
+    let binary_key = Request { key: Some(vec![0xff]), ..Request::default() };
     let expected = Report {
         node: NodeId(2),
         status: json!({ "leader": null }),
@@ -99,10 +86,7 @@ fn the_reports_of_three_nodes_become_one_trace() {
         let trace = Trace::join(&reports, viewpoint);
         assert_eq!((trace.viewpoint, trace.nodes.len()), (viewpoint, 3));
         let matched = trace.messages.iter().filter(|message| message.state == Delivery::Ok);
-        assert!(
-            matched.count() * 10 > trace.messages.len() * 8,
-            "most messages have both ends"
-        );
+        assert!(matched.count() * 10 > trace.messages.len() * 8, "most messages have both ends");
         for message in &trace.messages {
             if let Some((way, error)) = way(&trace, message) {
                 assert!(way >= -error, "{message:?} goes back in time by more than {error} µs");
@@ -118,11 +102,7 @@ fn the_reports_of_three_nodes_become_one_trace() {
 #[test]
 fn a_forwarded_write_is_followed_from_its_client_to_its_reply() {
     let trace = Trace::join(&reports(), NodeId(1));
-    let request = trace
-        .requests
-        .iter()
-        .find(|request| request.slot == Some(Slot(2)))
-        .unwrap();
+    let request = trace.requests.iter().find(|request| request.slot == Some(Slot(2))).unwrap();
     assert_eq!((request.node, request.forwarded_to), (NodeId(2), Some(NodeId(1))));
     let expected = [
         (2, Stage::Received),
@@ -136,36 +116,22 @@ fn a_forwarded_write_is_followed_from_its_client_to_its_reply() {
     let mut steps = request.steps.iter();
     for (node, what) in expected {
         let is_next = steps.any(|step| (step.node, step.what) == (NodeId(node), what));
-        assert!(
-            is_next,
-            "{what:?} at {node} is missing or too early: {:#?}",
-            request.steps
-        );
+        assert!(is_next, "{what:?} at {node} is missing or too early: {:#?}", request.steps);
     }
 }
 
 #[test]
 fn messages_of_a_leader_that_is_cut_off_are_lost() {
     let trace = Trace::join(&reports(), NodeId(2));
-    let accepts = trace
-        .messages
-        .iter()
-        .filter(|message| message.kind == "ACCEPT" && message.from == NodeId(1));
+    let accepts = trace.messages.iter().filter(|message| message.kind == "ACCEPT" && message.from == NodeId(1));
     let in_vain: Vec<&Message> = accepts.filter(|message| message.slot == Some(Slot(4))).collect();
     assert!(in_vain.len() >= 2);
     for message in in_vain {
-        assert_eq!(
-            (message.state, message.reason.as_deref()),
-            (Delivery::Lost, Some("fault"))
-        );
+        assert_eq!((message.state, message.reason.as_deref()), (Delivery::Lost, Some("fault")));
         assert_eq!(message.received_us, None);
     }
     let slot = trace.slots.iter().find(|view| view.slot == Slot(4)).unwrap();
-    assert_eq!(
-        slot.ballot.map(|ballot| ballot.node),
-        Some(NodeId(3)),
-        "the new leader filled it"
-    );
+    assert_eq!(slot.ballot.map(|ballot| ballot.node), Some(NodeId(3)), "the new leader filled it");
 }
 
 #[test]

@@ -45,22 +45,14 @@ pub const WORDS: &[Words] = &[
         safe: "A majority has promised ballot {ballot}. If their promises reported an entry for this slot, {from} proposes \
                the one with the highest ballot; only otherwise is the entry a new one. It proposes no second entry for the \
                slot at this ballot.",
-        invariants: &[
-            "highest-ballot-wins",
-            "never-propose-over-chosen",
-            "one-entry-per-ballot",
-        ],
+        invariants: &["highest-ballot-wins", "never-propose-over-chosen", "one-entry-per-ballot"],
     },
     Words {
         kind: "ACCEPTED",
         means: "{from} has accepted the entry for slot {slot} at ballot {ballot}. As soon as a majority has done so, the \
                 entry is chosen, for ever.",
         safe: "The entry was on its disk first, and it had promised no higher ballot.",
-        invariants: &[
-            "sync-before-promise",
-            "never-accept-below-promise",
-            "chosen-needs-quorum",
-        ],
+        invariants: &["sync-before-promise", "never-accept-below-promise", "chosen-needs-quorum"],
     },
     Words {
         kind: "NACK",
@@ -285,10 +277,7 @@ mod tests {
             from: NodeId(1),
             to: NodeId(2),
             kind: "ACCEPTED".into(),
-            ballot: Some(Ballot {
-                round: 1,
-                node: NodeId(2),
-            }),
+            ballot: Some(Ballot { round: 1, node: NodeId(2) }),
             slot: Some(Slot(8)),
             last_slot: None,
             request: None,
@@ -305,15 +294,9 @@ mod tests {
         }
         let accepted = Words::of("ACCEPTED").unwrap();
         let meaning = accepted.meaning(&message);
-        assert!(
-            meaning.starts_with("Node 1 has accepted the entry for slot 8 at ballot 1.2. As"),
-            "{meaning}"
-        );
+        assert!(meaning.starts_with("Node 1 has accepted the entry for slot 8 at ballot 1.2. As"), "{meaning}");
         message.slot = None;
         assert!(accepted.meaning(&message).contains("slot –"));
-        assert_eq!(
-            sentences("node 1 leads at 2.3. node 2 follows. it"),
-            "Node 1 leads at 2.3. Node 2 follows. It"
-        );
+        assert_eq!(sentences("node 1 leads at 2.3. node 2 follows. it"), "Node 1 leads at 2.3. Node 2 follows. It");
     }
 }

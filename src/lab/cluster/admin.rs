@@ -23,10 +23,7 @@ pub(super) struct UserFiles {
 impl UserFiles {
     /// The files in `directory`, which are made if there are none.
     pub(super) fn open(directory: &Path) -> io::Result<UserFiles> {
-        let files = UserFiles {
-            users: directory.join("users"),
-            secret: directory.join("admin.secret"),
-        };
+        let files = UserFiles { users: directory.join("users"), secret: directory.join("admin.secret") };
         if !files.users.exists() {
             fs::create_dir_all(directory)?;
             let mut bits = [0; 20];
@@ -68,10 +65,7 @@ mod tests {
         assert_eq!(read(), [users.clone(), secret.clone()]);
         let users: Users = users.parse().expect("a users file");
         let secret: Secret = secret.trim().parse().expect("a secret");
-        for identity in [
-            Identity::Certificate(NAME.into()),
-            Identity::Secret(SecretHash::of(&secret)),
-        ] {
+        for identity in [Identity::Certificate(NAME.into()), Identity::Secret(SecretHash::of(&secret))] {
             assert_eq!(users.judge(&identity, Right::Admin), Ok(()));
         }
     }

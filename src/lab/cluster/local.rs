@@ -163,10 +163,7 @@ impl LocalCluster {
             let redis = has_redis.then(|| (cluster.redis_address(id).port(), "clients of Redis"));
             let sentinel = has_sentinel.then(|| (cluster.sentinel_address(id).port(), "questions to a Sentinel"));
             let api = has_api.then(|| (cluster.api_address(id).port(), "the HTTP API"));
-            let ports = [
-                (cluster.port(id), "peers and clients"),
-                (cluster.debug_port(id), "the debug port"),
-            ];
+            let ports = [(cluster.port(id), "peers and clients"), (cluster.debug_port(id), "the debug port")];
             for (port, purpose) in ports.into_iter().chain(redis).chain(sentinel).chain(api) {
                 if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err() {
                     return Err(ClusterError::PortTaken { port, purpose });
@@ -303,10 +300,7 @@ impl LocalCluster {
     /// # Errors
     /// [`ClusterError::CannotRun`].
     pub fn start_node(&mut self, id: u16) -> Result<(), ClusterError> {
-        let cannot_run = |source| ClusterError::CannotRun {
-            program: self.options.synodd.clone(),
-            source,
-        };
+        let cannot_run = |source| ClusterError::CannotRun { program: self.options.synodd.clone(), source };
         let mut command = Command::new(&self.options.synodd);
         command
             .args(self.flags(id))
@@ -332,14 +326,7 @@ impl LocalCluster {
         if let Some(earlier) = self.nodes.get_mut(&id) {
             earlier.read_log(|line| unread.extend(line.bytes().chain([b'\n'])));
         }
-        self.nodes.insert(
-            id,
-            NodeProcess {
-                child: Some(child),
-                log: Some(log),
-                unread,
-            },
-        );
+        self.nodes.insert(id, NodeProcess { child: Some(child), log: Some(log), unread });
         Ok(())
     }
 
@@ -361,12 +348,7 @@ impl LocalCluster {
     fn flags(&self, id: u16) -> Vec<String> {
         let mut flags = vec!["--id".into(), id.to_string()];
         match self.uses_join {
-            true => flags.extend([
-                "--join".into(),
-                self.endpoints(),
-                "--listen".into(),
-                self.address(id).to_string(),
-            ]),
+            true => flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()]),
             false => flags.extend(["--cluster".into(), self.members(&self.listed)]),
         }
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
@@ -374,10 +356,7 @@ impl LocalCluster {
             let Files { ca, own } = folder.files(&Holder::Node(NodeId(id)));
             let (certificate, key) = own.unzip();
             for (name, file) in [("--tls-ca", Some(ca)), ("--tls-cert", certificate), ("--tls-key", key)] {
-                flags.extend(
-                    file.into_iter()
-                        .flat_map(|file| [name.into(), file.display().to_string()]),
-                );
+                flags.extend(file.into_iter().flat_map(|file| [name.into(), file.display().to_string()]));
             }
         }
         let addresses = [
@@ -408,10 +387,7 @@ impl LocalCluster {
 
     /// Sends a signal to node `id`. Returns false if it is not running.
     pub fn signal(&self, id: u16, signal: Signal) -> bool {
-        let pid = self
-            .pid(id)
-            .and_then(|pid| i32::try_from(pid).ok())
-            .and_then(Pid::from_raw);
+        let pid = self.pid(id).and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
     }
 
@@ -422,10 +398,7 @@ impl LocalCluster {
     pub fn pump(&mut self, wait: Duration, mut line: impl FnMut(u16, &str)) -> io::Result<Vec<(u16, ExitStatus)>> {
         let logs: Vec<&ChildStderr> = self.nodes.values().filter_map(|node| node.log.as_ref()).collect();
         let mut fds: Vec<PollFd<'_>> = logs.iter().map(|log| PollFd::new(*log, PollFlags::IN)).collect();
-        let timeout = rustix::event::Timespec {
-            tv_sec: wait.as_secs() as i64,
-            tv_nsec: wait.subsec_nanos().into(),
-        };
+        let timeout = rustix::event::Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
         match poll(&mut fds, Some(&timeout)) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
@@ -451,11 +424,7 @@ impl LocalCluster {
     pub fn ask(&self, id: u16, line: &str) -> io::Result<String> {
         // Only a cluster with users asks who this is.
         let has_users = self.options.flags.iter().any(|flag| flag == "--users");
-        let security = if has_users {
-            self.security()?
-        } else {
-            Security::default()
-        };
+        let security = if has_users { self.security()? } else { Security::default() };
         security.ask_debug(&self.debug_address(id).to_string(), line, self.debug_timeout)
     }
 
@@ -491,20 +460,14 @@ impl LocalCluster {
         mut is_interrupted: impl FnMut() -> bool,
         mut line: impl FnMut(u16, &str),
     ) -> Result<u16, ClusterError> {
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the launcher is at the edge: it reads the clock"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "the launcher is at the edge: it reads the clock")]
         let now = Instant::now;
         let until = now() + limit;
         while now() < until {
             if is_interrupted() {
                 return Err(ClusterError::Interrupted);
             }
-            if let Some((id, status)) = self
-                .pump(Duration::from_millis(50), &mut line)
-                .map_err(ClusterError::Io)?
-                .pop()
+            if let Some((id, status)) = self.pump(Duration::from_millis(50), &mut line).map_err(ClusterError::Io)?.pop()
             {
                 return Err(ClusterError::Ended { id, status });
             }
@@ -543,10 +506,7 @@ impl LocalCluster {
         for id in ids {
             self.signal(*id, Signal::TERM);
         }
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the launcher is at the edge: it reads the clock"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "the launcher is at the edge: it reads the clock")]
         let now = Instant::now;
         let until = now() + STOP_TIMEOUT;
         while ids.iter().any(|id| self.is_running(*id)) && now() < until && !is_killed() {

@@ -94,11 +94,7 @@ impl Interrupts {
     pub(super) fn listen() -> io::Result<Interrupts> {
         let (reader, writer) = UnixStream::pair()?;
         reader.set_nonblocking(true)?;
-        for signal in [
-            signal_hook::consts::SIGINT,
-            signal_hook::consts::SIGTERM,
-            signal_hook::consts::SIGHUP,
-        ] {
+        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
             console::signals::remember(signal)?;
             signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
         }
@@ -123,10 +119,7 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     let mut options = Options {
         nodes: args.nodes,
         base_port: args.base_port,
-        data_dir: args
-            .data_dir
-            .clone()
-            .unwrap_or_else(|| PathBuf::from(format!("data/{}-nodes", args.nodes))),
+        data_dir: args.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("data/{}-nodes", args.nodes))),
         synodd: own.with_file_name("synodd"),
         flags,
         is_tls: args.tls,
@@ -143,9 +136,7 @@ fn let_in_users_only(args: &ClusterArgs, options: &mut Options) -> io::Result<Op
         return Ok(None);
     }
     let files = UserFiles::open(&options.data_dir)?;
-    options
-        .flags
-        .extend(["--users".into(), files.users.display().to_string()]);
+    options.flags.extend(["--users".into(), files.users.display().to_string()]);
     Ok(Some(files))
 }
 
@@ -174,14 +165,8 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
         }
     }
     while interrupts.count() == 0 {
-        for (id, status) in cluster
-            .pump(POLL_INTERVAL, |id, line| log.print(id, line))
-            .map_err(ClusterError::Io)?
-        {
-            log.print(
-                id,
-                &format!("ended: {status}; the others continue while they are a majority"),
-            );
+        for (id, status) in cluster.pump(POLL_INTERVAL, |id, line| log.print(id, line)).map_err(ClusterError::Io)? {
+            log.print(id, &format!("ended: {status}; the others continue while they are a majority"));
             log.print(id, &format!("to start it again: {}", cluster.command_line(id)));
         }
         if cluster.ids().iter().all(|id| !cluster.is_running(*id)) {
@@ -194,9 +179,7 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
         console::counted(args.nodes.into(), "node")
     ));
     let is_killed = || interrupts.count() > 1;
-    cluster
-        .stop(is_killed, |id, line| log.print(id, line))
-        .map_err(ClusterError::Io)?;
+    cluster.stop(is_killed, |id, line| log.print(id, line)).map_err(ClusterError::Io)?;
     Ok(0)
 }
 
@@ -212,30 +195,16 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
         .data_dir
         .clone()
         .unwrap_or_else(|| std::env::temp_dir().join(format!("synod-torture-{seed}-{}", std::process::id())));
-    console::print_note(format_args!(
-        "torture of {} nodes for {duration:?}, seed {seed}",
-        args.nodes
-    ));
+    console::print_note(format_args!("torture of {} nodes for {duration:?}, seed {seed}", args.nodes));
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
-    let options = Options {
-        data_dir: directory.clone(),
-        ..options(args)?
-    };
-    let settings = torture::Settings {
-        seed,
-        duration,
-        directory: directory.clone(),
-        is_verbose: true,
-    };
+    let options = Options { data_dir: directory.clone(), ..options(args)? };
+    let settings = torture::Settings { seed, duration, directory: directory.clone(), is_verbose: true };
     let report = torture::run(options, &settings, || interrupts.count() > 0);
     let code = report.as_ref().map_or(1, torture::Report::code);
     if args.data_dir.is_none() && matches!(code, 0 | 130) {
         let _ = std::fs::remove_dir_all(&directory); // a leftover directory is harmless
     } else {
-        console::print_note(format_args!(
-            "data, logs and the remaining histories are in {}",
-            directory.display()
-        ));
+        console::print_note(format_args!("data, logs and the remaining histories are in {}", directory.display()));
     }
     let report = report?;
     console::print(report.to_string().as_bytes()).map_err(ClusterError::Io)?;
@@ -245,11 +214,7 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
 fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> String {
     let node = |id: u16| {
         let role = if id == leader { "  leader" } else { "" };
-        let (address, debug, redis) = (
-            cluster.address(id),
-            cluster.debug_address(id),
-            cluster.redis_address(id),
-        );
+        let (address, debug, redis) = (cluster.address(id), cluster.debug_address(id), cluster.redis_address(id));
         let api = cluster.api_address(id);
         format!("node {id}  {address}  debug {debug}  redis {redis}  http {api}{role}\n")
     };
@@ -288,9 +253,7 @@ fn users_lines(files: &UserFiles) -> String {
     let name = |file: &Path| {
         let file = std::path::absolute(file).unwrap_or_else(|_| file.into());
         // Quoting fails only for a NUL byte, which no path has.
-        shlex::try_quote(&file.to_string_lossy())
-            .unwrap_or_default()
-            .into_owned()
+        shlex::try_quote(&file.to_string_lossy()).unwrap_or_default().into_owned()
     };
     format!(
         "these commands run as the user admin, whose secret is in {}.
@@ -304,10 +267,7 @@ to add a user who may write only what begins with shop/, within 10 s:
 /// A shell command that adds the directory of this `synod` to the PATH. Empty if it is unknown.
 fn path_line() -> String {
     let own = std::env::current_exe().ok();
-    let directory = own
-        .as_deref()
-        .and_then(|path| path.parent())
-        .and_then(|path| path.to_str());
+    let directory = own.as_deref().and_then(|path| path.parent()).and_then(|path| path.to_str());
     let quoted = directory.and_then(|path| shlex::try_quote(path).ok());
     quoted.map_or_else(String::new, |path| format!("  export PATH={path}:\"$PATH\"\n"))
 }
@@ -320,9 +280,7 @@ pub struct LogPrinter {
 impl Default for LogPrinter {
     fn default() -> LogPrinter {
         let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        LogPrinter {
-            is_coloured: io::stderr().is_terminal() && !is_refused,
-        }
+        LogPrinter { is_coloured: io::stderr().is_terminal() && !is_refused }
     }
 }
 

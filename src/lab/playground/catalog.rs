@@ -17,14 +17,8 @@ macro_rules! scripts {
 }
 
 /// The names and scripts of the exercises, in order. The duel has two parts.
-pub const EXERCISES: &[(&str, &str)] = scripts![
-    "one-value",
-    "acceptors-fail",
-    "rescue",
-    "duel",
-    "duel-with-backoff",
-    "partition"
-];
+pub const EXERCISES: &[(&str, &str)] =
+    scripts!["one-value", "acceptors-fail", "rescue", "duel", "duel-with-backoff", "partition"];
 
 /// The same for the challenges. Each has the name of the rule that it switches off.
 pub const CHALLENGES: &[(&str, &str)] = scripts![

@@ -13,17 +13,11 @@ const LINES_MAX: usize = 1_000;
 pub(super) fn scene(lesson: &Lesson, run: &SmallestRun) -> Value {
     let all = run.transcript.lines();
     let marks = lesson.marks(&all);
-    let reason = |index: usize| {
-        marks
-            .iter()
-            .find(|mark| mark.line == index)
-            .map(|mark| mark.note.as_str())
-    };
+    let reason = |index: usize| marks.iter().find(|mark| mark.line == index).map(|mark| mark.note.as_str());
     let first = all.len().saturating_sub(LINES_MAX);
     let lines = all.iter().enumerate().map(|(index, line)| (index, line, reason(index)));
-    let lines: Vec<(usize, &Line, Option<&str>)> = lines
-        .filter(|(index, _, reason)| *index >= first || reason.is_some())
-        .collect();
+    let lines: Vec<(usize, &Line, Option<&str>)> =
+        lines.filter(|(index, _, reason)| *index >= first || reason.is_some()).collect();
     let (mut messages, mut notes, mut steps, mut last_node) = (Vec::new(), Vec::new(), Vec::new(), 1);
     for (step, (_, line, reason)) in (1_u32..).zip(&lines) {
         let at = f64::from(step);
@@ -83,12 +77,8 @@ fn with_client(host: Host, text: &str) -> String {
 fn message(from: Host, to: Host, text: &str) -> Value {
     let (kind, rest) = text.split_once(' ').unwrap_or((text, ""));
     let word_after = |name: &str| rest.split_once(name)?.1.split([' ', ':', ',']).next();
-    let slot = word_after("slot ")
-        .or(word_after("slots "))
-        .and_then(|slot| slot.parse::<u64>().ok());
-    let ballot = rest
-        .strip_prefix("ballot ")
-        .and_then(|rest| rest.split([' ', ',']).next());
+    let slot = word_after("slot ").or(word_after("slots ")).and_then(|slot| slot.parse::<u64>().ok());
+    let ballot = rest.strip_prefix("ballot ").and_then(|rest| rest.split([' ', ',']).next());
     let value = match ballot {
         Some(_) => rest.rsplit_once(": ").map(|(_, value)| value),
         None => Some(rest),

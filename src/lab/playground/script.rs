@@ -170,22 +170,13 @@ impl Step {
                 (Some((_, recorded)), Some(played)) if recorded.split_whitespace().eq(played.split_whitespace()) => {
                     continue;
                 }
-                (Some((line, recorded)), Some(played)) => (
-                    *line,
-                    format!(
-                        "the script has {}, but the run gives {}",
-                        quoted(recorded),
-                        quoted(played)
-                    ),
-                ),
-                (Some((line, recorded)), None) => (
-                    *line,
-                    format!("{} is neither a command nor its output", quoted(recorded)),
-                ),
-                (None, played) => (
-                    self.line,
-                    format!("the output {} is missing", quoted(played.unwrap_or(&""))),
-                ),
+                (Some((line, recorded)), Some(played)) => {
+                    (*line, format!("the script has {}, but the run gives {}", quoted(recorded), quoted(played)))
+                }
+                (Some((line, recorded)), None) => {
+                    (*line, format!("{} is neither a command nor its output", quoted(recorded)))
+                }
+                (None, played) => (self.line, format!("the output {} is missing", quoted(played.unwrap_or(&"")))),
             };
             let advice = "The file is damaged, or from another version of Synod. To run its commands anyway, keep only the \
                           lines that begin with > or #";
@@ -219,9 +210,7 @@ fn quoted(text: &str) -> String {
 fn decode(bytes: &[u8]) -> Result<String, ScriptError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units)
-            .ok()
-            .filter(|_| bytes.len() == 2 * units.len())
+        String::from_utf16(&units).ok().filter(|_| bytes.len() == 2 * units.len())
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -229,7 +218,5 @@ fn decode(bytes: &[u8]) -> Result<String, ScriptError> {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     };
     let text = text.filter(|text| !text.contains('\0'));
-    text.ok_or(ScriptError::whole(
-        "the file is not text in UTF-8: it is damaged, or not a script",
-    ))
+    text.ok_or(ScriptError::whole("the file is not text in UTF-8: it is damaged, or not a script"))
 }

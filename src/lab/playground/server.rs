@@ -78,9 +78,7 @@ impl Server {
                 continue;
             }
             let site = Arc::clone(&self.site);
-            let _ = thread::Builder::new()
-                .stack_size(STACK_BYTES)
-                .spawn(move || site.converse(stream));
+            let _ = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || site.converse(stream));
         }
     }
 }

@@ -78,12 +78,8 @@ pub(super) fn of(conversation: &Conversation) -> Result<Claims, WrongReply> {
             reader.on_no_reply(&request.command, sent);
             continue;
         };
-        reader
-            .check_retry_code(request, reply)
-            .map_err(|why| wrong("no-blind-repeat", why))?;
-        let action = reader
-            .on_reply(&request.command, reply, sent)
-            .map_err(|why| wrong(LINEARIZABLE, why))?;
+        reader.check_retry_code(request, reply).map_err(|why| wrong("no-blind-repeat", why))?;
+        let action = reader.on_reply(&request.command, reply, sent).map_err(|why| wrong(LINEARIZABLE, why))?;
         if reply.is_uncertain() || action.as_ref().is_some_and(Action::has_written) {
             reader.last_write = Some(request.command.clone());
         }
@@ -113,10 +109,9 @@ fn proves_write(command: &DataCommand, reply: &Reply) -> bool {
     match (command, reply) {
         (_, Reply::Error(_)) => false,
         (DataCommand::Set(set), _) if set.get => set.if_exists.is_none_or(|xx| xx == (*reply != Reply::Null)),
-        (DataCommand::Script(commands), Reply::Array(replies)) => commands
-            .iter()
-            .zip(replies)
-            .any(|(command, reply)| proves_write(command, reply)),
+        (DataCommand::Script(commands), Reply::Array(replies)) => {
+            commands.iter().zip(replies).any(|(command, reply)| proves_write(command, reply))
+        }
         (_, Reply::Null | Reply::Number(0)) => false,
         _ => command.may_write(),
     }

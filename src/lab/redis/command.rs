@@ -95,9 +95,7 @@ impl Command {
             Command::Data(DataCommand::Push(key, value)) => format!("RPUSH {} {value}", name(key)),
             Command::Data(DataCommand::Pop(key)) => format!("LPOP {}", name(key)),
             Command::Data(DataCommand::Script(commands)) => {
-                let lines = commands
-                    .iter()
-                    .map(|command| Command::Data(command.clone()).line(prefix));
+                let lines = commands.iter().map(|command| Command::Data(command.clone()).line(prefix));
                 let calls = lines.map(|line| format!("redis.pcall('{}')", line.replace(' ', "','")));
                 format!("EVAL return{{{}}} 0", calls.collect::<Vec<_>>().join(","))
             }

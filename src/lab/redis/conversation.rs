@@ -110,13 +110,12 @@ impl Conversation {
             cuts.dedup_by_key(|(at, _)| *at);
 
             let starts = std::iter::once(0).chain(ends.iter().copied());
-            self.requests
-                .extend(pipeline.into_iter().zip(starts).map(|(command, start)| Request {
-                    command,
-                    is_pipelined: cuts.iter().all(|(at, _)| *at != start),
-                    sent: None,
-                    reply: None,
-                }));
+            self.requests.extend(pipeline.into_iter().zip(starts).map(|(command, start)| Request {
+                command,
+                is_pipelined: cuts.iter().all(|(at, _)| *at != start),
+                sent: None,
+                reply: None,
+            }));
             let bytes = Bytes::from(bytes);
             for (index, (start, pause_us)) in cuts.iter().enumerate() {
                 let end = cuts.get(index + 1).map_or(bytes.len(), |(next, _)| *next);
@@ -143,12 +142,7 @@ impl Conversation {
             bytes: Command::Ping.encode("").into(),
             requests_after: 1,
         });
-        let ping = Request {
-            command: Command::Ping,
-            is_pipelined: false,
-            sent: None,
-            reply: None,
-        };
+        let ping = Request { command: Command::Ping, is_pipelined: false, sent: None, reply: None };
         self.requests.insert(0, ping);
     }
 

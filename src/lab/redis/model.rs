@@ -174,9 +174,7 @@ impl Model {
             | DataCommand::Set(Set { key, get: true, .. }) => (key, false),
             _ => return false,
         };
-        self.values[*key]
-            .as_ref()
-            .is_some_and(|value| value.elements.is_empty() == needs_list)
+        self.values[*key].as_ref().is_some_and(|value| value.elements.is_empty() == needs_list)
     }
 
     /// The string at `key`, as MGET shows it.
@@ -192,9 +190,7 @@ impl Model {
 
     fn set(&mut self, set: &Set) -> Reply {
         let previous = self.get(set.key);
-        let applies = set
-            .if_exists
-            .is_none_or(|exists| exists == self.values[set.key].is_some());
+        let applies = set.if_exists.is_none_or(|exists| exists == self.values[set.key].is_some());
         if applies {
             self.put(set.key, set.value.to_string(), set.ttl_ms);
         }
@@ -218,11 +214,7 @@ impl Model {
             (None, Some(_)) => Watch::Created,
             (Some(_), _) => Watch::Changed,
         };
-        for watches in self
-            .watches
-            .iter_mut()
-            .filter(|watches| watches[key] == Watch::Unchanged)
-        {
+        for watches in self.watches.iter_mut().filter(|watches| watches[key] == Watch::Unchanged) {
             watches[key] = change;
         }
         previous

@@ -12,11 +12,7 @@ pub(super) type Script = Vec<Vec<Command>>;
 /// Draws a script. It writes values from `100 * id` to `100 * id + 99`, each at most once. `has_programs`: it
 /// may use lists and Lua.
 pub(super) fn draw(id: u64, has_programs: bool, rng: &mut Rng) -> Script {
-    let mut generator = Generator {
-        value: 100 * id,
-        has_programs,
-        rng,
-    };
+    let mut generator = Generator { value: 100 * id, has_programs, rng };
     match generator.rng.u8(0..5) {
         0 => vec![generator.commands(1, 1)],
         1 => vec![generator.commands(2, 5)],
@@ -33,10 +29,7 @@ pub(super) fn read_all() -> Script {
 
 /// Sets the first key, with a TTL.
 pub(super) fn set_expiring(ttl_ms: u64) -> Script {
-    let set = Set {
-        ttl_ms: Some(ttl_ms),
-        ..Set::default()
-    };
+    let set = Set { ttl_ms: Some(ttl_ms), ..Set::default() };
     vec![vec![Command::Data(DataCommand::Set(set))]]
 }
 
@@ -72,13 +65,7 @@ impl Generator<'_> {
             0 => Command::Discard,
             _ => Command::Exec,
         };
-        [
-            vec![Command::Multi],
-            self.commands(1, 3),
-            vec![end],
-            self.commands(0, 2),
-        ]
-        .concat()
+        [vec![Command::Multi], self.commands(1, 3), vec![end], self.commands(0, 2)].concat()
     }
 
     fn commands(&mut self, least: usize, most: usize) -> Vec<Command> {
@@ -123,23 +110,13 @@ impl Generator<'_> {
             12 => DataCommand::GetDel(key),
             13..=15 => DataCommand::Incr(key),
             16 | 17 => DataCommand::Append(key, self.rng.u8(1..=9)),
-            18 => DataCommand::Rename {
-                from: key,
-                to: self.other_key(key),
-            },
-            _ => DataCommand::Copy {
-                from: key,
-                to: self.other_key(key),
-            },
+            18 => DataCommand::Rename { from: key, to: self.other_key(key) },
+            _ => DataCommand::Copy { from: key, to: self.other_key(key) },
         }
     }
 
     fn plain_set(&mut self) -> Set {
-        Set {
-            key: self.rng.usize(0..KEYS),
-            value: self.value(),
-            ..Set::default()
-        }
+        Set { key: self.rng.usize(0..KEYS), value: self.value(), ..Set::default() }
     }
 
     fn value(&mut self) -> u64 {

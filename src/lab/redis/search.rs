@@ -72,10 +72,7 @@ impl Problem {
 
     /// The states that can follow, the most likely first. Nothing that was sent after `horizon` can be next.
     fn successors(&self, state: &State, horizon: Time) -> Vec<State> {
-        let mut steps: Vec<_> = self
-            .next_steps(state)
-            .filter(|(_, step)| step.sent <= horizon)
-            .collect();
+        let mut steps: Vec<_> = self.next_steps(state).filter(|(_, step)| step.sent <= horizon).collect();
         steps.sort_by_key(|(_, step)| step.answered);
         let mut successors = Vec::new();
         for (client, step) in steps {

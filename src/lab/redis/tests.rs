@@ -37,11 +37,7 @@ fn broken_rule(exchanges: &[Exchange]) -> Option<&'static str> {
 
 /// A transaction of client 0 that increments the second key at 50 ms.
 fn transaction(reply: &'static str) -> [Exchange; 3] {
-    [
-        (0, 50, 51, Command::Multi, "+OK"),
-        (0, 50, 51, OTHER_INCR, "+QUEUED"),
-        (0, 50, 51, Command::Exec, reply),
-    ]
+    [(0, 50, 51, Command::Multi, "+OK"), (0, 50, 51, OTHER_INCR, "+QUEUED"), (0, 50, 51, Command::Exec, reply)]
 }
 
 #[test]
@@ -112,10 +108,7 @@ fn exec_runs_if_and_only_if_no_watched_key_has_changed() {
 #[test]
 fn only_a_key_with_a_ttl_disappears() {
     for ttl_ms in [None, Some(5)] {
-        let set = Command::Data(DataCommand::Set(Set {
-            ttl_ms,
-            ..Set::default()
-        }));
+        let set = Command::Data(DataCommand::Set(Set { ttl_ms, ..Set::default() }));
         let history = [(0, 1, 2, set, "+OK"), (0, 3, 4, INCR, ":1"), (1, 9, 10, GET, NIL)];
         assert_eq!(broken_rule(&history).is_none(), ttl_ms.is_some());
     }

@@ -46,17 +46,13 @@ impl World {
         let hello = bad_hello(kind, from, process.turn.machine().identity(), rng);
         let connection = self.shared.numbers.get() + 1;
         self.shared.numbers.set(connection);
-        process
-            .env
-            .arrive(Arrival::Accepted(connection, Port::Binary, shown(kind, from, rng)), now);
+        process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown(kind, from, rng)), now);
         process.env.arrive(Arrival::Frame(connection, hello), now);
         if kind == Fault::CutOffHello {
             process.env.arrive(Arrival::Closed(connection), now);
         }
         self.fault(kind);
-        self.log_at(Host::Node(node), || {
-            format!("fault: {} from {}", kind.name(), name_of(from))
-        });
+        self.log_at(Host::Node(node), || format!("fault: {} from {}", kind.name(), name_of(from)));
         self.shared.counts.borrow_mut().turns += 1;
         let exit = self.nodes[node].run_turn(now)?;
         let process = self.nodes[node].process.as_ref();
@@ -154,13 +150,8 @@ mod tests {
     use crate::sim::{FaultSet, Options, Transcript, run};
     use std::time::Duration;
 
-    const KINDS: [Fault; 5] = [
-        Fault::WrongCluster,
-        Fault::OldVersion,
-        Fault::RepeatedHello,
-        Fault::CutOffHello,
-        Fault::Impostor,
-    ];
+    const KINDS: [Fault; 5] =
+        [Fault::WrongCluster, Fault::OldVersion, Fault::RepeatedHello, Fault::CutOffHello, Fault::Impostor];
 
     #[test]
     fn each_bad_handshake_happens_and_is_refused() {
@@ -181,10 +172,7 @@ mod tests {
     #[test]
     fn the_check_notices_every_other_reaction() {
         let hello = || Frame::Hello(Hello::of_client(String::new(), 0));
-        let error = |code| Frame::Error {
-            code,
-            detail: String::new(),
-        };
+        let error = |code| Frame::Error { code, detail: String::new() };
         for (kind, code) in [
             (Fault::WrongCluster, ErrorCode::WrongCluster),
             (Fault::OldVersion, ErrorCode::BadVersion),

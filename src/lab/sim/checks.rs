@@ -193,9 +193,7 @@ struct Vote {
 impl Vote {
     /// Whether it knows a newer incarnation of the other voter.
     fn outdates(&self, other: &Vote) -> bool {
-        self.knows
-            .get(&other.node)
-            .is_some_and(|newest| *newest > other.generation)
+        self.knows.get(&other.node).is_some_and(|newest| *newest > other.generation)
     }
 }
 
@@ -211,11 +209,8 @@ impl Votes {
     }
 
     fn agree(&self, set: u32) -> bool {
-        let members = || {
-            (0..self.votes.len())
-                .filter(move |place| set & 1 << place != 0)
-                .map(|place| &self.votes[place])
-        };
+        let members =
+            || (0..self.votes.len()).filter(move |place| set & 1 << place != 0).map(|place| &self.votes[place]);
         members().all(|a| members().all(|b| std::ptr::eq(a, b) || a.node != b.node && !a.outdates(b)))
     }
 }
@@ -439,11 +434,7 @@ impl Checks {
     /// earlier incarnation, so that one does not count.
     fn recovered(&mut self, node: NodeId) {
         let incarnation = self.incarnation_of(node);
-        if self
-            .lost_state
-            .get(&node)
-            .is_some_and(|incarnations| !incarnations.contains(&incarnation))
-        {
+        if self.lost_state.get(&node).is_some_and(|incarnations| !incarnations.contains(&incarnation)) {
             self.lost_state.remove(&node);
         }
     }
@@ -474,20 +465,11 @@ impl Checks {
                 self.incarnations.entry(node).or_default().insert(*incarnation);
             }
             Record::Recovered { config } => disk.recovered_in = Some(*config),
-            Record::Peer {
-                node: peer,
-                incarnation,
-                start,
-            } if *peer != node => {
+            Record::Peer { node: peer, incarnation, start } if *peer != node => {
                 Rc::make_mut(&mut disk.knows).insert(*peer, incarnation.generation);
                 disk.starts.insert(*peer, *start);
             }
-            Record::Checkpoint {
-                promised,
-                used,
-                chosen_upto,
-                ..
-            } => {
+            Record::Checkpoint { promised, used, chosen_upto, .. } => {
                 disk.promised = disk.promised.max(*promised);
                 disk.used.insert(*used);
                 disk.marked = disk.marked.max(*chosen_upto);
@@ -523,11 +505,7 @@ impl Checks {
         if votes.votes.iter().any(is_known) {
             return Ok(()); // a restart reads its own votes again
         }
-        votes.votes.push(Vote {
-            node,
-            generation,
-            knows,
-        });
+        votes.votes.push(Vote { node, generation, knows });
         if !votes.hold(quorum) {
             return Ok(());
         }
@@ -547,10 +525,7 @@ impl Checks {
         (disk.stamp, disk.content) = match body::decode(entry) {
             Ok(decoded) => decoded,
             Err(error) => {
-                return fail(
-                    "entry-body-never-changes",
-                    format!("slot {slot}: {entry} cannot be read: {error}"),
-                );
+                return fail("entry-body-never-changes", format!("slot {slot}: {entry} cannot be read: {error}"));
             }
         };
         disk.chosen = Some((ballot, entry.clone()));
@@ -558,16 +533,9 @@ impl Checks {
             let text = format!("slot {slot} is chosen at ballot {ballot}: {}", narrate::entry(entry));
             events.push((None, text));
         }
-        while let Some(next) = self
-            .slots
-            .get(self.chosen_upto.0 as usize)
-            .filter(|next| next.chosen.is_some())
-        {
+        while let Some(next) = self.slots.get(self.chosen_upto.0 as usize).filter(|next| next.chosen.is_some()) {
             self.chosen_upto = self.chosen_upto.next();
-            if let Some(next) = self
-                .configurations
-                .on_chosen(self.chosen_upto, next.stamp, &next.content)
-            {
+            if let Some(next) = self.configurations.on_chosen(self.chosen_upto, next.stamp, &next.content) {
                 self.on_configuration(self.chosen_upto, &next)?;
             }
         }
@@ -612,26 +580,18 @@ impl Checks {
         self.disk_mut(node).told = before.told;
         let knows = self.disk_mut(node).promised;
         if knows < before.told {
-            let text = format!(
-                "{node} sent a promise for {}, but after its restart it knows only {knows}",
-                before.told
-            );
+            let text =
+                format!("{node} sent a promise for {}, but after its restart it knows only {knows}", before.told);
             self.report("promise-survives-restart", text)?;
         }
         let now = self.disk_mut(node);
         if now.promised < before.promised {
-            let text = format!(
-                "{node} had promised {}, and after its restart {}",
-                before.promised, now.promised
-            );
+            let text = format!("{node} had promised {}, and after its restart {}", before.promised, now.promised);
             return fail("promise-survives-restart", text);
         }
         // A truncated log keeps only the highest used ballot.
         if let Some(ballot) = before.used.last().filter(|last| now.used.last() < Some(last)) {
-            return fail(
-                "use-ballots-once",
-                format!("{node} had used {ballot}, and its restart knows nothing of it"),
-            );
+            return fail("use-ballots-once", format!("{node} had used {ballot}, and its restart knows nothing of it"));
         }
         for (slot, (ballot, crc)) in before.held.range(base.next()..) {
             let is_kept = now.held.get(slot).is_some_and(|(kept, kept_crc)| {
@@ -648,17 +608,12 @@ impl Checks {
     /// A node's directory was lost or replaced. Nothing is expected of it any more.
     pub(crate) fn on_disk_loss(&mut self, node: NodeId) {
         let written = self.disk_mut(node).written;
-        *self.disk_mut(node) = DiskState {
-            written,
-            log_growth: LogGrowth::new(written),
-            ..DiskState::default()
-        };
+        *self.disk_mut(node) = DiskState { written, log_growth: LogGrowth::new(written), ..DiskState::default() };
         self.any_state_lost = true;
         let incarnations = self.incarnations.get(&node).cloned().unwrap_or_default();
         self.lost_state.insert(node, incarnations);
         // Ballots without a proposal may be used again: no node has accepted anything at them.
         let proposed: BTreeSet<Ballot> = self.proposed.keys().map(|(_, ballot)| *ballot).collect();
-        self.used
-            .retain(|ballot| ballot.node != node || proposed.contains(ballot));
+        self.used.retain(|ballot| ballot.node != node || proposed.contains(ballot));
     }
 }

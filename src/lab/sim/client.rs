@@ -151,14 +151,7 @@ impl SimClient {
 
     /// A client that writes, and reaches the cluster through one node only.
     pub fn of_node(node: usize, prng: Prng) -> SimClient {
-        let mix = Mix {
-            keys: 4,
-            weights: [0, 1, 0, 0, 0],
-            newer: 0,
-            pause_us: 1_000,
-            deadline_ms: 1_000,
-            padding: 0,
-        };
+        let mix = Mix { keys: 4, weights: [0, 1, 0, 0, 0], newer: 0, pause_us: 1_000, deadline_ms: 1_000, padding: 0 };
         SimClient {
             machine: machine_at(node, &mut prng.stream(Stream::Client, node as u64, 0)),
             is_brief: false,
@@ -170,9 +163,7 @@ impl SimClient {
     /// Replaces the client with a new one that has another session and no knowledge.
     pub fn replace(&mut self, nodes: usize) {
         self.generation += 1;
-        let mut rng = self
-            .prng
-            .stream(Stream::Client, self.name as u64, self.generation.into());
+        let mut rng = self.prng.stream(Stream::Client, self.name as u64, self.generation.into());
         self.machine = match self.only {
             Some(node) => machine_at(node, &mut rng),
             None => machine(nodes, &mut rng),
@@ -186,16 +177,13 @@ impl SimClient {
     /// The endpoint of a connection.
     pub fn endpoint_of(&self, connection: u64) -> Option<usize> {
         let mut all = self.connections.iter();
-        all.find(|(_, number)| **number == connection)
-            .map(|(endpoint, _)| *endpoint)
+        all.find(|(_, number)| **number == connection).map(|(endpoint, _)| *endpoint)
     }
 
     /// The node at an endpoint.
     pub fn node_of(&self, endpoint: usize) -> usize {
         let address = self.machine.address(endpoint).trim_end_matches(":7001");
-        let number = address
-            .strip_prefix('n')
-            .and_then(|number| number.parse::<usize>().ok());
+        let number = address.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
         number.expect("every address in a simulated world is n and the node's id") - 1
     }
 
@@ -212,11 +200,7 @@ impl SimClient {
 
     /// The id of the next operation of a lane.
     pub fn next_id(&self, lane: usize) -> OpId {
-        OpId {
-            client: self.name as u32,
-            lane: lane as u32,
-            number: self.numbers[lane],
-        }
+        OpId { client: self.name as u32, lane: lane as u32, number: self.numbers[lane] }
     }
 
     /// Skips the next operation of a lane.
@@ -245,11 +229,7 @@ impl SimClient {
         let mut rng = self.stream(id);
         rng.u64(..); // the pause before it
         let drawn = Duration::from_millis(rng.u64(100..=self.mix.deadline_ms));
-        let at_least = if patience.is_none() && rng.bool() {
-            self.seen_slot
-        } else {
-            Slot::ZERO
-        };
+        let at_least = if patience.is_none() && rng.bool() { self.seen_slot } else { Slot::ZERO };
         // Plain operations are the same, whatever the others are.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         // Mostly some seconds later, when the write can no longer run.
@@ -272,16 +252,8 @@ impl SimClient {
         self.begun[lane] = now;
         let deadline = now + patience.unwrap_or(drawn);
         let input = match &self.settled[lane] {
-            Some(UnknownWrite { write, .. }) => Input::Settle {
-                token,
-                write: *write,
-                deadline,
-            },
-            None => Input::Submit {
-                token,
-                op: op.clone(),
-                deadline,
-            },
+            Some(UnknownWrite { write, .. }) => Input::Settle { token, write: *write, deadline },
+            None => Input::Submit { token, op: op.clone(), deadline },
         };
         (op, input)
     }
@@ -330,17 +302,13 @@ impl SimClient {
         let key = Bytes::from(format!("k{number}"));
         let want_previous = rng.u8(0..4) == 0;
         let mut chance = rng.u32(0..self.mix.weights.iter().sum());
-        let kind = self
-            .mix
-            .weights
-            .iter()
-            .position(|weight| match chance.checked_sub(*weight) {
-                Some(rest) => {
-                    chance = rest;
-                    false
-                }
-                None => true,
-            });
+        let kind = self.mix.weights.iter().position(|weight| match chance.checked_sub(*weight) {
+            Some(rest) => {
+                chance = rest;
+                false
+            }
+            None => true,
+        });
         match kind {
             Some(0) | None => RequestOp::Get { key },
             Some(1) => RequestOp::Write(Op::Put {
@@ -388,13 +356,7 @@ impl Mix {
         let padding = if rng.bool() { rng.usize(0..4_000) } else { 0 };
         Mix {
             keys: rng.u64(2..=16),
-            weights: [
-                rng.u32(1..8),
-                rng.u32(1..8),
-                rng.u32(0..3),
-                rng.u32(0..5),
-                rng.u32(0..3),
-            ],
+            weights: [rng.u32(1..8), rng.u32(1..8), rng.u32(0..3), rng.u32(0..5), rng.u32(0..3)],
             newer: if rng.bool() { rng.u8(1..8) } else { 0 },
             pause_us: lanes as u64 * rng.u64(20_000..60_000),
             deadline_ms: rng.u64(500..8_000),

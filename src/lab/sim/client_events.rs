@@ -42,14 +42,7 @@ impl World {
     fn submit_later(&mut self, client: usize, lane: usize) {
         let pause = self.clients[client].pause(lane);
         let generation = self.clients[client].generation;
-        self.queue.push(
-            self.now + pause,
-            Event::Submit {
-                client,
-                generation,
-                lane,
-            },
-        );
+        self.queue.push(self.now + pause, Event::Submit { client, generation, lane });
     }
 
     pub(super) fn submit(&mut self, client: usize, lane: usize) -> Result<(), Violation> {
@@ -85,9 +78,7 @@ impl World {
         };
         let (op, input) = self.clients[client].next(lane, self.now, patience, newer, leases, &mut self.unknown_writes);
         self.record_begin(client, lane, &op)?;
-        self.log_at(Host::Client(client), || {
-            format!("begins operation {id}: {}", narrate::operation(&op))
-        });
+        self.log_at(Host::Client(client), || format!("begins operation {id}: {}", narrate::operation(&op)));
         let mut rng = self.clients[client].stream(id);
         if leases == Leases::Served && patience.is_none() && leases::is_drawn(&op) && rng.bool() {
             let node = rng.usize(..) % self.nodes.len();
@@ -109,13 +100,7 @@ impl World {
         self.shared.numbers.set(connection);
         let accepted = Arrival::Accepted(connection, Port::Redis, users::shown_by_operator());
         process.env.arrive(accepted, self.now);
-        self.log(|| {
-            format!(
-                "a Redis command arrives at {}: {}",
-                Host::Node(node),
-                bytes.escape_ascii()
-            )
-        });
+        self.log(|| format!("a Redis command arrives at {}: {}", Host::Node(node), bytes.escape_ascii()));
         self.arrive(node, Arrival::Frame(connection, bytes))
     }
 
@@ -136,11 +121,7 @@ impl World {
                     let node = self.clients[client].node_of(endpoint);
                     self.dial(connection, Host::Client(client), node, self.now);
                 }
-                Effect::Send {
-                    endpoint,
-                    request_id,
-                    frame,
-                } => self.client_sends(client, endpoint, request_id, &frame),
+                Effect::Send { endpoint, request_id, frame } => self.client_sends(client, endpoint, request_id, &frame),
                 Effect::Close { endpoint } => {
                     if let Some(connection) = self.clients[client].connections.remove(&endpoint) {
                         self.close_connection(connection, Host::Client(client), self.now);
@@ -193,26 +174,16 @@ impl World {
         if let Some(op) = &op {
             self.check_outcome((client, lane), token, op, end)?;
         }
-        self.log_at(Host::Client(client), || {
-            format!("is told on lane {lane}: {}", narrate::operation_end(end))
-        });
+        self.log_at(Host::Client(client), || format!("is told on lane {lane}: {}", narrate::operation_end(end)));
         let why = String::new();
         let (ended, count): (Ended, fn(&mut Counts) -> &mut u64) = match end {
             OperationEnd::Done(served) => (Ended::Done(served.clone()), |counts| &mut counts.done),
-            OperationEnd::NotDone(failure) => (
-                Ended::NotDone {
-                    cause: failure.cause,
-                    why,
-                },
-                |counts| &mut counts.not_done,
-            ),
-            OperationEnd::Unknown(failure) => (
-                Ended::Unknown {
-                    cause: failure.cause,
-                    why,
-                },
-                |counts| &mut counts.unknown,
-            ),
+            OperationEnd::NotDone(failure) => {
+                (Ended::NotDone { cause: failure.cause, why }, |counts| &mut counts.not_done)
+            }
+            OperationEnd::Unknown(failure) => {
+                (Ended::Unknown { cause: failure.cause, why }, |counts| &mut counts.unknown)
+            }
         };
         *count(&mut self.shared.counts.borrow_mut()) += 1;
         self.record_end(client, lane, &ended)?;
@@ -246,19 +217,14 @@ impl World {
             OperationEnd::Unknown(_) if !is_settled => {
                 self.mark_unknown(client, op);
                 let unknown = self.clients[client].machine.unknown_write(token);
-                self.unknown_writes
-                    .extend(unknown.map(|write| UnknownWrite { write, name }));
+                self.unknown_writes.extend(unknown.map(|write| UnknownWrite { write, name }));
                 return Ok(());
             }
             // The write is as unknown as before.
             OperationEnd::NotDone(_) | OperationEnd::Unknown(_) => return Ok(()),
         };
         if is_settled {
-            let outcome = if has_run {
-                "settled: it ran"
-            } else {
-                "settled: it never runs"
-            };
+            let outcome = if has_run { "settled: it ran" } else { "settled: it never runs" };
             self.shared.counts.borrow_mut().mark(outcome);
         }
         let Some(name) = name else { return Ok(()) };
@@ -276,10 +242,7 @@ impl World {
             return;
         }
         let same = |old: &&mut SentWrite| old.client == client && old.request.op.write() == op.write();
-        self.sent_writes
-            .iter_mut()
-            .filter(same)
-            .for_each(|old| old.is_unknown = true);
+        self.sent_writes.iter_mut().filter(same).for_each(|old| old.is_unknown = true);
     }
 
     /// The write that a client has sent for an operation, if it needs no session: another client can settle it.
@@ -289,12 +252,7 @@ impl World {
         let Some(Writer::Client { id, valid_until }) = last.request.writer() else {
             return None;
         };
-        let write = WriteId {
-            cluster: 0,
-            client: id,
-            number: last.request.number,
-            valid_until,
-        };
+        let write = WriteId { cluster: 0, client: id, number: last.request.number, valid_until };
         let name = name_of(op.write()?);
         Some(UnknownWrite { write, name })
     }
@@ -317,8 +275,7 @@ impl World {
     pub(super) fn record_list(&mut self, client: usize, op: &RequestOp, list: &KeyChanges) -> Result<(), Violation> {
         let place = self.place(self.clients.len(), client);
         let mut list = list.clone();
-        list.changes
-            .retain(|change| !change.key.starts_with(KEY_PREFIX.as_bytes()));
+        list.changes.retain(|change| !change.key.starts_with(KEY_PREFIX.as_bytes()));
         let ended = Ended::Done(Served::Changes(list));
         let invoked = self.recorder.invoke(place, op, self.now);
         let recorded = invoked.and_then(|()| self.recorder.end(place, &ended, self.now));
@@ -391,9 +348,7 @@ impl World {
             return Ok(());
         };
         let shown = users::shown_by_operator();
-        process
-            .env
-            .arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
+        process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
         let hello = frame::encode_to_bytes(&Frame::Hello(hello), 0);
         process.env.arrive(Arrival::Frame(connection, hello), self.now);
         self.arrive(node, Arrival::Frame(connection, bytes))
@@ -412,8 +367,5 @@ fn may_read_redis_keys(op: &RequestOp) -> bool {
 }
 
 fn unrecorded(error: &RecordError) -> Violation {
-    Violation {
-        rule: "history",
-        text: error.to_string(),
-    }
+    Violation { rule: "history", text: error.to_string() }
 }

@@ -50,11 +50,7 @@ impl Clock {
     /// A clock that shows `showed` at `now`, and runs too fast by `off_by` millionths.
     pub(super) fn new(now: Time, showed: Time, off_by: i32) -> Clock {
         let rate = MILLION.saturating_add_signed(off_by.into());
-        Clock {
-            since: now,
-            showed,
-            rate,
-        }
+        Clock { since: now, showed, rate }
     }
 
     /// The reading at a simulated time.

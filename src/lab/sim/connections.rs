@@ -84,11 +84,7 @@ impl World {
             return;
         };
         let to_acceptor = from == link.dialler;
-        let to = if to_acceptor {
-            Host::Node(link.acceptor)
-        } else {
-            link.dialler
-        };
+        let to = if to_acceptor { Host::Node(link.acceptor) } else { link.dialler };
         let is_between_nodes = matches!(link.dialler, Host::Node(_));
         let frame_type =
             is_between_nodes.then(|| FrameType::from_byte(bytes[TYPE_AT]).expect("what was encoded has a type"));
@@ -104,12 +100,7 @@ impl World {
         };
         let Some(frame_type) = frame_type.filter(|frame_type| *frame_type != FrameType::Hello) else {
             let arrives_at = arrives(self.network.delay((from, to)), false);
-            let frame = Event::Frame {
-                connection,
-                to_acceptor,
-                bytes,
-                sent: at,
-            };
+            let frame = Event::Frame { connection, to_acceptor, bytes, sent: at };
             self.queue.push(arrives_at, frame);
             return;
         };
@@ -123,18 +114,11 @@ impl World {
         }
         let [first, second] = delivery.delays;
         if first.is_none() {
-            self.shared
-                .transcript
-                .message(at, (from, to), Transit::Lost("lost"), || text_of(&bytes));
+            self.shared.transcript.message(at, (from, to), Transit::Lost("lost"), || text_of(&bytes));
         }
         for (delay, overtakes) in [(first, delivery.overtakes), (second, true)] {
             let Some(delay) = delay else { continue };
-            let frame = Event::Frame {
-                connection,
-                to_acceptor,
-                bytes: bytes.clone(),
-                sent: at,
-            };
+            let frame = Event::Frame { connection, to_acceptor, bytes: bytes.clone(), sent: at };
             self.queue.push(arrives(delay, overtakes), frame);
         }
     }
@@ -147,29 +131,15 @@ impl World {
         let to_acceptor = end == link.dialler;
         // After all frames that were sent before.
         let last = link.last[usize::from(!to_acceptor)].max(link.stalled_until[usize::from(!to_acceptor)]);
-        let other = if to_acceptor {
-            Host::Node(link.acceptor)
-        } else {
-            link.dialler
-        };
+        let other = if to_acceptor { Host::Node(link.acceptor) } else { link.dialler };
         let at = (at + self.network.delay((end, other))).max(last);
-        self.queue.push(
-            at,
-            Event::Closed {
-                connection,
-                to_acceptor,
-            },
-        );
+        self.queue.push(at, Event::Closed { connection, to_acceptor });
     }
 
     fn ends(&self, connection: u64, to_acceptor: bool) -> Option<(Host, Host)> {
         let link = self.connections.get(&connection)?;
         let acceptor = Host::Node(link.acceptor);
-        Some(if to_acceptor {
-            (link.dialler, acceptor)
-        } else {
-            (acceptor, link.dialler)
-        })
+        Some(if to_acceptor { (link.dialler, acceptor) } else { (acceptor, link.dialler) })
     }
 
     pub(super) fn is_open_at(&self, connection: u64, end: Host) -> bool {
@@ -199,9 +169,7 @@ impl World {
         let port = self.connections[&connection].port;
         let refused = match &mut self.nodes[acceptor].process {
             Some(process) => {
-                process
-                    .env
-                    .arrive(Arrival::Accepted(connection, port, shown_by(dialler)), self.now);
+                process.env.arrive(Arrival::Accepted(connection, port, shown_by(dialler)), self.now);
                 false
             }
             None => true,
@@ -286,12 +254,7 @@ impl World {
                 .iter()
                 .any(|kept| bytes.get(TYPE_AT) == Some(&kept.byte()));
             if is_kept && port == Port::Binary && self.is_open_at(connection, from) {
-                let again = Event::Frame {
-                    connection,
-                    to_acceptor,
-                    bytes,
-                    sent,
-                };
+                let again = Event::Frame { connection, to_acceptor, bytes, sent };
                 self.queue.push(self.now + RETRANSMIT_EVERY, again);
             }
             return Ok(());
@@ -316,11 +279,7 @@ impl World {
                         return Ok(());
                     };
                     self.check_watch_reply(client, connection, request_id, &frame)?;
-                    let input = ClientInput::Frame {
-                        endpoint,
-                        request_id,
-                        frame,
-                    };
+                    let input = ClientInput::Frame { endpoint, request_id, frame };
                     self.client_input(client, input)?;
                 }
                 Ok(())

@@ -43,11 +43,7 @@ pub(super) struct DirectoryCopy {
 
 impl DirectoryCopy {
     fn of(node: &SimNode) -> DirectoryCopy {
-        DirectoryCopy {
-            disk: node.disk.fork(),
-            flipped_bit: node.flipped_bit.clone(),
-            start: node.start,
-        }
+        DirectoryCopy { disk: node.disk.fork(), flipped_bit: node.flipped_bit.clone(), start: node.start }
     }
 
     /// Restores the copy. The capacity of the disk stays as it is.
@@ -122,9 +118,7 @@ impl World {
         let (offset, bit) = (rng.usize(begin..end), rng.u8(0..8));
         let byte = match rng.u8(0..4) {
             0 => {
-                sim_node
-                    .disk
-                    .make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
+                sim_node.disk.make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
                 return self.shared.counts.borrow_mut().mark("passing read error");
             }
             1 => {
@@ -138,12 +132,7 @@ impl World {
                 Some(contents[offset] ^ (1 << bit))
             }
         };
-        sim_node.flipped_bit = Some(FlippedBit {
-            name: name.clone(),
-            offset,
-            byte,
-            passes: sim_node.scrub_passes(),
-        });
+        sim_node.flipped_bit = Some(FlippedBit { name: name.clone(), offset, byte, passes: sim_node.scrub_passes() });
         self.fault(Fault::BitRot);
     }
 
@@ -168,11 +157,7 @@ impl World {
         }
         let at = self.time_within(BESIDE_US, rng);
         let until = at + Duration::from_micros(rng.u64(0..=APART_US));
-        let loses = Event::LosesDirectory {
-            node: beside,
-            leader,
-            until,
-        };
+        let loses = Event::LosesDirectory { node: beside, leader, until };
         self.queue.push(at, loses);
     }
 
@@ -212,9 +197,7 @@ impl World {
         }
         self.fault(Fault::OldCopy);
         self.stop_process(node, StopCause::PowerLost);
-        self.log_at(Host::Node(node), || {
-            "comes back with an old copy of its directory".into()
-        });
+        self.log_at(Host::Node(node), || "comes back with an old copy of its directory".into());
         let sim_node = &mut self.nodes[node];
         if let Some(copy) = sim_node.copy.take() {
             copy.restore_into(sim_node);
@@ -264,12 +247,7 @@ mod tests {
     #[test]
     fn an_old_copy_restores_its_own_flipped_bit_and_removes_a_later_one() {
         let mut node = node();
-        let flipped_bit = |name: &str| FlippedBit {
-            name: name.into(),
-            offset: 0,
-            byte: Some(1),
-            passes: 0,
-        };
+        let flipped_bit = |name: &str| FlippedBit { name: name.into(), offset: 0, byte: Some(1), passes: 0 };
         let name_of = |node: &SimNode| node.flipped_bit.as_ref().map(|flipped_bit| flipped_bit.name.clone());
         node.flipped_bit = Some(flipped_bit("then"));
         let rotten = DirectoryCopy::of(&node);

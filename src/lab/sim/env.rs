@@ -79,10 +79,7 @@ impl Shared {
         for (node, words) in self.checks.borrow_mut().take_events() {
             match node {
                 Some(node) => self.transcript.detail(now, Host::of(node), || Some(words)),
-                None => self.transcript.push(now, || LineKind::Event {
-                    host: None,
-                    text: words,
-                }),
+                None => self.transcript.push(now, || LineKind::Event { host: None, text: words }),
             }
         }
     }
@@ -166,10 +163,7 @@ impl SimEnvironment {
             boottime: clock,
             wall_clock_error_ms: 0,
             syncs: Syncs::new(disk),
-            build: Build {
-                version: PROTOCOL_VERSION_MAX,
-                features: FEATURES,
-            },
+            build: Build { version: PROTOCOL_VERSION_MAX, features: FEATURES },
             read_bytes: usize::MAX,
             shared,
             rng: Rng::with_seed(seed),
@@ -241,10 +235,7 @@ impl SimEnvironment {
                     self.asked.extend(expected.map(|expected| (*id, expected)));
                 }
                 Some(Input::ForbidWatches { watches }) => {
-                    self.shared
-                        .counts
-                        .borrow_mut()
-                        .marks("watches forbidden", watches.len() as u64);
+                    self.shared.counts.borrow_mut().marks("watches forbidden", watches.len() as u64);
                 }
                 _ => {}
             }
@@ -264,19 +255,9 @@ impl SimEnvironment {
     fn check_refusals(&mut self, connection: u64, bytes: &Bytes) {
         for (request, frame) in decode(bytes.clone()) {
             let op = self.unadmitted.remove(&RequestId { connection, request });
-            if let (
-                Some(op),
-                Frame::Reply(Reply {
-                    outcome: Outcome::NotDone { code, .. },
-                    ..
-                }),
-            ) = (op, frame)
-            {
+            if let (Some(op), Frame::Reply(Reply { outcome: Outcome::NotDone { code, .. }, .. })) = (op, frame) {
                 let is_denied = code != Code::Busy;
-                self.shared
-                    .counts
-                    .borrow_mut()
-                    .marks("requests forbidden", is_denied.into());
+                self.shared.counts.borrow_mut().marks("requests forbidden", is_denied.into());
                 self.check_verdict(connection, &op, !is_denied);
             }
         }
@@ -295,8 +276,7 @@ impl SimEnvironment {
 
     /// Processes arrivals. The next turn, which does not wait, processes those beyond the limit.
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        self.quotas
-            .on_gather(self.local(), machine.state().version(), machine.replica().membership());
+        self.quotas.on_gather(self.local(), machine.state().version(), machine.replica().membership());
         if let Some(heap) = &mut self.heap {
             heap.hold(machine.state().usage());
         }
@@ -389,13 +369,8 @@ impl SimEnvironment {
 
     /// When its connections or the end of a sync need a turn, in simulated time.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let own = [self.sockets.deadline(), self.gateway.deadline(self.local())]
-            .into_iter()
-            .flatten();
-        own.map(|local| self.clock.when(local))
-            .chain(self.slow.values().copied())
-            .chain(self.syncs.ends_at())
-            .min()
+        let own = [self.sockets.deadline(), self.gateway.deadline(self.local())].into_iter().flatten();
+        own.map(|local| self.clock.when(local)).chain(self.slow.values().copied()).chain(self.syncs.ends_at()).min()
     }
 
     fn local(&self) -> Time {
@@ -416,21 +391,13 @@ impl SimEnvironment {
             },
             Arrival::Closed(connection) => {
                 self.gateway.closed(connection, local);
-                inputs.extend(
-                    self.sockets
-                        .closed(local, connection, DialFailure::Other)
-                        .map(Into::into),
-                );
+                inputs.extend(self.sockets.closed(local, connection, DialFailure::Other).map(Into::into));
             }
             Arrival::MemoryShortage(quarters, span) => self.gateway.hold_memory(quarters, local + span),
             Arrival::Input(input) => inputs.push((*input).into()),
         }
         let changes_links = |input: &Input| matches!(input, Input::LinkUp { .. } | Input::Died { .. });
-        if inputs[first..]
-            .iter()
-            .filter_map(TurnInput::as_machine)
-            .any(changes_links)
-        {
+        if inputs[first..].iter().filter_map(TurnInput::as_machine).any(changes_links) {
             self.shared.checks.borrow_mut().on_link_change(self.node);
         }
     }
@@ -489,10 +456,7 @@ impl SimEnvironment {
                 self.node,
                 frame.name()
             );
-            self.report(Err(Violation {
-                rule: "send-only-known-features",
-                text: words,
-            }));
+            self.report(Err(Violation { rule: "send-only-known-features", text: words }));
         }
     }
 
@@ -512,10 +476,7 @@ impl SimEnvironment {
                 };
                 if op.version() > self.build.version {
                     let detail = "an operation that this build does not know";
-                    return self
-                        .gateway
-                        .gateway
-                        .refuse(connection, ErrorCode::BadBody, detail, local);
+                    return self.gateway.gateway.refuse(connection, ErrorCode::BadBody, detail, local);
                 }
                 if self.users.is_some() {
                     self.unadmitted.insert(RequestId { connection, request }, op);
@@ -538,14 +499,8 @@ impl SimEnvironment {
     fn note(&mut self, note: &Note) {
         let (now, node) = (self.now, self.node);
         self.shared.transcript.push(now, || match narrate::note(note) {
-            (words, true) => LineKind::Event {
-                host: Some(Host::of(node)),
-                text: words,
-            },
-            (words, false) => LineKind::Detail {
-                host: Host::of(node),
-                text: words,
-            },
+            (words, true) => LineKind::Event { host: Some(Host::of(node)), text: words },
+            (words, false) => LineKind::Detail { host: Host::of(node), text: words },
         });
         if let Note::DamageFound(DamageFinding { file, .. }) | Note::DamageRepaired { file, .. } = note {
             self.told_of.push(file.clone());
@@ -654,10 +609,7 @@ impl Environment<SimFile> for SimEnvironment {
             self.shared.counts.borrow_mut().mark("tells a read position");
         }
         if let Frame::Paxos(Message::Accept { slot, entry, .. }) = &frame {
-            self.shared
-                .checks
-                .borrow_mut()
-                .on_proposal(*slot, entry, self.quotas.limit(), self.now);
+            self.shared.checks.borrow_mut().on_proposal(*slot, entry, self.quotas.limit(), self.now);
         }
         if let Frame::Progress(progress) = &frame {
             self.report(self.quotas.check_report(self.node, progress.quota_bytes));
@@ -671,11 +623,7 @@ impl Environment<SimFile> for SimEnvironment {
         {
             self.shared.counts.borrow_mut().mark("refused by the quota");
         }
-        let checked = self
-            .shared
-            .checks
-            .borrow_mut()
-            .on_reply(self.node, asked, &reply.outcome, self.now);
+        let checked = self.shared.checks.borrow_mut().on_reply(self.node, asked, &reply.outcome, self.now);
         self.report(checked);
         let local = self.local();
         self.gateway.gateway.reply(id, reply, local);

@@ -257,9 +257,7 @@ impl FaultSet {
     #[must_use]
     pub fn draw(self, rng: &mut fastrand::Rng) -> FaultSet {
         let chance = rng.u8(1..=8);
-        self.iter()
-            .filter(|_| rng.u8(0..8) < chance)
-            .fold(FaultSet::NONE, FaultSet::with)
+        self.iter().filter(|_| rng.u8(0..8) < chance).fold(FaultSet::NONE, FaultSet::with)
     }
 }
 

@@ -63,12 +63,8 @@ impl Run {
     fn new(seed: u64, transcript: Transcript) -> Run {
         let mut rng = Rng::with_seed(seed);
         let size = rng.usize(2..=5);
-        let options = Options {
-            nodes: Some(size),
-            faults: FaultSet::NONE,
-            fault_duration: NEVER,
-            ..Options::new(seed)
-        };
+        let options =
+            Options { nodes: Some(size), faults: FaultSet::NONE, fault_duration: NEVER, ..Options::new(seed) };
         let mut world = World::with_clients(&options, transcript, Vec::new());
         world.network.conditions = Conditions::healthy(&mut rng);
         let has_full_lists = rng.bool();
@@ -151,8 +147,7 @@ impl Run {
 
     fn send(&mut self, to: NodeId, roster: &[RosterEntry], is_trial: bool) -> Result<(), Violation> {
         let bytes = request(roster, is_trial);
-        self.world
-            .send_as_operator(usize::from(to.0) - 1, "`synod init`", bytes)?;
+        self.world.send_as_operator(usize::from(to.0) - 1, "`synod init`", bytes)?;
         self.check()
     }
 

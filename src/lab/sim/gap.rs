@@ -73,6 +73,5 @@ fn slot_with_effects(message: &Message) -> Option<Slot> {
     };
     let content = body::content::<&[u8]>(entry).ok()?;
     let mut ops = content.commands().iter().map(|command| &command.op);
-    ops.any(|op| matches!(op, Op::Effects(effects) if !effects.encoded.is_empty()))
-        .then_some(*slot)
+    ops.any(|op| matches!(op, Op::Effects(effects) if !effects.encoded.is_empty())).then_some(*slot)
 }

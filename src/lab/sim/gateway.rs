@@ -49,21 +49,12 @@ struct Socket {
 impl SimGateway {
     /// The gateway of a node that starts now. Its clients need certificates.
     pub(super) fn new(node: NodeId, others: &[NodeId], seed: u64) -> SimGateway {
-        let member = |node: &NodeId| Member {
-            node: *node,
-            address: String::new(),
-        };
-        let files = Files {
-            ca: Default::default(),
-            own: None,
-        };
+        let member = |node: &NodeId| Member { node: *node, address: String::new() };
+        let files = Files { ca: Default::default(), own: None };
         let config = Config {
             api_listen: Some(String::new()),
             redis_listen: Some(String::new()),
-            tls: Some(TlsConfig {
-                files,
-                mode: TlsMode::Require,
-            }),
+            tls: Some(TlsConfig { files, mode: TlsMode::Require }),
             ..Config::new(node, others.iter().chain([&node]).map(member).collect())
         };
         let mut secret = [0; 32];
@@ -89,13 +80,7 @@ impl SimGateway {
     pub(super) fn hold_memory(&mut self, quarters: usize, until: Time) {
         let mut counted = self.shortage.map(|(held, _)| held).unwrap_or_default();
         let output = self.buffer_bytes / 4 * quarters;
-        self.gateway.budget().update(
-            &mut counted,
-            Held {
-                output,
-                ..Held::default()
-            },
-        );
+        self.gateway.budget().update(&mut counted, Held { output, ..Held::default() });
         self.shortage = (quarters > 0).then_some((counted, until));
     }
 
@@ -125,10 +110,7 @@ impl SimGateway {
     pub(super) fn deadline(&self, now: Time) -> Option<Time> {
         let is_busy = self.gateway.is_busy() || !self.ready.is_empty() || !self.dirty.is_empty();
         let shortage = self.shortage.map(|(_, until)| until);
-        [is_busy.then_some(now), self.gateway.deadline(), shortage]
-            .into_iter()
-            .flatten()
-            .min()
+        [is_busy.then_some(now), self.gateway.deadline(), shortage].into_iter().flatten().min()
     }
 
     /// A connection to another port than the binary one was accepted. If that port is closed, the client gets a reset.
@@ -143,8 +125,7 @@ impl SimGateway {
     /// A client of the binary port has completed its handshake.
     pub(super) fn adopt(&mut self, id: u64, channel: Channel, hello: &Hello, now: Time) {
         let (remote, buffers) = (REMOTE, Buffers::default());
-        self.gateway
-            .adopt(Handover { id, remote, buffers }, channel, hello, now);
+        self.gateway.adopt(Handover { id, remote, buffers }, channel, hello, now);
         let (port, unread) = (Port::Binary, BytesMut::new());
         self.sockets.insert(id, Socket { port, unread });
     }
@@ -187,13 +168,7 @@ impl SimGateway {
                 continue;
             };
             let mut written = Vec::new();
-            while buffers
-                .output
-                .write_to(&mut written)
-                .expect("memory accepts all bytes")
-                .1
-                != Flush::Empty
-            {}
+            while buffers.output.write_to(&mut written).expect("memory accepts all bytes").1 != Flush::Empty {}
             let mut written = Bytes::from(written);
             while !written.is_empty() {
                 let length = match port {

@@ -19,12 +19,7 @@ pub(super) struct Heap {
 
 impl Heap {
     pub(super) fn limited(limit_bytes: u64, until: Time) -> Heap {
-        Heap {
-            limit_bytes,
-            until,
-            usage: 0,
-            usage_peak: 0,
-        }
+        Heap { limit_bytes, until, usage: 0, usage_peak: 0 }
     }
 
     pub(super) fn hold(&mut self, usage: u64) {
@@ -33,15 +28,8 @@ impl Heap {
 
     /// A measurement, and the usage at which only an eighth of the memory would be left.
     pub(super) fn measure(&self, now: Time) -> (Memory, u64) {
-        let limit = if now < self.until {
-            self.limit_bytes
-        } else {
-            PLENTY_BYTES
-        };
+        let limit = if now < self.until { self.limit_bytes } else { PLENTY_BYTES };
         let used = self.usage_peak * 3 / 2;
-        (
-            Memory { limit, used },
-            (self.usage + limit - limit / 8).saturating_sub(used),
-        )
+        (Memory { limit, used }, (self.usage + limit - limit / 8).saturating_sub(used))
     }
 }

@@ -137,11 +137,7 @@ impl World {
         if state.begun.is_some_and(|(at, _)| now.since(at) < REPEAT_TIME) {
             return true;
         }
-        let id = OpId {
-            client: state.name as u32,
-            lane: 0,
-            number: state.operations,
-        };
+        let id = OpId { client: state.name as u32, lane: 0, number: state.operations };
         (state.operations, state.begun) = (state.operations + 1, None);
         if !is_calm && !self.options.keeps_op(id) {
             return false;
@@ -169,15 +165,7 @@ impl World {
         for part in [first, rest] {
             self.send(connection, Host::Client(client), part, self.now);
         }
-        self.set_http_timer(
-            client,
-            if is_impatient {
-                IMPATIENT_TIMEOUT
-            } else {
-                RESPONSE_TIMEOUT
-            },
-            true,
-        );
+        self.set_http_timer(client, if is_impatient { IMPATIENT_TIMEOUT } else { RESPONSE_TIMEOUT }, true);
     }
 
     /// Bytes arrive from the node.

@@ -38,11 +38,7 @@ pub(super) fn entry_of(node: &SimNode) -> Option<RosterEntry> {
     let HelloKind::Node(own) = node.machine()?.hello_to(None).kind else {
         return None;
     };
-    Some(RosterEntry {
-        node: own.node,
-        incarnation: own.incarnation,
-        base: own.base,
-    })
+    Some(RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base })
 }
 
 /// The frame that asks a node to found a cluster with this roster.

@@ -77,11 +77,8 @@ fn query(lease: String, rng: &mut Rng) -> Query {
     match rng.u8(0..4) {
         0 => Query::Keys(keys),
         1 => LeaseQuery::OfKeys(keys).into(),
-        2 => LeaseQuery::Keys {
-            lease: lease.into(),
-            start: if rng.bool() { keys.remove(0) } else { Bytes::new() },
-        }
-        .into(),
+        2 => LeaseQuery::Keys { lease: lease.into(), start: if rng.bool() { keys.remove(0) } else { Bytes::new() } }
+            .into(),
         _ => LeaseQuery::Range(Range {
             start: if rng.bool() { lease.into() } else { Bytes::new() },
             end: Bytes::new(),
@@ -117,10 +114,7 @@ fn action(rng: &mut Rng) -> Action {
 }
 
 fn grant(lease: String, rng: &mut Rng) -> Action {
-    Action::Grant {
-        lease: lease.into(),
-        ttl_ms: rng.u64(TTL_MS),
-    }
+    Action::Grant { lease: lease.into(), ttl_ms: rng.u64(TTL_MS) }
 }
 
 fn prefix() -> String {

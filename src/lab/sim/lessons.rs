@@ -79,10 +79,7 @@ impl Lesson {
     /// If there is no rule of the lesson's name.
     pub fn options(&self, seed: u64) -> Options {
         let rules = Rules::KEPT.without(self.name).expect("a lesson has the name of a rule");
-        Options {
-            rules,
-            ..self.kept(seed)
-        }
+        Options { rules, ..self.kept(seed) }
     }
 
     /// The same world with all rules kept.
@@ -118,10 +115,7 @@ impl Lesson {
             };
             match violation.rule == self.shows && has_all_steps() {
                 true => violation,
-                false => Violation {
-                    rule: "another story",
-                    ..violation
-                },
+                false => Violation { rule: "another story", ..violation },
             }
         })
     }
@@ -144,11 +138,7 @@ impl Lesson {
     /// does not notice the broken rule.
     pub fn run(&self, progress: &mut dyn FnMut(&str)) -> Option<SmallestRun> {
         let (seed, _) = self.find()?;
-        let budget = Budget {
-            runs: SHRINK_RUNS_MAX,
-            events: SHRINK_EVENTS_MAX,
-            nodes_min: self.nodes,
-        };
+        let budget = Budget { runs: SHRINK_RUNS_MAX, events: SHRINK_EVENTS_MAX, nodes_min: self.nodes };
         let mut runner = |options: &Options, transcript: &Transcript| self.attempt(options, transcript);
         shrink_by(&self.options(seed), budget, progress, &mut runner)
     }

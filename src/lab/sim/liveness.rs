@@ -106,9 +106,7 @@ impl World {
     pub(super) fn majority(&self) -> Vec<usize> {
         let members = self.shared.checks.borrow().newest_configuration();
         let healthy = self.liveness_phase.iter().flat_map(|phase| &phase.majority).copied();
-        healthy
-            .filter(|node| members.member(self.nodes[*node].id).is_some())
-            .collect()
+        healthy.filter(|node| members.member(self.nodes[*node].id).is_some()).collect()
     }
 
     fn last_requests(&self) -> u32 {
@@ -272,10 +270,7 @@ impl World {
                     "{} still has a key that was to expire at {} ms, and it is {} ms",
                     node.id, due.0, log_time.0
                 );
-                return Err(Violation {
-                    rule: "expire-without-writes",
-                    text,
-                });
+                return Err(Violation { rule: "expire-without-writes", text });
             }
         }
         Ok(())
@@ -349,10 +344,7 @@ impl World {
 
     /// Checks that the replies of all clients are linearizable.
     pub(super) fn check_history(&self, recorder: Recorder) -> Result<(), Violation> {
-        let finished = recorder.finish().map_err(|error| Violation {
-            rule: "history",
-            text: error.to_string(),
-        })?;
+        let finished = recorder.finish().map_err(|error| Violation { rule: "history", text: error.to_string() })?;
         let Some(history) = finished else { return Ok(()) };
         match check(&history, SEARCH_TIME) {
             Verdict::Linearizable(_) => Ok(()),
@@ -360,10 +352,7 @@ impl World {
                 self.shared.counts.borrow_mut().undecided += keys.len() as u64;
                 Ok(())
             }
-            Verdict::Violation(_, violation) => Err(Violation {
-                rule: "linearizability",
-                text: violation.to_string(),
-            }),
+            Verdict::Violation(_, violation) => Err(Violation { rule: "linearizability", text: violation.to_string() }),
         }
     }
 }

@@ -136,11 +136,7 @@ impl World {
 
     fn lock_later(&mut self, client: usize, at: Time) {
         let (generation, lane) = (self.clients[client].generation, 0);
-        let event = Event::Submit {
-            client,
-            generation,
-            lane,
-        };
+        let event = Event::Submit { client, generation, lane };
         self.queue.push(at.max(self.now), event);
     }
 
@@ -171,11 +167,7 @@ impl World {
             && !locker.is_ending
         {
             let needed = locker.rng.u64(0..=left.as_micros() as u64);
-            let left = if locker.renews {
-                Duration::from_micros(needed)
-            } else {
-                left
-            };
+            let left = if locker.renews { Duration::from_micros(needed) } else { left };
             locker.done_at = locker.done_at.min(now + left);
             locker.is_ending = true;
         }
@@ -192,11 +184,7 @@ impl World {
             let op = hold.renewal();
             return self.request_lock(client, Request::Renewal, op);
         }
-        let next = if locker.renews && !locker.is_ending {
-            hold.renew_at()
-        } else {
-            locker.done_at
-        };
+        let next = if locker.renews && !locker.is_ending { hold.renew_at() } else { locker.done_at };
         let next = next.min(locker.done_at).min(now + LOOK_EVERY);
         self.lock_later(client, next);
         Ok(())
@@ -211,11 +199,7 @@ impl World {
         let claim = slot.get_or_insert_with(|| {
             let ttl = Duration::from_millis(rng.u64(4_000..7_000));
             let claim = Claim::new(key_of("job"), "", rng.u64(..), ttl).under(rules);
-            if rng.u8(0..UNQUEUED) == 0 {
-                claim
-            } else {
-                claim.queued()
-            }
+            if rng.u8(0..UNQUEUED) == 0 { claim } else { claim.queued() }
         });
         match claim.next(now) {
             Step::Run(op) => self.request_lock(client, Request::Claim, op),
@@ -316,11 +300,7 @@ impl World {
             return Ok(());
         };
         locker.renews = locker.rng.bool();
-        let work = if locker.renews {
-            locker.rng.u64(0..WORK_US)
-        } else {
-            2 * WORK_US
-        };
+        let work = if locker.renews { locker.rng.u64(0..WORK_US) } else { 2 * WORK_US };
         locker.done_at = self.now + Duration::from_micros(work);
         (locker.hold, locker.is_ending) = (Some(hold.clone()), false);
         self.shared.counts.borrow_mut().mark("locks held");
@@ -345,10 +325,7 @@ impl World {
             return Ok(());
         };
         let fail = |text| {
-            let checked = Err(Violation {
-                rule: "one-lock-holder",
-                text,
-            });
+            let checked = Err(Violation { rule: "one-lock-holder", text });
             self.shared.checks.borrow().unless_ignored(checked)
         };
         let mut others = self.lockers.holders.iter().filter(|(other, _)| **other != client);

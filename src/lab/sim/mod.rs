@@ -116,22 +116,15 @@ pub fn run(options: &Options, transcript: &Transcript) -> Result<Report, Violati
 pub fn attempt(options: &Options, transcript: &Transcript) -> Result<Report, Violation> {
     let ran = panic::catch_unwind(AssertUnwindSafe(|| run(options, transcript)));
     ran.unwrap_or_else(|panicked| {
-        let violation = Violation {
-            rule: PANIC,
-            text: text_of(panicked.as_ref()),
-        };
+        let violation = Violation { rule: PANIC, text: text_of(panicked.as_ref()) };
         let at = transcript.summary().until;
-        transcript.push(at, || LineKind::Violation {
-            text: violation.to_string(),
-        });
+        transcript.push(at, || LineKind::Violation { text: violation.to_string() });
         Err(violation)
     })
 }
 
 pub(crate) fn text_of(panicked: &(dyn Any + Send)) -> String {
-    let text = panicked
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panicked.downcast_ref::<&str>().copied());
+    let text =
+        panicked.downcast_ref::<String>().map(String::as_str).or_else(|| panicked.downcast_ref::<&str>().copied());
     text.unwrap_or("without text").into()
 }

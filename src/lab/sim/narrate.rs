@@ -53,15 +53,10 @@ fn message(said: &Message) -> Option<String> {
     Some(match said {
         Message::Prepare { ballot, from_slot, .. } => format!("{name} ballot {ballot} from slot {from_slot}"),
         Message::Promise(said) => promise(said),
-        Message::Accept {
-            ballot,
-            slot,
-            entry: what,
-            ..
-        } => format!("{name} ballot {ballot} slot {slot}: {}", entry(what)),
-        Message::Accepted {
-            ballot, first, last, ..
-        } => format!("{name} ballot {ballot} {}", slots(*first, *last)),
+        Message::Accept { ballot, slot, entry: what, .. } => {
+            format!("{name} ballot {ballot} slot {slot}: {}", entry(what))
+        }
+        Message::Accepted { ballot, first, last, .. } => format!("{name} ballot {ballot} {}", slots(*first, *last)),
         Message::Nack { ballot, promised } => format!("{name} ballot {ballot}: has promised {promised}"),
         Message::PreVote { highest, .. } => format!("{name} would you follow? (highest ballot {highest})"),
         Message::PreVoteAnswer { granted: true, .. } => format!("{name} yes"),
@@ -84,18 +79,9 @@ fn message(said: &Message) -> Option<String> {
 fn promise(said: &Promise) -> String {
     let head = format!("PROMISE ballot {}", said.ballot);
     let upto = said.chosen_upto;
-    let known = if upto > Slot::ZERO {
-        format!(", knows all up to slot {upto} as chosen")
-    } else {
-        String::new()
-    };
+    let known = if upto > Slot::ZERO { format!(", knows all up to slot {upto} as chosen") } else { String::new() };
     let accepted = |accepted: &AcceptedEntry| {
-        let AcceptedEntry {
-            slot,
-            ballot,
-            chosen,
-            entry: what,
-        } = accepted;
+        let AcceptedEntry { slot, ballot, chosen, entry: what } = accepted;
         let known = if *chosen { " (chosen)" } else { "" };
         format!("slot {slot} at {ballot}{known}: {}", entry(what))
     };
@@ -106,11 +92,7 @@ fn promise(said: &Promise) -> String {
 }
 
 fn slots(first: Slot, last: Slot) -> String {
-    if first == last {
-        format!("slot {first}")
-    } else {
-        format!("slots {first} to {last}")
-    }
+    if first == last { format!("slot {first}") } else { format!("slots {first} to {last}") }
 }
 
 /// The contents of an entry.
@@ -156,11 +138,7 @@ pub(super) fn operation(wanted: &RequestOp) -> String {
         RequestOp::ReadProgram(_) => "a read-only program".into(),
         RequestOp::ReplyPart { .. } => "the next part of a reply".into(),
         RequestOp::Watch { range, after } => {
-            format!(
-                "watch {} to {} after revision {after}",
-                shown(&range.start),
-                shown(&range.end)
-            )
+            format!("watch {} to {} after revision {after}", shown(&range.start), shown(&range.end))
         }
         RequestOp::Unwatch { .. } => "end a watch".into(),
     }
@@ -177,18 +155,11 @@ fn query(query: &Query) -> String {
 
 fn txn(txn: &Txn) -> String {
     let conditions = few(txn.conditions.iter().map(|condition| shown(&condition.key)));
-    let actions = |actions: &[Action]| {
-        few(actions
-            .iter()
-            .map(|action| format!("{} {}", action.name(), shown(action.key()))))
-    };
+    let actions =
+        |actions: &[Action]| few(actions.iter().map(|action| format!("{} {}", action.name(), shown(action.key()))));
     match txn.conditions.is_empty() {
         true => actions(&txn.then),
-        false => format!(
-            "if {conditions} then {} else {}",
-            actions(&txn.then),
-            actions(&txn.otherwise)
-        ),
+        false => format!("if {conditions} then {} else {}", actions(&txn.then), actions(&txn.otherwise)),
     }
 }
 
@@ -201,9 +172,7 @@ pub(super) fn op(op: &Op) -> String {
         Op::Load(load) => format!("load {} elements into {}", load.elements.len(), shown(&load.key)),
         Op::Open => "open a session".into(),
         Op::Close => "close the session".into(),
-        Op::Put {
-            key, value, if_absent, ..
-        } => {
+        Op::Put { key, value, if_absent, .. } => {
             let only = if *if_absent { " if absent" } else { "" };
             format!("put {}={}{only}", shown(key), shown(value))
         }
@@ -306,11 +275,7 @@ fn record(record: &Record) -> Option<String> {
     Some(match record {
         Record::Promised(ballot) => format!("promised {ballot}"),
         Record::Used(ballot) => format!("used {ballot}"),
-        Record::Accepted {
-            slot,
-            ballot,
-            entry: what,
-        } => format!("accepted slot {slot} at {ballot}: {}", entry(what)),
+        Record::Accepted { slot, ballot, entry: what } => format!("accepted slot {slot} at {ballot}: {}", entry(what)),
         Record::Learned { slot, entry: what } => format!("learned slot {slot}: {}", entry(what)),
         Record::Founded => "founded".into(),
         Record::Lease(ms) => format!("read leases of {ms} ms"),
@@ -349,18 +314,11 @@ pub(super) fn note(note: &Note) -> (String, bool) {
         paxos::Note::StartsPhase1 { ballot, .. } => format!("is a candidate with ballot {ballot}"),
         paxos::Note::Leads { ballot, recovered, .. } => match recovered {
             0 => format!("leads with ballot {ballot}"),
-            some => format!(
-                "leads with ballot {ballot}, and proposes {} again",
-                counted(*some, "earlier slot")
-            ),
+            some => format!("leads with ballot {ballot}, and proposes {} again", counted(*some, "earlier slot")),
         },
         paxos::Note::Follows { ballot } => format!("follows {} with ballot {ballot}", ballot.node),
         paxos::Note::StepsDown { ballot, reason } => format!("steps down from ballot {ballot}: {reason}"),
-        paxos::Note::LostElection {
-            in_pre_vote: true,
-            reason,
-            ..
-        } => format!("loses the pre-vote: {reason}"),
+        paxos::Note::LostElection { in_pre_vote: true, reason, .. } => format!("loses the pre-vote: {reason}"),
         paxos::Note::LostElection { ballot, reason, .. } => {
             format!("loses the election with ballot {ballot}: {reason}")
         }
@@ -379,167 +337,65 @@ pub const RULES: [(&str, &str); 70] = [
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
     ),
-    (
-        "promise-lists-votes",
-        "a new leader must find every entry that may have been chosen",
-    ),
-    (
-        "promise-survives-restart",
-        "others rely on a promise across every restart",
-    ),
+    ("promise-lists-votes", "a new leader must find every entry that may have been chosen"),
+    ("promise-survives-restart", "others rely on a promise across every restart"),
     (
         "synced-records-survive",
         "an entry that a quorum accepted stays chosen only if each of its voters still holds it",
     ),
-    (
-        "sync-before-promise",
-        "after a power failure, a claim that was not on disk is false",
-    ),
-    (
-        "use-ballots-once",
-        "a ballot used twice can carry two entries for one slot",
-    ),
-    (
-        "one-entry-per-ballot",
-        "votes for two entries at one ballot would be counted together",
-    ),
+    ("sync-before-promise", "after a power failure, a claim that was not on disk is false"),
+    ("use-ballots-once", "a ballot used twice can carry two entries for one slot"),
+    ("one-entry-per-ballot", "votes for two entries at one ballot would be counted together"),
     (
         "highest-ballot-wins",
         "an entry of a lower ballot may have lost already: only that of the highest one can be chosen",
     ),
-    (
-        "never-propose-over-chosen",
-        "what a quorum has accepted may never be replaced",
-    ),
-    (
-        "chosen-needs-quorum",
-        "an entry without a quorum of durable votes can still be replaced by another one",
-    ),
-    (
-        "one-chosen-entry-per-slot",
-        "with two chosen entries in a slot, two nodes apply different logs",
-    ),
-    (
-        "watermarks-never-fall",
-        "clients and peers rely on what a node has reported as chosen",
-    ),
-    (
-        "entry-body-never-changes",
-        "every node must be able to apply a chosen entry",
-    ),
-    (
-        "recover-before-votes",
-        "a node that lost its votes must not vote before its peers have shown them to it",
-    ),
-    (
-        "recover-from-the-whole",
-        "a node that lost its own votes cannot show another node what it promised",
-    ),
-    (
-        "same-log-same-state",
-        "all nodes apply the same log, so they must be in the same state",
-    ),
-    (
-        "log-time-never-falls",
-        "sessions expire by log time: if it falls, they live longer than promised",
-    ),
+    ("never-propose-over-chosen", "what a quorum has accepted may never be replaced"),
+    ("chosen-needs-quorum", "an entry without a quorum of durable votes can still be replaced by another one"),
+    ("one-chosen-entry-per-slot", "with two chosen entries in a slot, two nodes apply different logs"),
+    ("watermarks-never-fall", "clients and peers rely on what a node has reported as chosen"),
+    ("entry-body-never-changes", "every node must be able to apply a chosen entry"),
+    ("recover-before-votes", "a node that lost its votes must not vote before its peers have shown them to it"),
+    ("recover-from-the-whole", "a node that lost its own votes cannot show another node what it promised"),
+    ("same-log-same-state", "all nodes apply the same log, so they must be in the same state"),
+    ("log-time-never-falls", "sessions expire by log time: if it falls, they live longer than promised"),
     (
         "no-early-expiry",
         "a lock is a key with a TTL: if it ends early, its holder still works while the next one begins",
     ),
-    (
-        "reads-wait-for-expiry",
-        "a session or token must not be usable after its TTL",
-    ),
+    ("reads-wait-for-expiry", "a session or token must not be usable after its TTL"),
     (
         "uncertain-write-is-decided",
         "a client that reads to learn the fate of its write must be able to rely on the answer",
     ),
-    (
-        "void-older-ballots",
-        "an entry of a replaced leader must not take effect after its successor has served reads",
-    ),
-    (
-        "effects-need-their-base",
-        "a program must do what it would have done at its place in the log",
-    ),
+    ("void-older-ballots", "an entry of a replaced leader must not take effect after its successor has served reads"),
+    ("effects-need-their-base", "a program must do what it would have done at its place in the log"),
     ("dates-by-majority", "one wrong wall clock must not end keys early"),
-    (
-        "permit-every-key",
-        "a user must not read or change a single key without the right to it",
-    ),
-    (
-        "permit-by-present-file",
-        "whoever loses a right must not go on using it",
-    ),
+    ("permit-every-key", "a user must not read or change a single key without the right to it"),
+    ("permit-by-present-file", "whoever loses a right must not go on using it"),
     (
         "watch-without-gaps",
         "a program that follows the changes has wrong data for ever if it misses one, or acts twice if one is repeated",
     ),
-    (
-        "one-lock-holder",
-        "two programs do at the same time what only one of them may do",
-    ),
-    (
-        "lock-in-order",
-        "a waiter that others can overtake may never get the lock",
-    ),
-    (
-        "run-writes-once",
-        "a repeated write is answered with its first result, and changes nothing",
-    ),
+    ("one-lock-holder", "two programs do at the same time what only one of them may do"),
+    ("lock-in-order", "a waiter that others can overtake may never get the lock"),
+    ("run-writes-once", "a repeated write is answered with its first result, and changes nothing"),
     (
         "never-deny-proposed-write",
         "a client repeats an operation that was not done: if it runs after all, it runs twice",
     ),
-    (
-        "answers-fit-slot",
-        "an answer shows the effect of every command in the log up to its slot, and of nothing else",
-    ),
-    (
-        "expire-by-log-time",
-        "a key is there until log time has reached its end, and is gone in the next entry",
-    ),
-    (
-        "lease-ends-whole",
-        "a lease is there until it expires or is revoked, and its keys go with it in one revision",
-    ),
-    (
-        "quota-fits-memory",
-        "a node must not report a quota that its real memory cannot hold",
-    ),
-    (
-        "data-fits-quota",
-        "every voter holds all data, so no write may take it beyond the lowest quota",
-    ),
-    (
-        "upgrade-with-all",
-        "a build that does not know the version in force cannot apply the log any more",
-    ),
-    (
-        "expire-without-writes",
-        "a key must go soon after its time, also while nobody writes",
-    ),
-    (
-        "done-after-apply",
-        "\"done\" means: the write is in the log, in the slot that the reply names",
-    ),
-    (
-        "confirm-reads",
-        "without the answers of a quorum, another leader may have acknowledged newer writes",
-    ),
-    (
-        "reads-see-done-writes",
-        "a read must show every write that was acknowledged before the read began",
-    ),
-    (
-        "stale-reads-state-their-age",
-        "a stale read may miss only writes that are younger than the age that it states",
-    ),
-    (
-        "linearizability",
-        "no order of these operations, each between its request and its reply, explains the replies",
-    ),
+    ("answers-fit-slot", "an answer shows the effect of every command in the log up to its slot, and of nothing else"),
+    ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
+    ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
+    ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
+    ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
+    ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),
+    ("expire-without-writes", "a key must go soon after its time, also while nobody writes"),
+    ("done-after-apply", "\"done\" means: the write is in the log, in the slot that the reply names"),
+    ("confirm-reads", "without the answers of a quorum, another leader may have acknowledged newer writes"),
+    ("reads-see-done-writes", "a read must show every write that was acknowledged before the read began"),
+    ("stale-reads-state-their-age", "a stale read may miss only writes that are younger than the age that it states"),
+    ("linearizability", "no order of these operations, each between its request and its reply, explains the replies"),
     (
         "lease-binds-quorum",
         "a leader reads by its lease without asking, so no quorum may be free to elect another before it ends",
@@ -548,22 +404,13 @@ pub const RULES: [(&str, &str); 70] = [
         "lease-length-never-changes",
         "a node waits for leases that it granted before a restart, and must know their length",
     ),
-    (
-        "pre-vote",
-        "a leader that serves a majority should go on, whichever node comes back (liveness)",
-    ),
-    (
-        "backoff",
-        "a node that does not wait after a lost election keeps others from winning theirs (liveness)",
-    ),
+    ("pre-vote", "a leader that serves a majority should go on, whichever node comes back (liveness)"),
+    ("backoff", "a node that does not wait after a lost election keeps others from winning theirs (liveness)"),
     (
         "leader-needs-quorum",
         "a leader without a quorum serves no client, and keeps its clients from a leader that could",
     ),
-    (
-        "liveness",
-        "faults have stopped for a connected majority: every request must be served in time",
-    ),
+    ("liveness", "faults have stopped for a connected majority: every request must be served in time"),
     (
         "number-names-one-write",
         "a write with a number that the cluster knows gets the earlier write's reply, and does not run",
@@ -576,41 +423,17 @@ pub const RULES: [(&str, &str); 70] = [
         "ordinary-requests-succeed",
         "a healthy cluster must serve a request, whatever its connection has met and whatever other clients do",
     ),
-    (
-        "queues-are-bounded",
-        "whatever clients and peers send, the memory of a node must stay within its limits",
-    ),
-    (
-        "directory-is-bounded",
-        "the disk space of a node must stay proportional to its data",
-    ),
-    (
-        "passing-error-costs-no-file",
-        "a node gives up no file for a read error that passes",
-    ),
-    (
-        "scrub-finds-damage",
-        "damage that is not found in time may destroy the last good copy",
-    ),
-    (
-        "files-between-syncs",
-        "a disk on which a sync hangs would block the event loop",
-    ),
+    ("queues-are-bounded", "whatever clients and peers send, the memory of a node must stay within its limits"),
+    ("directory-is-bounded", "the disk space of a node must stay proportional to its data"),
+    ("passing-error-costs-no-file", "a node gives up no file for a read error that passes"),
+    ("scrub-finds-damage", "damage that is not found in time may destroy the last good copy"),
+    ("files-between-syncs", "a disk on which a sync hangs would block the event loop"),
     ("sound-disk-starts", "a node must start if its disk is undamaged"),
     ("halt-needs-cause", "no fault explains why the node stopped itself"),
     ("no-false-alarm", "no node may report a peer that keeps the protocol"),
-    (
-        "send-only-known-features",
-        "an older version closes a connection on a frame that it does not know",
-    ),
-    (
-        "hello-before-messages",
-        "a node of another cluster or version must not take part in agreement",
-    ),
-    (
-        "node-shows-its-certificate",
-        "whoever could speak as a node could vote in its name and forward writes",
-    ),
+    ("send-only-known-features", "an older version closes a connection on a frame that it does not know"),
+    ("hello-before-messages", "a node of another cluster or version must not take part in agreement"),
+    ("node-shows-its-certificate", "whoever could speak as a node could vote in its name and forward writes"),
     (
         "redis-linearizable",
         "a Redis client relies on each command having run once, never or at most once, as its reply says",
@@ -627,19 +450,10 @@ pub const RULES: [(&str, &str); 70] = [
         "no-blind-repeat",
         "Redis clients repeat a whole pipeline after LOADING or TRYAGAIN, so its earlier writes would run twice",
     ),
-    (
-        "alpha-window",
-        "a slot must have one set of voters, or the old and the new ones can each choose an entry for it",
-    ),
-    (
-        "learner-never-counts",
-        "two quorums share a node only if both are counted among the same voters",
-    ),
+    ("alpha-window", "a slot must have one set of voters, or the old and the new ones can each choose an entry for it"),
+    ("learner-never-counts", "two quorums share a node only if both are counted among the same voters"),
     ("panic", "an assertion in the code failed"),
-    (
-        "history",
-        "the simulator must be able to record the replies of all clients",
-    ),
+    ("history", "the simulator must be able to record the replies of all clients"),
 ];
 
 /// The reason for a rule of the checker.

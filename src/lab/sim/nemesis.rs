@@ -43,10 +43,7 @@ impl Nemesis {
         let plan = Plan::draw(options, prng);
         // No set of wrong wall clocks is a minority of every configuration.
         let muted = (options.mute.iter()).chain(options.changes_members().then_some(Fault::WallClockJump));
-        Nemesis {
-            enabled: muted.fold(plan.kinds, FaultSet::without),
-            plan,
-        }
+        Nemesis { enabled: muted.fold(plan.kinds, FaultSet::without), plan }
     }
 }
 
@@ -55,9 +52,7 @@ impl World {
     pub(super) fn start_within(&mut self, node: usize, most_us: u64) {
         let mut rng = self.prng.stream(Stream::Restart, node as u64, self.now.0);
         // Later than now: a process that ends as soon as it starts would restart forever.
-        let at = self
-            .time_within(most_us, &mut rng)
-            .max(self.now + Duration::from_micros(1));
+        let at = self.time_within(most_us, &mut rng).max(self.now + Duration::from_micros(1));
         self.queue.push(at, Event::Start(node));
     }
 
@@ -105,10 +100,7 @@ impl World {
         // A smaller cluster gets the same faults at the same nodes, as far as it has them. Half of the faults hit a
         // leader, because they have the largest effect there.
         let (drawn, other) = (rng.usize(..) % size, rng.usize(..) % size);
-        let node = Some(rng.bool())
-            .filter(|hits| *hits)
-            .and(self.leader())
-            .unwrap_or(drawn);
+        let node = Some(rng.bool()).filter(|hits| *hits).and(self.leader()).unwrap_or(drawn);
         let client = rng.usize(..) % self.clients.len();
         let until = self.fault_end(rng);
         match kind {
@@ -185,10 +177,8 @@ impl World {
 
     /// A node that believes that it leads.
     pub(super) fn leader(&self) -> Option<usize> {
-        let leads = |node: &SimNode| {
-            node.machine()
-                .is_some_and(|machine| matches!(machine.replica().role(), Role::Leader(_)))
-        };
+        let leads =
+            |node: &SimNode| node.machine().is_some_and(|machine| matches!(machine.replica().role(), Role::Leader(_)));
         self.nodes.iter().position(leads)
     }
 
@@ -219,9 +209,7 @@ impl World {
                     return Ok(());
                 }
                 self.nodes[node].set_quota(Quota { bytes, is_explicit });
-                self.log_at(Host::Node(node), || {
-                    format!("is to come back with a quota of {bytes} B")
-                });
+                self.log_at(Host::Node(node), || format!("is to come back with a quota of {bytes} B"));
                 self.stop_process(node, StopCause::Killed);
             }
             Fault::PowerCut => {
@@ -406,9 +394,7 @@ impl World {
             return;
         }
         let is_alone = rng.bool();
-        let sides: Vec<bool> = (0..size)
-            .map(|other| if is_alone { other == node } else { rng.bool() })
-            .collect();
+        let sides: Vec<bool> = (0..size).map(|other| if is_alone { other == node } else { rng.bool() }).collect();
         let bridge = rng.usize(..) % size;
         self.network.heal();
         let mut lost = Vec::new();
@@ -475,12 +461,7 @@ impl World {
         };
         let may_come =
             |old: &&SentWrite| old.is_unknown || old.request.op == RequestOp::Write(Op::Open) || is_done(old);
-        let copies: Vec<Bytes> = self
-            .sent_writes
-            .iter()
-            .filter(may_come)
-            .map(|old| old.bytes.clone())
-            .collect();
+        let copies: Vec<Bytes> = self.sent_writes.iter().filter(may_come).map(|old| old.bytes.clone()).collect();
         if copies.is_empty() {
             return;
         }

@@ -70,10 +70,7 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    const LOST: Delivery = Delivery {
-        delays: [None, None],
-        overtakes: false,
-    };
+    const LOST: Delivery = Delivery { delays: [None, None], overtakes: false };
 }
 
 impl Host {
@@ -95,11 +92,7 @@ impl Conditions {
     /// Conditions of a local network without faults.
     pub(crate) fn healthy(rng: &mut Rng) -> Conditions {
         let least_us = rng.u64(20..200);
-        Conditions {
-            least_us,
-            most_us: least_us + rng.u64(10..300),
-            ..Conditions::default()
-        }
+        Conditions { least_us, most_us: least_us + rng.u64(10..300), ..Conditions::default() }
     }
 
     /// Conditions with the enabled kinds of faults.
@@ -124,11 +117,7 @@ impl Conditions {
 impl fmt::Display for Conditions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (least, most) = (self.least_us, self.most_us);
-        write!(
-            f,
-            "{least} to {most} us under way; of 1000 messages {} are lost",
-            self.loss
-        )?;
+        write!(f, "{least} to {most} us under way; of 1000 messages {} are lost", self.loss)?;
         write!(f, ", {} doubled, {} overtake others", self.duplicate, self.reorder)?;
         write!(f, ", {} take up to {} ms longer", self.long, self.long_us / 1000)
     }
@@ -137,10 +126,7 @@ impl fmt::Display for Conditions {
 impl Network {
     /// A network without cuts. Another `luck` draws other deliveries for all frames.
     pub(super) fn new(nodes: usize, clients: usize, prng: Prng, luck: u32) -> Network {
-        let ends: Vec<Host> = (0..nodes)
-            .map(Host::Node)
-            .chain((0..clients).map(Host::Client))
-            .collect();
+        let ends: Vec<Host> = (0..nodes).map(Host::Node).chain((0..clients).map(Host::Client)).collect();
         let ways = ends.iter().flat_map(|from| ends.iter().map(move |to| (*from, *to)));
         Network {
             conditions: Conditions::healthy(&mut prng.stream(Stream::Conditions, 0, 0)),
@@ -238,17 +224,10 @@ impl Network {
         }
         let copy = happens(conditions.duplicate, Fault::Duplicate, rng).then(|| {
             // Either almost at once, before any reply, or long afterwards.
-            let most_us = if rng.bool() {
-                conditions.most_us
-            } else {
-                2 * conditions.long_us
-            };
+            let most_us = if rng.bool() { conditions.most_us } else { 2 * conditions.long_us };
             delay + Duration::from_micros(rng.u64(0..=most_us))
         });
-        Delivery {
-            delays: [Some(delay), copy],
-            overtakes: happens(conditions.reorder, Fault::Reorder, rng),
-        }
+        Delivery { delays: [Some(delay), copy], overtakes: happens(conditions.reorder, Fault::Reorder, rng) }
     }
 
     /// The latency of everything else: dials, closing, and frames of clients.

@@ -48,15 +48,9 @@ const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1)
 
 /// The newest build and older ones. The last build of each older version has that version as its index.
 const BUILDS: [Build; 7] = [
-    Build {
-        version: PROTOCOL_VERSION_MAX,
-        features: hello::FEATURES,
-    },
+    Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     old_build(0),
-    Build {
-        version: 2,
-        features: FEATURES_OF_VERSION_2,
-    },
+    Build { version: 2, features: FEATURES_OF_VERSION_2 },
     old_build(hello::FEATURE_LOG_TIME),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_ANSWERS),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_READ_POSITIONS),
@@ -65,10 +59,7 @@ const BUILDS: [Build; 7] = [
 
 /// A build of version 1 of the protocol without these features.
 const fn old_build(without: u64) -> Build {
-    Build {
-        version: 1,
-        features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_DEBUG | without),
-    }
+    Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_DEBUG | without) }
 }
 
 /// One node.
@@ -266,11 +257,7 @@ impl SimNode {
     pub(crate) fn change_build(&mut self, rng: &mut Rng) -> Build {
         let drawn = BUILDS[rng.usize(..) % (2 * BUILDS.len()) % BUILDS.len()];
         let is_newest = drawn == self.build() || rng.bool();
-        self.set_build(if is_newest && self.build() != BUILDS[0] {
-            BUILDS[0]
-        } else {
-            drawn
-        });
+        self.set_build(if is_newest && self.build() != BUILDS[0] { BUILDS[0] } else { drawn });
         self.build()
     }
 
@@ -338,11 +325,7 @@ impl SimNode {
             scrub: self.pace,
             ..Options::new(self.id, self.settings.cluster_name.clone(), seed)
         };
-        let mut settings = Settings {
-            seed,
-            read_lease: self.read_lease(seed),
-            ..self.settings.clone()
-        };
+        let mut settings = Settings { seed, read_lease: self.read_lease(seed), ..self.settings.clone() };
         let joins = self.may_join && self.build() == BUILDS[0];
         if joins {
             (settings.nodes, settings.addresses) = Default::default();
@@ -376,18 +359,10 @@ impl SimNode {
         let base = turn.machine().restored();
         let checked = shared.checks.borrow_mut().on_restart(self.id, base, &records);
         shared.checks.borrow().unless_ignored(checked)?;
-        let others: Vec<NodeId> = self
-            .settings
-            .nodes
-            .iter()
-            .copied()
-            .filter(|id| *id != self.id)
-            .collect();
+        let others: Vec<NodeId> = self.settings.nodes.iter().copied().filter(|id| *id != self.id).collect();
         let (clock, disk) = (self.clock, self.disk.clone());
-        let mut process = Process {
-            turn,
-            env: SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone()),
-        };
+        let mut process =
+            Process { turn, env: SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone()) };
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.set_build(self.build());
@@ -432,11 +407,7 @@ impl SimNode {
         let told = std::mem::take(&mut process.env.told_of);
         if !told.is_empty() && !self.has_lost_block {
             let damage = process.turn.storage_status().damage;
-            if let Some(found) = damage
-                .findings()
-                .iter()
-                .find(|found| found.kind == DamageKind::Unreadable.name())
-            {
+            if let Some(found) = damage.findings().iter().find(|found| found.kind == DamageKind::Unreadable.name()) {
                 return Err(Violation {
                     rule: "passing-error-costs-no-file",
                     text: format!("{} gives up {} for a read error that passes", self.id, found.file),
@@ -527,11 +498,7 @@ impl SimNode {
 
     /// How the process is to end during the present file operation, if it is.
     fn exit_in_operation(&self) -> Option<Exit> {
-        let ending = if self.is_killed_in_operation {
-            Exit::KilledInOperation
-        } else {
-            Exit::PowerCut
-        };
+        let ending = if self.is_killed_in_operation { Exit::KilledInOperation } else { Exit::PowerCut };
         self.disk.is_cut().then_some(ending)
     }
 
@@ -556,20 +523,14 @@ impl SimNode {
         };
         let StorageStatus { scrub, damage, .. } = process.turn.storage_status();
         if scrub.passes < flipped_bit.passes + 2
-            || damage
-                .findings()
-                .iter()
-                .any(|found| found.file.ends_with(&flipped_bit.name))
+            || damage.findings().iter().any(|found| found.file.ends_with(&flipped_bit.name))
         {
             return Ok(());
         }
         let FlippedBit { name, offset, .. } = flipped_bit;
         Err(Violation {
             rule: "scrub-finds-damage",
-            text: format!(
-                "{} has read {name} again, and does not see what rotted at {offset}",
-                self.id
-            ),
+            text: format!("{} has read {name} again, and does not see what rotted at {offset}", self.id),
         })
     }
 
@@ -589,10 +550,7 @@ impl SimNode {
         }
         if !is_explained {
             let text = format!("{} sets a log aside on a disk that is well", self.id);
-            return Err(Violation {
-                rule: "sound-disk-starts",
-                text,
-            });
+            return Err(Violation { rule: "sound-disk-starts", text });
         }
         shared.counts.borrow_mut().mark("log set aside");
         shared.checks.borrow_mut().on_disk_loss(self.id);
@@ -633,10 +591,7 @@ impl SimNode {
                 Ok(Exit::NeedsRestart)
             }
             (Fatal::Halt(reason), _) if self.is_told_to_upgrade(reason) => Ok(Exit::Outdated),
-            _ => Err(Violation {
-                rule: "halt-needs-cause",
-                text: format!("{} ends itself: {fatal}", self.id),
-            }),
+            _ => Err(Violation { rule: "halt-needs-cause", text: format!("{} ends itself: {fatal}", self.id) }),
         }
     }
 }

@@ -104,16 +104,10 @@ impl World {
     /// Arms the fault that stops a node while it fetches a snapshot.
     fn arm_stop_in_install(&mut self, node: usize) {
         let sim_node = &mut self.nodes[node];
-        let installs = sim_node
-            .process
-            .as_ref()
-            .is_some_and(|process| process.turn.storage_status().fetch.is_some());
+        let installs = sim_node.process.as_ref().is_some_and(|process| process.turn.storage_status().fetch.is_some());
         if installs && let Some(nth) = sim_node.ends_in_install.take() {
             sim_node.disk.cut_power_after(nth);
-            self.shared
-                .counts
-                .borrow_mut()
-                .mark("is to end while it fetches a snapshot");
+            self.shared.counts.borrow_mut().mark("is to end while it fetches a snapshot");
         }
     }
 
@@ -214,10 +208,7 @@ impl World {
 
     /// Stops a process for good.
     pub(super) fn end_process(&mut self, node: usize, death: StopCause) {
-        let open = self.nodes[node]
-            .process
-            .as_ref()
-            .map(|process| process.env.connections());
+        let open = self.nodes[node].process.as_ref().map(|process| process.env.connections());
         for connection in open.unwrap_or_default() {
             if death == StopCause::Killed {
                 self.close_connection(connection, Host::Node(node), self.now);

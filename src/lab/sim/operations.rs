@@ -50,10 +50,7 @@ impl Pages {
                 rng.shuffle(&mut keys);
                 Query::Keys(keys)
             }
-            1 => Query::Changes {
-                range: range(rng),
-                after: self.revision.saturating_sub(rng.u64(0..4)),
-            },
+            1 => Query::Changes { range: range(rng), after: self.revision.saturating_sub(rng.u64(0..4)) },
             _ => Query::Range(range(rng)),
         }
     }
@@ -66,10 +63,7 @@ pub(super) fn draw(id: OpId, at_least: Slot, newer: Newer, pages: &mut Pages, rn
     }
     match rng.u8(0..6) {
         0 => RequestOp::Query(pages.query(rng)),
-        1 => RequestOp::QueryStale {
-            query: pages.query(rng),
-            at_least,
-        },
+        1 => RequestOp::QueryStale { query: pages.query(rng), at_least },
         _ => RequestOp::Write(Op::Txn(Box::new(txn(id, rng)))),
     }
 }
@@ -83,14 +77,7 @@ fn txn(id: OpId, rng: &mut Rng) -> Txn {
         conditions.clear();
         then.push(action(id, rng));
     }
-    named(
-        Txn {
-            conditions,
-            then,
-            otherwise,
-        },
-        id,
-    )
+    named(Txn { conditions, then, otherwise }, id)
 }
 
 /// Adds a last action that names the transaction, and runs only if the conditions do not hold.
@@ -105,45 +92,21 @@ fn condition(rng: &mut Rng) -> Condition {
         2 => Test::Value(number(rng)),
         _ => Test::Version(rng.u64(0..100)),
     };
-    Condition {
-        key: any_key(rng),
-        test,
-    }
+    Condition { key: any_key(rng), test }
 }
 
 fn action(id: OpId, rng: &mut Rng) -> Action {
     let key = key(rng);
     match rng.u8(0..12) {
         0 => Action::Get { key: any_key(rng) },
-        1 | 2 => Action::Put {
-            key,
-            value: id.to_string().into(),
-            ttl: ttl(rng),
-        },
-        3 | 4 => Action::Put {
-            key,
-            value: number(rng),
-            ttl: ttl(rng),
-        },
+        1 | 2 => Action::Put { key, value: id.to_string().into(), ttl: ttl(rng) },
+        3 | 4 => Action::Put { key, value: number(rng), ttl: ttl(rng) },
         5 => Action::Del { key },
         6 | 7 => Action::Expire { key, ttl: ttl(rng) },
-        8 => Action::Add {
-            key,
-            by: rng.i64(-9..10),
-        },
-        9 => Action::AddDecimal {
-            key,
-            by: ["0.5", "-1.25", "3", "0.05"][rng.usize(0..4)].into(),
-        },
-        10 => Action::Append {
-            key,
-            suffix: "x".into(),
-        },
-        _ => Action::SetRange {
-            key,
-            offset: rng.u32(0..8),
-            part: "yz".into(),
-        },
+        8 => Action::Add { key, by: rng.i64(-9..10) },
+        9 => Action::AddDecimal { key, by: ["0.5", "-1.25", "3", "0.05"][rng.usize(0..4)].into() },
+        10 => Action::Append { key, suffix: "x".into() },
+        _ => Action::SetRange { key, offset: rng.u32(0..8), part: "yz".into() },
     }
 }
 

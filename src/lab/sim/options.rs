@@ -178,10 +178,7 @@ impl Options {
         flags.extend(self.members.map(|members| format!("--members {members}")));
         flags.extend(self.join.map(|join| format!("--join {join}")));
         flags.extend(self.service.map(|service| format!("--service {service}")));
-        flags.extend(
-            self.read_lease
-                .map(|lease| format!("--read-lease {}", format_duration(lease))),
-        );
+        flags.extend(self.read_lease.map(|lease| format!("--read-lease {}", format_duration(lease))));
         if self.luck > 0 {
             flags.push(format!("--luck {}", self.luck));
         }
@@ -226,11 +223,7 @@ const EMPTY: &str = "none";
 
 fn list<T: fmt::Display>(kept: &BTreeSet<T>) -> String {
     let words: Vec<String> = kept.iter().map(T::to_string).collect();
-    if words.is_empty() {
-        EMPTY.into()
-    } else {
-        words.join(",")
-    }
+    if words.is_empty() { EMPTY.into() } else { words.join(",") }
 }
 
 /// Reads a list of numbers or operations, as [`Options::flags`] writes it.
@@ -246,9 +239,7 @@ where
         return Ok(BTreeSet::new());
     }
     let words = text.split(',');
-    words
-        .map(|word| word.parse().map_err(|error: T::Err| format!("{word:?}: {error}")))
-        .collect()
+    words.map(|word| word.parse().map_err(|error: T::Err| format!("{word:?}: {error}"))).collect()
 }
 
 #[cfg(test)]

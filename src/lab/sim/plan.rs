@@ -79,10 +79,7 @@ mod tests {
     #[test]
     fn a_shorter_plan_is_a_prefix_of_a_longer_one() {
         let whole = Options::new(11);
-        let short = Options {
-            fault_duration: whole.fault_duration / 3,
-            ..whole.clone()
-        };
+        let short = Options { fault_duration: whole.fault_duration / 3, ..whole.clone() };
         let (whole, short) = (Plan::draw(&whole, Prng::new(11)), Plan::draw(&short, Prng::new(11)));
         assert!(!short.faults.is_empty() && short.faults.len() < whole.faults.len());
         assert_eq!(short.faults[..], whole.faults[..short.faults.len()]);

@@ -51,9 +51,7 @@ impl Prng {
 
     /// The random stream for one purpose. `of` and `which` tell apart streams with the same purpose.
     pub fn stream(self, stream: Stream, of: u64, which: u64) -> Rng {
-        Rng::with_seed(scatter(
-            scatter(scatter(self.0 ^ (stream as u64 + 1)) ^ of).wrapping_add(which),
-        ))
+        Rng::with_seed(scatter(scatter(scatter(self.0 ^ (stream as u64 + 1)) ^ of).wrapping_add(which)))
     }
 }
 
@@ -78,9 +76,7 @@ mod tests {
             let named = streams
                 .into_iter()
                 .flat_map(|stream| (0..8).flat_map(move |of| (0..8).map(move |which| (stream, of, which))));
-            named
-                .map(|(stream, of, which)| Prng::new(seed).stream(stream, of, which).u64(..))
-                .collect()
+            named.map(|(stream, of, which)| Prng::new(seed).stream(stream, of, which).u64(..)).collect()
         };
         assert_eq!(firsts(7).len(), 3 * 64);
         assert!(firsts(7).is_disjoint(&firsts(8)));

@@ -145,9 +145,7 @@ impl World {
     /// These clients speak the Redis protocol.
     pub(super) fn begin_redis_clients(&mut self, clients: Range<usize>) {
         for (index, client) in clients.enumerate() {
-            let mut rng = self
-                .prng
-                .stream(Stream::Client, (FIRST_NAME + index) as u64, u64::MAX - 1);
+            let mut rng = self.prng.stream(Stream::Client, (FIRST_NAME + index) as u64, u64::MAX - 1);
             let state = RedisClient {
                 index,
                 node: rng.usize(..) % self.nodes.len(),
@@ -190,10 +188,7 @@ impl World {
                 let (node, text) = (state.node, format!("a healthy node does not answer: {conversation}"));
                 if self.majority().contains(&node) && self.is_intact(connection) {
                     let rule = "liveness";
-                    self.shared
-                        .checks
-                        .borrow()
-                        .unless_ignored(Err(Violation { rule, text }))?;
+                    self.shared.checks.borrow().unless_ignored(Err(Violation { rule, text }))?;
                 }
                 self.end_conversation(client)
             }
@@ -340,11 +335,7 @@ impl World {
         if audit.is_some() || state.owed == 0 {
             return audit;
         }
-        let id = OpId {
-            client: (FIRST_NAME + index) as u32,
-            lane: 0,
-            number: state.conversations,
-        };
+        let id = OpId { client: (FIRST_NAME + index) as u32, lane: 0, number: state.conversations };
         state.conversations += 1;
         if !is_calm && !self.options.keeps_op(id) {
             return None;
@@ -360,9 +351,7 @@ impl World {
             self.redis.gap.arm();
         }
         self.shared.transcript.operation_begun(id);
-        self.log_at(Host::Client(client), || {
-            format!("begins operation {id} as Redis client {index}: {conversation}")
-        });
+        self.log_at(Host::Client(client), || format!("begins operation {id} as Redis client {index}: {conversation}"));
         Some(conversation)
     }
 

@@ -86,19 +86,12 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
         let voters = coverage.voters.iter().filter(|voter| nodes.contains(voter)).count();
         let quorum = coverage.voters.len() / 2 + 1;
         if coverage.is_complete() != (voters > coverage.voters.len() - quorum) {
-            return Err(format!(
-                "the directories of {nodes:?} are intact, and count as {coverage:?}"
-            ));
+            return Err(format!("the directories of {nodes:?} are intact, and count as {coverage:?}"));
         }
         if coverage.is_complete() {
-            let checked = checks
-                .check_salvaged(&replay)
-                .and_then(|()| check_backup(&mut replay.salvaged));
+            let checked = checks.check_salvaged(&replay).and_then(|()| check_backup(&mut replay.salvaged));
             counts.marks("complete salvages", 1);
-            counts.marks(
-                "salvages after a change of members",
-                u64::from(replay.salvaged.coverage.config > 1),
-            );
+            counts.marks("salvages after a change of members", u64::from(replay.salvaged.coverage.config > 1));
             return checked.map_err(|text| format!("from {nodes:?}: {text}"));
         }
     }
@@ -108,10 +101,7 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
 /// `None`: the directories have no entry yet.
 fn replay(copies: &[(NodeId, SimDisk)], after_gap: AfterGap) -> Result<Option<Replay>, String> {
     let disks: Vec<SimDisk> = copies.iter().map(|(_, disk)| disk.clone()).collect();
-    let options = salvage::Options {
-        after_gap: Some(after_gap),
-        ..salvage::Options::default()
-    };
+    let options = salvage::Options { after_gap: Some(after_gap), ..salvage::Options::default() };
     let mut slots = BTreeMap::new();
     let note = &mut |entry: &Entry, state: &State| _ = slots.insert(state.applied(), (entry.crc, state.digest()));
     match salvage::salvage(&disks, &options, note) {

@@ -95,9 +95,7 @@ impl Scenario {
     /// `limit`.
     pub fn served(&mut self, by: Served, limit: Duration) -> Option<Duration> {
         let begun = self.world.now;
-        let asked: Vec<usize> = (0..self.world.nodes.len())
-            .filter(|node| self.world.nodes[*node].is_up())
-            .collect();
+        let asked: Vec<usize> = (0..self.world.nodes.len()).filter(|node| self.world.nodes[*node].is_up()).collect();
         asked.iter().for_each(|client| self.world.start_lanes(*client));
         let took = self.run_until(limit, |scenario| {
             let is_served = |client: &usize| scenario.world.clients[*client].served >= Some(begun);

@@ -35,11 +35,7 @@ pub struct Budget {
 
 impl Default for Budget {
     fn default() -> Budget {
-        Budget {
-            runs: 1_000,
-            events: 30_000_000,
-            nodes_min: 1,
-        }
+        Budget { runs: 1_000, events: 30_000_000, nodes_min: 1 }
     }
 }
 
@@ -86,13 +82,7 @@ pub fn shrink_by(
     let Search { best, runs, runner, .. } = search;
     let transcript = Transcript::whole();
     let violation = runner(&best, &transcript).err()?;
-    Some(SmallestRun {
-        nodes: best.size(),
-        options: best,
-        violation,
-        transcript,
-        runs: runs + 1,
-    })
+    Some(SmallestRun { nodes: best.size(), options: best, violation, transcript, runs: runs + 1 })
 }
 
 /// Attempts for a candidate that leaves out much, and for one that leaves out little.
@@ -145,12 +135,7 @@ impl Search<'_, '_> {
             return false;
         }
         let luck = candidate.luck;
-        (0..chances).any(|more| {
-            self.try_out(Options {
-                luck: luck.wrapping_add(more),
-                ..candidate.clone()
-            })
-        })
+        (0..chances).any(|more| self.try_out(Options { luck: luck.wrapping_add(more), ..candidate.clone() }))
     }
 
     fn try_out(&mut self, candidate: Options) -> bool {
@@ -182,15 +167,9 @@ impl Search<'_, '_> {
 
     /// Names the faults and operations that happened explicitly, so that they can be left out one by one.
     fn name_all(&mut self) {
-        let named = Options {
-            keep_faults: Some(self.summary.faults.iter().copied().collect()),
-            ..self.best.clone()
-        };
+        let named = Options { keep_faults: Some(self.summary.faults.iter().copied().collect()), ..self.best.clone() };
         self.takes(&named, 1);
-        let named = Options {
-            keep_ops: Some(self.summary.ops.iter().copied().collect()),
-            ..self.best.clone()
-        };
+        let named = Options { keep_ops: Some(self.summary.ops.iter().copied().collect()), ..self.best.clone() };
         self.takes(&named, 1);
         self.report();
     }
@@ -240,10 +219,8 @@ impl Search<'_, '_> {
     /// Leaves out whole kinds of faults.
     fn fewer_kinds(&mut self) {
         let plan = Plan::draw(&self.best, Prng::new(self.best.seed));
-        let planned: Vec<Fault> = Fault::ALL
-            .into_iter()
-            .filter(|kind| plan.kinds.has(*kind) && !self.best.mute.has(*kind))
-            .collect();
+        let planned: Vec<Fault> =
+            Fault::ALL.into_iter().filter(|kind| plan.kinds.has(*kind) && !self.best.mute.has(*kind)).collect();
         for kind in planned {
             let of_kind = |number: &u32| plan.faults[*number as usize].action == Action::Inject(kind);
             let is_struck = self.summary.faults.iter().any(of_kind);
@@ -252,10 +229,7 @@ impl Search<'_, '_> {
             if !is_struck && !is_network_wide {
                 continue;
             }
-            let candidate = Options {
-                mute: self.best.mute.with(kind),
-                ..self.best.clone()
-            };
+            let candidate = Options { mute: self.best.mute.with(kind), ..self.best.clone() };
             self.takes(&candidate, FEW);
         }
         self.report();
@@ -264,19 +238,13 @@ impl Search<'_, '_> {
     fn fewer_faults(&mut self) {
         self.fewer(
             |summary| summary.faults.iter().copied().collect(),
-            |options, left| Options {
-                keep_faults: Some(left),
-                ..options.clone()
-            },
+            |options, left| Options { keep_faults: Some(left), ..options.clone() },
         );
         // A kind without a fault in the plan need not be muted.
         let plan = Plan::draw(&self.best, Prng::new(self.best.seed));
         let kept = self.best.keep_faults.clone().unwrap_or_default();
         if self.best.keep_faults.is_some() && !kept.iter().any(|number| is_network_wide(&plan, *number)) {
-            let candidate = Options {
-                mute: FaultSet::NONE,
-                ..self.best.clone()
-            };
+            let candidate = Options { mute: FaultSet::NONE, ..self.best.clone() };
             self.takes(&candidate, 1);
         }
         self.report();
@@ -285,10 +253,7 @@ impl Search<'_, '_> {
     fn fewer_ops(&mut self) {
         self.fewer(
             |summary| summary.ops.iter().copied().collect(),
-            |options, left: BTreeSet<OpId>| Options {
-                keep_ops: Some(left),
-                ..options.clone()
-            },
+            |options, left: BTreeSet<OpId>| Options { keep_ops: Some(left), ..options.clone() },
         );
         self.report();
     }
@@ -335,19 +300,13 @@ impl Search<'_, '_> {
         if !self.summary.faults_ended {
             let until = self.summary.until.since(Time::ZERO);
             let whole = Duration::from_secs(until.as_secs() + 1);
-            let candidate = Options {
-                fault_duration: whole.min(self.best.fault_duration),
-                ..self.best.clone()
-            };
+            let candidate = Options { fault_duration: whole.min(self.best.fault_duration), ..self.best.clone() };
             self.takes(&candidate, 1);
             return;
         }
         for parts in [8, 4, 2] {
             let fault_duration = Duration::from_millis((self.best.fault_duration.as_millis() as u64).div_ceil(parts));
-            let candidate = Options {
-                fault_duration,
-                ..self.best.clone()
-            };
+            let candidate = Options { fault_duration, ..self.best.clone() };
             if self.takes(&candidate, 1) {
                 return self.report();
             }
@@ -398,12 +357,7 @@ impl SmallestRun {
     /// The smallest run as text: its events, one per line, and the reason for the broken rule.
     pub fn story(&self) -> String {
         let lines: Vec<String> = self.transcript.lines().iter().map(ToString::to_string).collect();
-        format!(
-            "{}\n{}\nwhy it is wrong: {}",
-            self.size(),
-            lines.join("\n"),
-            narrate::why(self.violation.rule)
-        )
+        format!("{}\n{}\nwhy it is wrong: {}", self.size(), lines.join("\n"), narrate::why(self.violation.rule))
     }
 }
 

@@ -71,13 +71,7 @@ impl Sockets {
     pub(super) fn new(now: Time, seed: u64, last: Rc<Cell<u64>>) -> Sockets {
         let mut connections = Connections::new([], usize::MAX, now, seed);
         connections.demand(Security::Require { takes_secrets: false });
-        Sockets {
-            connections,
-            open: BTreeMap::new(),
-            last,
-            queued: Vec::new(),
-            join: Vec::new(),
-        }
+        Sockets { connections, open: BTreeMap::new(), last, queued: Vec::new(), join: Vec::new() }
     }
 
     /// The role of an open connection.
@@ -111,21 +105,14 @@ impl Sockets {
     }
 
     fn add(&mut self, now: Time, id: ConnectionId, state: State, dialled: Option<NodeId>) {
-        let socket = Socket {
-            state,
-            input: BytesMut::new(),
-            received_at: now,
-            dialled,
-        };
+        let socket = Socket { state, input: BytesMut::new(), received_at: now, dialled };
         self.open.insert(id, socket);
     }
 
     /// A dial succeeded.
     pub(super) fn connected(&mut self, now: Time, id: ConnectionId, identity: &Identity) {
         let Some(socket) = self.open.get_mut(&id) else { return };
-        socket
-            .state
-            .secured(socket.dialled.map(|peer| certificate(Who::Node(peer))));
+        socket.state.secured(socket.dialled.map(|peer| certificate(Who::Node(peer))));
         if let Some(hello) = self.connections.connected(now, &mut socket.state, identity) {
             self.write(id, 0, &hello);
         }
@@ -228,10 +215,7 @@ impl Sockets {
                 Ok(taken) => taken,
                 Err((code, detail)) => {
                     let hello = (role == Role::Fresh).then(|| identity.hello_to(None));
-                    let refusal = Refusal {
-                        hello,
-                        ..Refusal::of(role.peer(), code, detail)
-                    };
+                    let refusal = Refusal { hello, ..Refusal::of(role.peer(), code, detail) };
                     inputs.extend(self.refuse(now, id, refusal).map(Into::into));
                     return None;
                 }
@@ -275,8 +259,7 @@ impl Sockets {
         };
         let mut actions = Vec::new();
         let hello = (hello, error_follows(input));
-        self.connections
-            .on_hello(now, (id, state), hello, identity, &mut actions);
+        self.connections.on_hello(now, (id, state), hello, identity, &mut actions);
         self.carry_out(now, actions, inputs);
     }
 

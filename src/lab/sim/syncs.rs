@@ -44,10 +44,7 @@ impl DiskSpeed {
     pub(super) const FAST: DiskSpeed = DiskSpeed::between(50, 300);
 
     pub(super) const fn between(least_us: u64, most_us: u64) -> DiskSpeed {
-        DiskSpeed {
-            sync_us: (least_us, most_us),
-            hangs_until: Time::ZERO,
-        }
+        DiskSpeed { sync_us: (least_us, most_us), hangs_until: Time::ZERO }
     }
 
     fn end_of_sync(self, now: Time, rng: &mut Rng) -> Time {
@@ -57,11 +54,7 @@ impl DiskSpeed {
 
 impl Syncs {
     pub(super) fn new(disk: SimDisk) -> Syncs {
-        Syncs {
-            speed: DiskSpeed::FAST,
-            disk,
-            running: None,
-        }
+        Syncs { speed: DiskSpeed::FAST, disk, running: None }
     }
 
     /// Whether no crash can take back anything of the log.
@@ -77,12 +70,8 @@ impl Syncs {
     }
 
     pub(super) fn begin(&mut self, file: SimFile, now: Time, rng: &mut Rng) {
-        self.running = Some(Running {
-            file,
-            began: now,
-            ends: self.speed.end_of_sync(now, rng),
-            calls: self.disk.calls(),
-        });
+        self.running =
+            Some(Running { file, began: now, ends: self.speed.end_of_sync(now, rng), calls: self.disk.calls() });
     }
 
     /// When the background sync ends.
@@ -92,9 +81,7 @@ impl Syncs {
 
     /// The result of the background sync, if it has ended by `now`.
     pub(super) fn end(&mut self, now: Time) -> Option<Synced<SimFile>> {
-        let Running {
-            mut file, began, ends, ..
-        } = self.running.take_if(|running| running.ends <= now)?;
+        let Running { mut file, began, ends, .. } = self.running.take_if(|running| running.ends <= now)?;
         Some(file.sync().map(|()| (file, ends.since(began))))
     }
 
@@ -107,16 +94,9 @@ impl Syncs {
 
     /// Checks that this turn has not touched the disk during the background sync.
     pub(super) fn check_untouched(&self, node: NodeId) -> Result<(), Violation> {
-        if self
-            .running
-            .as_ref()
-            .is_none_or(|running| running.calls == self.disk.calls())
-        {
+        if self.running.as_ref().is_none_or(|running| running.calls == self.disk.calls()) {
             return Ok(());
         }
-        Err(Violation {
-            rule: "files-between-syncs",
-            text: format!("{node} uses its disk while a sync runs"),
-        })
+        Err(Violation { rule: "files-between-syncs", text: format!("{node} uses its disk while a sync runs") })
     }
 }

@@ -61,12 +61,7 @@ pub struct Line {
 #[expect(missing_docs, reason = "the names of the fields say it")]
 pub enum LineKind {
     /// A message that arrives or is lost.
-    Message {
-        from: Host,
-        to: Host,
-        text: String,
-        way: Transit,
-    },
+    Message { from: Host, to: Host, text: String, way: Transit },
     /// An important event: a crash, an election, a chosen slot, a reply.
     Event {
         /// `None`: an event of the whole cluster.
@@ -91,10 +86,7 @@ pub enum Transit {
 impl Transcript {
     /// A transcript that keeps the last `most` lines.
     pub fn of_last(most: usize) -> Transcript {
-        Transcript {
-            inner: Rc::default(),
-            most,
-        }
+        Transcript { inner: Rc::default(), most }
     }
 
     /// A transcript that keeps all lines.
@@ -122,10 +114,7 @@ impl Transcript {
 
     /// Adds an event of a host.
     pub fn event(&self, at: Time, host: Host, text: impl FnOnce() -> String) {
-        self.push(at, || LineKind::Event {
-            host: Some(host),
-            text: text(),
-        });
+        self.push(at, || LineKind::Event { host: Some(host), text: text() });
     }
 
     /// Adds a detail of a host, if there is one.

@@ -68,12 +68,9 @@ impl Permission {
     /// Whoever lacks a right gets all of them back, so that most requests are served.
     fn next(self, rng: &mut Rng) -> Permission {
         match self {
-            Permission::Everything => [
-                Permission::Gone,
-                Permission::Nothing,
-                Permission::Read,
-                Permission::Write,
-            ][rng.usize(0..4)],
+            Permission::Everything => {
+                [Permission::Gone, Permission::Nothing, Permission::Read, Permission::Write][rng.usize(0..4)]
+            }
             _ => Permission::Everything,
         }
     }
@@ -93,16 +90,12 @@ impl Permission {
     fn permits(self, op: &RequestOp) -> bool {
         let names_nothing = match op {
             RequestOp::Write(Op::Close) | RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { .. } => true,
-            RequestOp::Query(Query::Keys(keys))
-            | RequestOp::QueryStale {
-                query: Query::Keys(keys),
-                ..
-            } => keys.is_empty(),
+            RequestOp::Query(Query::Keys(keys)) | RequestOp::QueryStale { query: Query::Keys(keys), .. } => {
+                keys.is_empty()
+            }
             _ => false,
         };
-        let only_reads = op
-            .write()
-            .is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));
+        let only_reads = op.write().is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));
         match self {
             Permission::Gone => false,
             Permission::Everything => true,
@@ -202,9 +195,7 @@ impl World {
 
     fn set_users(&mut self, reader: Option<usize>) {
         let mut permissions = vec![Permission::Everything; self.clients.len()];
-        reader
-            .into_iter()
-            .for_each(|reader| permissions[reader] = Permission::Read);
+        reader.into_iter().for_each(|reader| permissions[reader] = Permission::Read);
         self.users = Some(ChangingUsers {
             present: Rc::new(UsersVersion::new(permissions)),
             barred: BTreeMap::new(),
@@ -237,9 +228,7 @@ impl World {
             self.queue.push(within(TAKE_US), Event::TakeUsers(node));
         }
         self.queue.push(within(CHANGE_US), Event::UsersChange);
-        self.log_at(Host::Client(client), || {
-            format!("has the permission {permission:?} from now on")
-        });
+        self.log_at(Host::Client(client), || format!("has the permission {permission:?} from now on"));
     }
 
     /// A node takes the present users file.

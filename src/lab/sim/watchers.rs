@@ -66,9 +66,7 @@ pub(super) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
     let count = options.watchers.unwrap_or(drawn);
     let mix = Mix::draw(1, &mut prng.stream(Stream::Shape, 0, 3)); // it is never used
     let names = FIRST_NAME..FIRST_NAME + count;
-    names
-        .map(|name| SimClient::new(name, 0, options.size(), mix.clone(), prng))
-        .collect()
+    names.map(|name| SimClient::new(name, 0, options.size(), mix.clone(), prng)).collect()
 }
 
 impl World {
@@ -101,11 +99,7 @@ impl World {
         };
         let pause = Duration::from_micros(watcher.rng.u64(0..most_us));
         let lane = 0;
-        let event = Event::Submit {
-            client,
-            generation,
-            lane,
-        };
+        let event = Event::Submit { client, generation, lane };
         self.queue.push(self.now + pause, event);
     }
 
@@ -131,11 +125,8 @@ impl World {
         if let Some(token) = earlier {
             self.client_input(client, ClientInput::Unwatch { token })?;
         }
-        let submitted = ClientInput::Submit {
-            token,
-            op: RequestOp::Watch { range, after },
-            deadline: self.now + FOREVER,
-        };
+        let submitted =
+            ClientInput::Submit { token, op: RequestOp::Watch { range, after }, deadline: self.now + FOREVER };
         if is_restless {
             self.watch_within(client, RESTLESS_US);
         }
@@ -157,16 +148,9 @@ impl World {
             End::Done(Served::Changes(list)) => {
                 let (range, after) = (watcher.position.range.clone(), watcher.position.after);
                 let who = Host::Client(client).to_string();
-                let checked = self
-                    .shared
-                    .checks
-                    .borrow_mut()
-                    .check_changes(&who, &mut watcher.position, list);
+                let checked = self.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
                 self.shared.checks.borrow().unless_ignored(checked)?;
-                self.shared
-                    .counts
-                    .borrow_mut()
-                    .marks("changes watched", list.changes.len() as u64);
+                self.shared.counts.borrow_mut().marks("changes watched", list.changes.len() as u64);
                 if !watcher.is_restless && watcher.rng.u32(0..ENDS_ITSELF) == 0 {
                     self.watch_within(client, PAUSE_US);
                 }
@@ -207,11 +191,7 @@ impl World {
         request_id: u64,
         frame: &Frame,
     ) -> Result<(), Violation> {
-        let Frame::Reply(Reply {
-            outcome: Outcome::Done(Served::Changes(list)),
-            ..
-        }) = frame
-        else {
+        let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = frame else {
             return Ok(());
         };
         let who = format!("a watch of {}", Host::Client(client));
@@ -261,10 +241,7 @@ fn range(rng: &mut Rng) -> KeyRange {
     let key = |rng: &mut Rng| format!("{}{}", ["k", "t"][rng.usize(0..2)], rng.u8(0..4));
     let range = match rng.u8(0..4) {
         0 => KeyRange::of_key(key(rng)),
-        1 => KeyRange {
-            start: key(rng).into(),
-            ..KeyRange::default()
-        },
+        1 => KeyRange { start: key(rng).into(), ..KeyRange::default() },
         _ => KeyRange::of_prefix(["", "", "k", "t"][rng.usize(0..4)]),
     };
     let content = [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys][rng.usize(0..3)];
@@ -324,10 +301,7 @@ mod tests {
             assert!(revision > before, "seed {seed}: nothing was written");
             check(world.run_to(failed_at + PATIENCE));
             let mut watchers = world.watches.watchers.values();
-            assert!(
-                watchers.all(|watcher| watcher.position.after >= revision),
-                "seed {seed}"
-            );
+            assert!(watchers.all(|watcher| watcher.position.after >= revision), "seed {seed}");
         }
     }
 

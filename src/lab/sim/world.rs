@@ -185,8 +185,7 @@ impl World {
                 self.queue.push(planned.at, Event::PlannedFault(place));
             }
         }
-        self.queue
-            .push(Time::ZERO + self.options.fault_duration, Event::FaultsEnd);
+        self.queue.push(Time::ZERO + self.options.fault_duration, Event::FaultsEnd);
     }
 
     /// Runs to the end.
@@ -230,10 +229,10 @@ impl World {
 
     /// Runs the next event.
     pub(super) fn step(&mut self) -> Result<(), Violation> {
-        let (at, event) = self.queue.pop().ok_or_else(|| Violation {
-            rule: "liveness",
-            text: "nothing will ever happen again".into(),
-        })?;
+        let (at, event) = self
+            .queue
+            .pop()
+            .ok_or_else(|| Violation { rule: "liveness", text: "nothing will ever happen again".into() })?;
         self.now = self.now.max(at);
         let happened = self.happen(event);
         self.follow_proposal_with_faults();
@@ -284,10 +283,7 @@ impl World {
 
     /// Logs an event of the whole cluster.
     pub(super) fn log(&self, text: impl FnOnce() -> String) {
-        let event = || LineKind::Event {
-            host: None,
-            text: text(),
-        };
+        let event = || LineKind::Event { host: None, text: text() };
         self.shared.transcript.push(self.now, event);
     }
 
@@ -323,11 +319,9 @@ impl World {
                 self.clients[client].wake_at = None;
                 self.client_input(client, ClientInput::Deadline)
             }
-            Event::Submit {
-                client,
-                generation,
-                lane,
-            } if self.clients[client].generation == generation => self.submit(client, lane),
+            Event::Submit { client, generation, lane } if self.clients[client].generation == generation => {
+                self.submit(client, lane)
+            }
             Event::Submit { .. } => Ok(()),
             Event::RedisTimer(client) => self.on_redis_timer(client),
             Event::HttpTimer(client) => {
@@ -339,16 +333,10 @@ impl World {
                 Ok(())
             }
             Event::Connected { connection, refused } => self.on_connected(connection, refused),
-            Event::Frame {
-                connection,
-                to_acceptor,
-                bytes,
-                sent,
-            } => self.on_frame((connection, to_acceptor), bytes, sent),
-            Event::Closed {
-                connection,
-                to_acceptor,
-            } => self.on_closed(connection, to_acceptor),
+            Event::Frame { connection, to_acceptor, bytes, sent } => {
+                self.on_frame((connection, to_acceptor), bytes, sent)
+            }
+            Event::Closed { connection, to_acceptor } => self.on_closed(connection, to_acceptor),
             Event::Start(node) => self.start(node),
             Event::PlannedFault(place) => self.on_planned_fault(place),
             Event::FaultsEnd => self.begin_liveness_phase(),
@@ -379,9 +367,7 @@ fn clients(options: &Options, nodes: usize, prng: Prng) -> Vec<SimClient> {
     let left = options.clients.unwrap_or(usize::MAX).max(1);
     let most = options.lanes.unwrap_or(usize::MAX).max(1);
     let lanes = lanes.into_iter().take(left).enumerate();
-    lanes
-        .map(|(name, lanes)| SimClient::new(name, lanes.min(most), nodes, mix.clone(), prng))
-        .collect()
+    lanes.map(|(name, lanes)| SimClient::new(name, lanes.min(most), nodes, mix.clone(), prng)).collect()
 }
 
 /// Gives each node a wall clock that is nearly right. Clock rates are exact unless a fault or leases need errors, so that
@@ -407,10 +393,7 @@ fn set_clock_errors(nodes: &mut [SimNode], nemesis: &Nemesis, prng: Prng) -> Clo
 fn pace(nemesis: &Nemesis, prng: Prng) -> Pace {
     let mut rng = prng.stream(Stream::Settings, 1, 0);
     let may_rot = nemesis.plan.kinds.has(Fault::BitRot);
-    Pace {
-        bytes_per_second: u64::from(may_rot) << rng.u32(17..22),
-        rest: Duration::from_millis(rng.u64(200..3_000)),
-    }
+    Pace { bytes_per_second: u64::from(may_rot) << rng.u32(17..22), rest: Duration::from_millis(rng.u64(200..3_000)) }
 }
 
 /// The nodes of a new cluster, with small limits that are often reached, and its α.
@@ -439,11 +422,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
         0 | 1 => (true, DiskSpeed::FAST),
         _ => (false, DiskSpeed::FAST),
     };
-    let overlay_bytes = if rng.u8(0..4) == 0 {
-        rng.usize(..40_000)
-    } else {
-        OVERLAY_BYTES
-    };
+    let overlay_bytes = if rng.u8(0..4) == 0 { rng.usize(..40_000) } else { OVERLAY_BYTES };
     let (founders, mut alpha) = (operator::founders(options), 0);
     let nodes = ids
         .iter()
@@ -501,16 +480,10 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::Submit { client, lane, .. } => (3, (client << 8 | lane) as u64),
         Event::Connect(connection) => (4, *connection),
         Event::Connected { connection, refused } => (5 + u64::from(*refused), *connection),
-        Event::Frame {
-            connection,
-            to_acceptor,
-            bytes,
-            sent: _,
-        } => (8 + u64::from(*to_acceptor), connection << 32 | crc(bytes)),
-        Event::Closed {
-            connection,
-            to_acceptor,
-        } => (10 + u64::from(*to_acceptor), *connection),
+        Event::Frame { connection, to_acceptor, bytes, sent: _ } => {
+            (8 + u64::from(*to_acceptor), connection << 32 | crc(bytes))
+        }
+        Event::Closed { connection, to_acceptor } => (10 + u64::from(*to_acceptor), *connection),
         Event::Start(node) => (13, *node as u64),
         Event::PlannedFault(place) => (14, *place as u64),
         Event::FaultsEnd => (17, 0),

@@ -33,8 +33,7 @@ impl Stage {
 
 pub(super) fn node(word: &str) -> StageResult<NodeId> {
     let id = word.strip_prefix('n').and_then(|id| node_count(id).ok());
-    id.map(NodeId)
-        .ok_or(format!("{word:?} is not a node from n1 to n{NODES_MAX}"))
+    id.map(NodeId).ok_or(format!("{word:?} is not a node from n1 to n{NODES_MAX}"))
 }
 
 pub(super) fn nodes(words: &[&str]) -> StageResult<Vec<NodeId>> {
@@ -52,11 +51,7 @@ fn node_count(word: &str) -> StageResult<u16> {
 
 pub(super) fn number(word: &str, range: RangeInclusive<u64>) -> StageResult<u64> {
     let number = word.parse().ok().filter(|number| range.contains(number));
-    number.ok_or(format!(
-        "{word:?} is not a number from {} to {}",
-        range.start(),
-        range.end()
-    ))
+    number.ok_or(format!("{word:?} is not a number from {} to {}", range.start(), range.end()))
 }
 
 pub(super) fn duration(word: &str) -> StageResult<Duration> {

@@ -40,10 +40,7 @@ impl Stage {
             let replica = node.machine.as_ref().map(|machine| machine.replica());
             let problems = [
                 (self.is_cut_off(*id), "cut off"),
-                (
-                    replica.is_some_and(|replica| replica.acceptor().is_none()),
-                    "acceptor down",
-                ),
+                (replica.is_some_and(|replica| replica.acceptor().is_none()), "acceptor down"),
                 (node.holds_sync && node.pending.is_empty(), "slow disk"),
                 (!node.pending.is_empty(), "sync running"),
             ];
@@ -57,9 +54,7 @@ impl Stage {
                 },
                 problems: problems.iter().filter(|(has, _)| *has).map(|(_, name)| *name).collect(),
                 facts: vec![promise(node, replica), count(replica), timer(node, replica)],
-                rows: (first..first + SLOTS_SHOWN)
-                    .map(|slot| row(node, replica, Slot(slot)))
-                    .collect(),
+                rows: (first..first + SLOTS_SHOWN).map(|slot| row(node, replica, Slot(slot))).collect(),
             }
         };
         self.nodes.iter().map(card).collect()
@@ -77,11 +72,7 @@ fn unsynced(node: &Node) -> BTreeMap<Slot, (Ballot, &Entry)> {
 
 fn promise(node: &Node, replica: Option<&Replica>) -> (&'static str, String) {
     let text = |ballot: Ballot| {
-        if ballot == Ballot::ZERO {
-            "nothing".into()
-        } else {
-            ballot.to_string()
-        }
+        if ballot == Ballot::ZERO { "nothing".into() } else { ballot.to_string() }
     };
     let on_disk = node.disk.promised();
     let value = match replica.and_then(Replica::acceptor).map(|acceptor| acceptor.promised()) {
@@ -102,9 +93,7 @@ fn count(replica: Option<&Replica>) -> (&'static str, String) {
     }
     let mut slots = (replica.learner().chosen_upto().next().0..replica.first_open().0).map(Slot);
     let open = slots.find_map(|slot| Some((slot, replica.open_votes(slot)?.len())));
-    open.map_or(none, |(slot, votes)| {
-        ("votes", format!("{votes} of {quorum}, slot {slot}"))
-    })
+    open.map_or(none, |(slot, votes)| ("votes", format!("{votes} of {quorum}, slot {slot}")))
 }
 
 /// What the node's next timeout does, and when it is due by the node's clock.

@@ -45,10 +45,7 @@ impl Stage {
 
     /// The first attempt of the last write, or of one that is `earlier` by so many numbers.
     fn last_write(&self, earlier: u64) -> StageResult<Request> {
-        let write = self
-            .requests
-            .iter()
-            .find(|request| request.number + earlier == self.numbers && request.number > 0);
+        let write = self.requests.iter().find(|request| request.number + earlier == self.numbers && request.number > 0);
         write.cloned().ok_or("the client has sent no such write".into())
     }
 
@@ -71,11 +68,7 @@ impl Stage {
     pub(super) fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
         let asked = &self.requests[request.request as usize];
         let line = format!("{id} answers {}: {}", words::of_request(asked), words::of_reply(reply));
-        if let Outcome::Done(Served::Done(Done {
-            answer: Answer::Opened { opened },
-            ..
-        })) = &reply.outcome
-        {
+        if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = &reply.outcome {
             self.session.opened = *opened;
         }
         if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
@@ -88,10 +81,7 @@ impl Stage {
     /// Whether a write at this node needs no session: version 2 is in force, or will be once there is a leader.
     fn writes_without_session(&self, id: NodeId) -> bool {
         let node = &self.nodes[&id];
-        let is_in_force = node
-            .machine
-            .as_ref()
-            .is_some_and(|machine| machine.state().version() > 1);
+        let is_in_force = node.machine.as_ref().is_some_and(|machine| machine.state().version() > 1);
         is_in_force || (node.settings.version > 1 && self.session.opened == Slot::ZERO)
     }
 
@@ -99,14 +89,7 @@ impl Stage {
     fn valid_until(&self, id: NodeId) -> LogTime {
         let machine = self.nodes[&id].machine.as_ref();
         let now = machine.map_or(0, |machine| machine.state().log_time().0);
-        LogTime(
-            VALID_MS
-                + if now < VALID_MS || self.keeps_time_limit {
-                    0
-                } else {
-                    now
-                },
-        )
+        LogTime(VALID_MS + if now < VALID_MS || self.keeps_time_limit { 0 } else { now })
     }
 
     /// Sends a request of the client to a node.
@@ -115,10 +98,9 @@ impl Stage {
         self.numbers += u64::from(is_numbered);
         let mut session = self.session;
         let op = match op {
-            RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => RequestOp::WriteOnce {
-                valid_until: self.valid_until(node),
-                op,
-            },
+            RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => {
+                RequestOp::WriteOnce { valid_until: self.valid_until(node), op }
+            }
             op => op,
         };
         if matches!(op, RequestOp::Write(Op::Open) | RequestOp::WriteOnce { .. }) {
@@ -137,10 +119,7 @@ impl Stage {
     }
 
     fn deliver_request(&mut self, node: NodeId, request: Request) {
-        let id = RequestId {
-            connection: CLIENT,
-            request: self.requests.len() as u64,
-        };
+        let id = RequestId { connection: CLIENT, request: self.requests.len() as u64 };
         self.requests.push(request.clone());
         self.journal_request(node, &request);
         self.turn(node, vec![Input::Client { id, request }]);

@@ -129,12 +129,8 @@ impl Stage {
             }
             ("drop", which) => drop(MessageFilter::parse(which)?.take(&mut self.network)),
             ("keep", which) => self.keep(&MessageFilter::parse(which)?),
-            ("hold", which) => self
-                .delayed
-                .extend(MessageFilter::parse(which)?.take(&mut self.network)),
-            ("release", which) => self
-                .network
-                .extend(MessageFilter::parse(which)?.take(&mut self.delayed)),
+            ("hold", which) => self.delayed.extend(MessageFilter::parse(which)?.take(&mut self.network)),
+            ("release", which) => self.network.extend(MessageFilter::parse(which)?.take(&mut self.delayed)),
             ("repeat", which) => self.repeat(&MessageFilter::parse(which)?),
             ("settle", []) => self.settle(),
             ("wait", [id]) if id.starts_with('n') => self.wait_for_deadline(&[self.running(id)?])?,
@@ -273,9 +269,7 @@ impl Stage {
 
     fn is_founded(&self, id: NodeId) -> bool {
         let node = &self.nodes[&id];
-        node.machine
-            .as_ref()
-            .is_some_and(|machine| machine.status(node.now).founded)
+        node.machine.as_ref().is_some_and(|machine| machine.status(node.now).founded)
     }
 
     /// Between founded nodes, the rosters that follow each HELLO are delivered immediately.
@@ -296,28 +290,16 @@ impl Stage {
     fn show_disk(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
         let is_shown = |record: &&Record| self.shown.founding || !words::is_of_founding(record);
-        let records: Vec<String> = node
-            .disk
-            .records()
-            .iter()
-            .filter(is_shown)
-            .map(|record| self.of_record(record))
-            .collect();
-        records
-            .into_iter()
-            .for_each(|record| self.say(format!("{id} holds {record}")));
+        let records: Vec<String> =
+            node.disk.records().iter().filter(is_shown).map(|record| self.of_record(record)).collect();
+        records.into_iter().for_each(|record| self.say(format!("{id} holds {record}")));
     }
 
     fn show_waiting(&mut self) {
         let lines: Vec<String> = (self.network.iter())
             .filter(|message| self.is_shown(message.kind))
             .map(|message| {
-                format!(
-                    "{} -> {}  {}",
-                    message.from,
-                    message.to,
-                    self.of_input(message.kind, &message.input)
-                )
+                format!("{} -> {}  {}", message.from, message.to, self.of_input(message.kind, &message.input))
             })
             .collect();
         lines.into_iter().for_each(|line| self.say(line));

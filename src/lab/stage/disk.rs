@@ -45,12 +45,7 @@ impl Disk {
             Record::Learned { slot, entry } => {
                 self.held.insert(*slot, (Ballot::ZERO, entry.clone()));
             }
-            Record::Checkpoint {
-                promised,
-                used,
-                chosen_upto,
-                ..
-            } => {
+            Record::Checkpoint { promised, used, chosen_upto, .. } => {
                 self.promised = self.promised.max(*promised);
                 self.used.insert(*used);
                 self.chosen_upto = self.chosen_upto.max(*chosen_upto);
@@ -88,9 +83,9 @@ impl Disk {
             Message::Prepare { ballot, .. } => self.used.contains(ballot),
             Message::Promise(promise) => self.promised >= promise.ballot,
             Message::RecoverAnswer(answer) => self.promised >= answer.promise.ballot,
-            Message::Accepted {
-                ballot, first, last, ..
-            } => self.promised >= *ballot && (first.0..=last.0).all(|slot| self.shows_vote(Slot(slot), *ballot)),
+            Message::Accepted { ballot, first, last, .. } => {
+                self.promised >= *ballot && (first.0..=last.0).all(|slot| self.shows_vote(Slot(slot), *ballot))
+            }
             // Claims that no higher ballot is promised.
             Message::HeartbeatAck(ack) => self.promised <= ack.ballot,
             Message::Accept { .. }
@@ -115,10 +110,7 @@ impl Disk {
     fn shows_vote(&self, slot: Slot, ballot: Ballot) -> bool {
         let is_chosen = |at: Ballot| at == Ballot::ZERO || slot <= self.chosen_upto;
         slot <= self.base
-            || self
-                .held
-                .get(&slot)
-                .is_some_and(|(accepted_at, _)| *accepted_at >= ballot || is_chosen(*accepted_at))
+            || self.held.get(&slot).is_some_and(|(accepted_at, _)| *accepted_at >= ballot || is_chosen(*accepted_at))
     }
 
     /// Chosen entries in `first..=last` up to the first gap: the last record of each slot.

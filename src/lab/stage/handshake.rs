@@ -47,9 +47,7 @@ impl Side {
                 Action::Deliver(input) => side.inputs.push(input),
                 Action::Write(_, Frame::Hello(hello)) => side.reply = Some((hello, false)),
                 Action::Refuse(_, refusal) => {
-                    let Refusal {
-                        hello, code, detail, ..
-                    } = refusal;
+                    let Refusal { hello, code, detail, .. } = refusal;
                     side.refusal = Some((code, detail));
                     side.reply = hello.map(|hello| (hello, true));
                 }

@@ -131,10 +131,7 @@ impl Journal {
             let (earlier, later) = (why::named(chosen), why::named(entry));
             let text = match *first == id {
                 true => format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0),
-                false => format!(
-                    "Node {} chose {earlier} for slot {slot}, and node {} chose {later}.",
-                    first.0, id.0
-                ),
+                false => format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0),
             };
             self.note(OUTSIDE, text.clone(), Tone::Conflict);
             self.conflict = Some(text);
@@ -145,10 +142,7 @@ impl Journal {
 impl Stage {
     /// A stage that keeps a journal.
     pub(crate) fn with_journal() -> Stage {
-        Stage {
-            journal: Some(Journal::default()),
-            ..Stage::default()
-        }
+        Stage { journal: Some(Journal::default()), ..Stage::default() }
     }
 
     pub(crate) fn journal(&self) -> &Journal {
@@ -225,11 +219,7 @@ impl Stage {
             to: message.to.0,
             kind: message.kind.into(),
             sent: journal.tick(),
-            fate: if is_lost {
-                Fate::Lost("the link is cut")
-            } else {
-                Fate::Flying
-            },
+            fate: if is_lost { Fate::Lost("the link is cut") } else { Fate::Flying },
             ..MessageRecord::default()
         };
         if let Some(message) = paxos_message(&message.input) {
@@ -254,10 +244,7 @@ impl Stage {
         };
         journal.messages[index].fate = Fate::Arrived(journal.tick());
         let first_answer = journal.messages.len();
-        let before = self.nodes[&to]
-            .machine
-            .as_ref()
-            .map(|machine| machine.replica().clone());
+        let before = self.nodes[&to].machine.as_ref().map(|machine| machine.replica().clone());
         self.step(to, message.input.clone());
         let node = &self.nodes[&to];
         let (Some(journal), Some(before), Some(machine)) = (&mut self.journal, &before, &node.machine) else {
@@ -297,20 +284,11 @@ impl Stage {
         let (Some(journal), true) = (&mut self.journal, self.nodes[&id].holds_sync) else {
             return;
         };
-        match journal
-            .syncs
-            .iter_mut()
-            .find(|sync| sync.node == id && sync.to.is_none())
-        {
+        match journal.syncs.iter_mut().find(|sync| sync.node == id && sync.to.is_none()) {
             Some(sync) => sync.records += 1,
             None => {
                 let (node, from, to, records) = (id, journal.tick(), None, 1);
-                journal.syncs.push(SyncRecord {
-                    node,
-                    from,
-                    to,
-                    records,
-                });
+                journal.syncs.push(SyncRecord { node, from, to, records });
             }
         }
     }
@@ -352,11 +330,7 @@ impl Stage {
         for slot in (checked.0 + 1..=learner.highest().0).map(Slot) {
             let Some(entry) = learner.entry(slot) else { continue };
             if journal.learned.insert((id, slot)) && entry.kind != EntryKind::Version {
-                let tone = if entry.kind == EntryKind::Batch {
-                    Tone::Good
-                } else {
-                    Tone::Plain
-                };
+                let tone = if entry.kind == EntryKind::Batch { Tone::Good } else { Tone::Plain };
                 journal.note(id, format!("learns slot {slot}: {}", value_of(entry)), tone);
             }
             journal.check_agreement(id, slot, entry);

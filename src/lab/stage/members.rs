@@ -24,23 +24,15 @@ impl Stage {
             _ => change(words)?,
         };
         let at = &self.nodes[&id];
-        let config = at
-            .machine
-            .as_ref()
-            .expect("a node that runs")
-            .members_view(at.now)
-            .config;
+        let config = at.machine.as_ref().expect("a node that runs").members_view(at.now).config;
         self.send_request(id, RequestOp::Members(Box::new(MembersRequest { config, op })));
         Ok(())
     }
 
     /// Connects each pair of nodes of which one has the other in its dial list.
     pub(super) fn dial_wanted_peers(&mut self) {
-        for (a, b) in self
-            .ids()
-            .into_iter()
-            .flat_map(|a| self.ids().into_iter().map(move |b| (a, b)))
-            .collect::<Vec<_>>()
+        for (a, b) in
+            self.ids().into_iter().flat_map(|a| self.ids().into_iter().map(move |b| (a, b))).collect::<Vec<_>>()
         {
             let machine = self.nodes[&a].machine.as_ref();
             if self.nodes.contains_key(&b)

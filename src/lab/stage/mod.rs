@@ -85,12 +85,7 @@ impl Node {
     fn keeps_safety_rules(&self) -> bool {
         let (pre_vote, backoff) = (true, true);
         let rules = self.settings.rules;
-        Rules::KEPT
-            == Rules {
-                pre_vote,
-                backoff,
-                ..rules
-            }
+        Rules::KEPT == Rules { pre_vote, backoff, ..rules }
     }
 }
 
@@ -156,9 +151,7 @@ impl Stage {
     fn charge(&mut self, steps: u64) -> bool {
         self.work += steps;
         if self.work > WORK_MAX {
-            self.fail(format!(
-                "the run is too long: its nodes take more than {WORK_MAX} steps"
-            ));
+            self.fail(format!("the run is too long: its nodes take more than {WORK_MAX} steps"));
         }
         self.failure.is_none()
     }
@@ -213,10 +206,7 @@ impl Stage {
         let token = self.starts << 32; // far apart, as those that are drawn
         let node = self.node(id);
         let start = &mut node.settings.start;
-        let next = Start {
-            counter: start.counter + 1,
-            token,
-        };
+        let next = Start { counter: start.counter + 1, token };
         if start.counter > 0 {
             node.settings.past_starts.push(*start);
         }
@@ -248,8 +238,7 @@ impl Stage {
         node.transfer = SnapshotTransfer::default();
         node.pending.clear();
         node.syncing = 0;
-        self.network
-            .retain(|message| message.to != id && (message.from != id || message.is_received));
+        self.network.retain(|message| message.to != id && (message.from != id || message.is_received));
         self.next_inputs.retain(|(node, _)| *node != id);
         for peer in self.ids() {
             self.links.remove(&(id, peer));
@@ -265,17 +254,13 @@ impl Stage {
         (node.disk, node.files) = (Disk::default(), SimDisk::new(1));
         node.settings.past_starts.clear();
         node.settings.start = Start::default();
-        node.settings.incarnation = Incarnation {
-            generation: 1,
-            token: node.settings.incarnation.token + 0x1_0000,
-        };
+        node.settings.incarnation = Incarnation { generation: 1, token: node.settings.incarnation.token + 0x1_0000 };
     }
 
     /// Copies a data directory.
     fn save(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
-        self.saved
-            .insert(id, (node.settings.clone(), node.disk.records().to_vec()));
+        self.saved.insert(id, (node.settings.clone(), node.disk.records().to_vec()));
     }
 
     /// Replaces the data directory by the copy.
@@ -394,10 +379,7 @@ impl Stage {
         }
         let input = match input.into() {
             TurnInput::Machine(input) => input,
-            TurnInput::Transfer {
-                from: Remote::Peer(from),
-                transfer,
-            } => return self.on_transfer(id, from, transfer),
+            TurnInput::Transfer { from: Remote::Peer(from), transfer } => return self.on_transfer(id, from, transfer),
             other => unreachable!("{other:?} is not sent to a node of the stage"),
         };
         match input {
@@ -442,36 +424,13 @@ impl Stage {
                 Effect::Send { to, message } => self.send_message(id, to, message, first_line),
                 Effect::SendRoster { to, founded, roster } => {
                     let from = id;
-                    self.send(
-                        id,
-                        to,
-                        "ROSTER",
-                        Input::Roster { from, founded, roster }.into(),
-                        first_line,
-                    );
+                    self.send(id, to, "ROSTER", Input::Roster { from, founded, roster }.into(), first_line);
                 }
                 Effect::SendProgress { to, progress } => {
-                    self.send(
-                        id,
-                        to,
-                        "PROGRESS",
-                        Input::Progress { from: id, progress }.into(),
-                        first_line,
-                    );
+                    self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
-                Effect::Forward {
-                    to,
-                    relay,
-                    request,
-                    heartbeat,
-                    ..
-                } => {
-                    let input = Input::Forward {
-                        from: id,
-                        relay,
-                        request,
-                        heartbeat,
-                    };
+                Effect::Forward { to, relay, request, heartbeat, .. } => {
+                    let input = Input::Forward { from: id, relay, request, heartbeat };
                     self.send(id, to, "FORWARD", input.into(), first_line);
                 }
                 Effect::ForwardReply { to, relay, reply } => {
@@ -485,8 +444,7 @@ impl Stage {
                     self.say(format!("{id} reads slots {first}..{last} from its log for {to}"));
                     let entries = self.node(id).disk.chosen(first, last);
                     if !entries.is_empty() || !self.offer_snapshot(id, to, first) {
-                        self.next_inputs
-                            .push_back((id, Input::ChosenRead { to, first, entries }));
+                        self.next_inputs.push_back((id, Input::ChosenRead { to, first, entries }));
                     }
                 }
                 Effect::Reread { .. } => {

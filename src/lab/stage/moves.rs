@@ -48,31 +48,16 @@ impl Stage {
 
     /// The oldest message first, and delayed ones last.
     pub(crate) fn waiting(&self) -> Vec<Waiting> {
-        const MOVES: [(&str, &str); 4] = [
-            ("Deliver", "deliver"),
-            ("Drop", "drop"),
-            ("Duplicate", "repeat"),
-            ("Delay", "hold"),
-        ];
+        const MOVES: [(&str, &str); 4] =
+            [("Deliver", "deliver"), ("Drop", "drop"), ("Duplicate", "repeat"), ("Delay", "hold")];
         let mut waiting = Vec::new();
         for (messages, is_delayed) in [(&self.network, false), (&self.delayed, true)] {
-            let verbs = if is_delayed {
-                &[("Release", "release")]
-            } else {
-                &MOVES[..]
-            };
+            let verbs = if is_delayed { &[("Release", "release")] } else { &MOVES[..] };
             for (at, message) in messages.iter().enumerate() {
                 let Some(index) = message.index else { continue };
                 let which = selection(messages, at);
-                let moves = verbs
-                    .iter()
-                    .map(|(name, verb)| (*name, format!("{verb} {which}")))
-                    .collect();
-                waiting.push(Waiting {
-                    index,
-                    is_delayed,
-                    moves,
-                });
+                let moves = verbs.iter().map(|(name, verb)| (*name, format!("{verb} {which}"))).collect();
+                waiting.push(Waiting { index, is_delayed, moves });
             }
         }
         waiting
@@ -85,28 +70,18 @@ impl Stage {
         }
         match self.nodes.iter().find(|(_, node)| !node.pending.is_empty()) {
             Some((id, _)) => Some(format!("finish-sync {id}")),
-            None => self
-                .ids()
-                .into_iter()
-                .any(|id| self.is_up(id))
-                .then(|| "timeout".into()),
+            None => self.ids().into_iter().any(|id| self.is_up(id)).then(|| "timeout".into()),
         }
     }
 
     /// Whether only heartbeats would follow: a leader has no open slot, and all nodes that it reaches are up to date.
     pub(crate) fn is_idle(&self) -> bool {
         let reachable = self.nodes.iter().filter(|(id, _)| !self.is_cut_off(**id));
-        let replicas: Vec<_> = reachable
-            .filter_map(|(_, node)| Some(node.machine.as_ref()?.replica()))
-            .collect();
-        let mut leaders = replicas
-            .iter()
-            .filter(|replica| matches!(replica.role(), Role::Leader(_)));
+        let replicas: Vec<_> = reachable.filter_map(|(_, node)| Some(node.machine.as_ref()?.replica())).collect();
+        let mut leaders = replicas.iter().filter(|replica| matches!(replica.role(), Role::Leader(_)));
         let is_followed = leaders.next().is_some_and(|leader| {
             let state = (leader.leader(), leader.first_open().prev());
-            let mut states = replicas
-                .iter()
-                .map(|replica| (replica.leader(), replica.learner().chosen_upto()));
+            let mut states = replicas.iter().map(|replica| (replica.leader(), replica.learner().chosen_upto()));
             states.all(|other| other == state)
         });
         is_followed && self.next_move().as_deref() == Some("timeout")

@@ -91,13 +91,7 @@ impl Stage {
         if node.keeps_safety_rules() {
             node.disk.assert_proves(from, &message);
         }
-        self.send(
-            from,
-            to,
-            message.name(),
-            Input::Paxos { from, message }.into(),
-            first_line,
-        );
+        self.send(from, to, message.name(), Input::Paxos { from, message }.into(), first_line);
     }
 
     /// Puts a message into the network, and shows it; equal ones of one step in one line.
@@ -110,14 +104,7 @@ impl Stage {
         if self.is_shown(kind) && !self.is_quiet {
             self.show_sent(from, to, self.of_input(kind, &input), is_lost, first_line);
         }
-        let message = SentMessage {
-            from,
-            to,
-            kind,
-            input,
-            is_received: false,
-            index: None,
-        };
+        let message = SentMessage { from, to, kind, input, is_received: false, index: None };
         self.enqueue(message, is_lost);
     }
 
@@ -159,10 +146,7 @@ impl Stage {
     pub(super) fn repeat(&mut self, filter: &MessageFilter) {
         let mut is_selected = filter.selector();
         let selected = self.network.iter().filter(|message| is_selected(message));
-        let copy = |message: &SentMessage| SentMessage {
-            input: message.input.clone(),
-            ..*message
-        };
+        let copy = |message: &SentMessage| SentMessage { input: message.input.clone(), ..*message };
         for copy in Vec::from_iter(selected.map(copy)) {
             self.enqueue(copy, false);
         }
@@ -199,7 +183,6 @@ impl Stage {
 
     pub(super) fn cut_link(&mut self, from: NodeId, to: NodeId) {
         self.cut.insert((from, to));
-        self.network
-            .retain(|message| message.is_received || (message.from, message.to) != (from, to));
+        self.network.retain(|message| message.is_received || (message.from, message.to) != (from, to));
     }
 }

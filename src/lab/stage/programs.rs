@@ -16,12 +16,7 @@ impl Stage {
     pub(super) fn send_program(&mut self, node: NodeId, words: &[&str]) -> StageResult {
         self.charge(PROGRAM_STEPS);
         let text = words.join(" ");
-        let words_of = |command: &str| {
-            command
-                .split_whitespace()
-                .map(|word| Bytes::from(word.to_owned()))
-                .collect()
-        };
+        let words_of = |command: &str| command.split_whitespace().map(|word| Bytes::from(word.to_owned())).collect();
         let commands = text.split(',').map(words_of);
         let bodies = match words {
             ["WATCH", key, revision, ..] => {
@@ -32,10 +27,7 @@ impl Stage {
             _ => commands.map(Body::Command).collect(),
         };
         let units = bodies.into_iter().map(|body| Unit { db: 0, body }).collect();
-        let program = Program {
-            units,
-            ..Program::default()
-        };
+        let program = Program { units, ..Program::default() };
         self.send_request(node, RequestOp::Write(Op::Program(program.encode())));
         Ok(())
     }

@@ -25,18 +25,10 @@ impl Stage {
         let machine = node.machine.as_mut().expect("a node that runs");
         let mut effects = Vec::new();
         let summary = machine.begin_snapshot(&mut effects);
-        let header = Header {
-            cluster_id: machine.cluster_id(),
-            summary,
-            config: 1,
-            members: Vec::new(),
-            taken_unix_ms: 0,
-        };
+        let header =
+            Header { cluster_id: machine.cluster_id(), summary, config: 1, members: Vec::new(), taken_unix_ms: 0 };
         let mut writer = SnapshotWriter::begin(&node.files, &header).expect("the stage's disk works");
-        while machine
-            .next_of_snapshot(writer.room(), &mut |item| writer.add(item))
-            .expect("memory is well")
-        {
+        while machine.next_of_snapshot(writer.room(), &mut |item| writer.add(item)).expect("memory is well") {
             writer.write_block().expect("the stage's disk works");
         }
         writer.finish().expect("the stage's disk works");
@@ -44,10 +36,7 @@ impl Stage {
         if !machine.write_checkpoint(1, summary.slot, &mut effects) {
             return Err(format!("the acceptor of {id} is down"));
         }
-        self.say(format!(
-            "{id} takes a snapshot, slot={}, and truncates its log",
-            summary.slot
-        ));
+        self.say(format!("{id} takes a snapshot, slot={}, and truncates its log", summary.slot));
         self.perform(id, effects);
         self.end_turn(id);
         self.node(id).disk.truncate(summary.slot);
@@ -67,9 +56,7 @@ impl Stage {
     pub(super) fn restored(&self, id: NodeId) -> StageResult<Option<State>> {
         let files = &self.nodes[&id].files;
         let state = newest(files).map(|slot| load(files, &snapshot_name(slot)));
-        state
-            .transpose()
-            .map_err(|_| format!("the snapshot of {id} is damaged"))
+        state.transpose().map_err(|_| format!("the snapshot of {id} is damaged"))
     }
 
     /// The newest snapshot, if there is one.
@@ -106,19 +93,8 @@ impl Stage {
         let done = act(&mut node.transfer, &mut context);
         self.perform(id, effects);
         for (to, transfer) in outgoing {
-            let Remote::Peer(to) = to else {
-                unreachable!("no client of the stage makes a backup")
-            };
-            self.send(
-                id,
-                to,
-                transfer.name(),
-                TurnInput::Transfer {
-                    from: Remote::Peer(id),
-                    transfer,
-                },
-                first_line,
-            );
+            let Remote::Peer(to) = to else { unreachable!("no client of the stage makes a backup") };
+            self.send(id, to, transfer.name(), TurnInput::Transfer { from: Remote::Peer(id), transfer }, first_line);
         }
         done
     }
@@ -136,19 +112,11 @@ impl Stage {
             Transfer::Offer { slot, bytes, content } => {
                 let offer = Offer { slot, bytes, content };
                 if transfer.accept(from, offer, context) {
-                    let file = context
-                        .files
-                        .create(&temporary_name(slot))
-                        .expect("the stage's disk works");
+                    let file = context.files.create(&temporary_name(slot)).expect("the stage's disk works");
                     transfer.begin(from, offer, file, context);
                 }
             }
-            Transfer::Chunk {
-                slot,
-                offset,
-                crc,
-                bytes,
-            } => {
+            Transfer::Chunk { slot, offset, crc, bytes } => {
                 let taken = transfer.on_piece(from, slot, (offset, crc, &bytes), context);
                 taken.expect("the stage's disk works");
             }

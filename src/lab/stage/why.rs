@@ -43,12 +43,8 @@ impl Reaction<'_> {
             }
             Some(Message::Prepare { ballot, from_slot, .. }) => self.on_prepare(*ballot, *from_slot),
             Some(Message::Promise(promise)) => self.on_promise(promise.ballot),
-            Some(Message::Accept {
-                ballot, slot, entry, ..
-            }) => self.on_accept(*ballot, *slot, entry),
-            Some(Message::Accepted {
-                ballot, first, last, ..
-            }) => self.on_accepted(*ballot, *first, *last),
+            Some(Message::Accept { ballot, slot, entry, .. }) => self.on_accept(*ballot, *slot, entry),
+            Some(Message::Accepted { ballot, first, last, .. }) => self.on_accepted(*ballot, *first, *last),
             Some(Message::Nack { ballot, promised }) => self.on_nack(*ballot, *promised),
             Some(Message::PreVote { .. }) => self.on_pre_vote(),
             Some(Message::PreVoteAnswer { granted, .. }) => self.on_pre_vote_answer(*granted),
@@ -83,10 +79,7 @@ impl Reaction<'_> {
     /// What any message of another proposer may cause.
     fn consequences(&self, message: Option<&Message>) -> String {
         let mut text = String::new();
-        if matches!(
-            message,
-            Some(Message::Promise(_) | Message::Accepted { .. } | Message::Nack { .. })
-        ) {
+        if matches!(message, Some(Message::Promise(_) | Message::Accepted { .. } | Message::Nack { .. })) {
             return text;
         }
         match (self.before.role(), self.after.role()) {
@@ -132,10 +125,7 @@ impl Reaction<'_> {
             None if chosen_upto >= from_slot => format!("It reports that all slots up to {chosen_upto} are chosen."),
             None => format!("It has accepted nothing from slot {from_slot} on."),
         };
-        format!(
-            "promises {ballot}, because {reason}. {report}{}",
-            self.sync_note("PROMISE")
-        )
+        format!("promises {ballot}, because {reason}. {report}{}", self.sync_note("PROMISE"))
     }
 
     fn on_promise(&self, ballot: Ballot) -> String {
@@ -206,10 +196,9 @@ impl Reaction<'_> {
                 format!("counts the vote of node {from} again, and takes {value} as chosen for slot {slot}.")
             }
             (Some(now), false) => format!("now has {} of the {quorum} votes that {value} needs.", now.len()),
-            (Some(now), true) => format!(
-                "had this vote already: {} of the {quorum} nodes needed have voted.",
-                now.len()
-            ),
+            (Some(now), true) => {
+                format!("had this vote already: {} of the {quorum} nodes needed have voted.", now.len())
+            }
         }
     }
 
@@ -308,9 +297,6 @@ pub(super) fn event(note: &Note) -> Option<(String, Tone)> {
             (format!("its acceptor restarts with promise {promised}"), Tone::Plain)
         }
         Note::Follows { .. } | Note::LeaderLost { .. } | Note::CatchesUp { .. } => return None,
-        other => (
-            other.to_string(),
-            if other.is_alarm() { Tone::Bad } else { Tone::Plain },
-        ),
+        other => (other.to_string(), if other.is_alarm() { Tone::Bad } else { Tone::Plain }),
     })
 }

@@ -17,24 +17,14 @@ const VALUE_SHOWN_MAX: usize = 40;
 /// A line of output.
 pub(super) enum Line {
     Told(String),
-    Sent {
-        from: NodeId,
-        to: Vec<NodeId>,
-        words: String,
-        is_lost: bool,
-    },
+    Sent { from: NodeId, to: Vec<NodeId>, words: String, is_lost: bool },
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Line::Told(line) => write!(f, "{line}"),
-            Line::Sent {
-                from,
-                to,
-                words,
-                is_lost,
-            } => {
+            Line::Sent { from, to, words, is_lost } => {
                 write!(f, "{from} ->")?;
                 to.iter().try_for_each(|node| write!(f, " {node}"))?;
                 let lost = if *is_lost { "  (lost)" } else { "" };
@@ -57,12 +47,7 @@ impl Stage {
     /// Shows a message, in one line with equal ones of the same step, whose lines begin at `first_line`.
     pub(super) fn show_sent(&mut self, from: NodeId, to: NodeId, words: String, is_lost: bool, first_line: usize) {
         for line in self.lines.iter_mut().skip(first_line) {
-            if let Line::Sent {
-                to: others,
-                words: same,
-                is_lost: lost,
-                ..
-            } = line
+            if let Line::Sent { to: others, words: same, is_lost: lost, .. } = line
                 && *same == words
                 && *lost == is_lost
                 && !others.contains(&to)
@@ -71,12 +56,7 @@ impl Stage {
             }
         }
         let to = vec![to];
-        self.show(Line::Sent {
-            from,
-            to,
-            words,
-            is_lost,
-        });
+        self.show(Line::Sent { from, to, words, is_lost });
     }
 
     /// Shows the entries that a step has applied.
@@ -102,11 +82,7 @@ impl Stage {
     }
 
     pub(super) fn show_record(&mut self, id: NodeId, record: &Record) {
-        let wanted = if is_of_founding(record) {
-            self.shown.founding
-        } else {
-            self.shown.records
-        };
+        let wanted = if is_of_founding(record) { self.shown.founding } else { self.shown.records };
         if wanted || self.node(id).holds_sync {
             let unsynced = if self.node(id).holds_sync { "  (not synced)" } else { "" };
             self.say(format!("{id} writes {}{unsynced}", self.of_record(record)));
@@ -121,11 +97,7 @@ impl Stage {
         };
         let status = machine.status(node.now);
         let leader = status.leader.map_or("nobody".into(), |leader| leader.to_string());
-        let promised = if status.acceptor_up {
-            status.promised.to_string()
-        } else {
-            "?".into()
-        };
+        let promised = if status.acceptor_up { status.promised.to_string() } else { "?".into() };
         let mut line = format!(
             "{id} {}, leader={leader} ballot={} promised={promised} chosen={} applied={}",
             status.role, status.ballot, status.chosen, status.applied
@@ -190,9 +162,7 @@ impl Stage {
             }
             Message::Chosen { first, entries, .. } => {
                 let entries = (first.0..).map(Slot).zip(entries);
-                return entries.fold(text, |text, (slot, entry)| {
-                    format!("{text} [{}]", self.of_entry(slot, entry))
-                });
+                return entries.fold(text, |text, (slot, entry)| format!("{text} [{}]", self.of_entry(slot, entry)));
             }
             _ => Vec::new(),
         };
@@ -246,13 +216,9 @@ impl Stage {
             Record::Lease(ms) => format!("{name} {ms}ms"),
             Record::Life(incarnation) => format!("{name} {}", incarnation.generation),
             Record::Peer { node, .. } => format!("{name} {node}"),
-            Record::Checkpoint {
-                slot,
-                promised,
-                used,
-                chosen_upto,
-                ..
-            } => format!("{name} slot={slot} promised={promised} used={used} chosen_upto={chosen_upto}"),
+            Record::Checkpoint { slot, promised, used, chosen_upto, .. } => {
+                format!("{name} slot={slot} promised={promised} used={used} chosen_upto={chosen_upto}")
+            }
             Record::Installed { slot } => format!("{name} slot={slot}"),
         }
     }
@@ -301,9 +267,7 @@ fn of_op(op: &Op) -> String {
             clauses.extend(txn.otherwise.iter().map(action));
             clauses.join("; ")
         }
-        Op::Put {
-            key, value, if_absent, ..
-        } => {
+        Op::Put { key, value, if_absent, .. } => {
             let condition = if *if_absent { " --if-absent" } else { "" };
             format!("put {}={}{condition}", text(key), text(value))
         }
@@ -333,11 +297,9 @@ pub(super) fn of_request(request: &Request) -> String {
 pub(super) fn of_reply(reply: &Reply) -> String {
     match &reply.outcome {
         Outcome::Done(served) => of_served(served),
-        Outcome::NotDone {
-            code: code @ (Code::NotSupported | Code::Refused),
-            detail,
-            ..
-        } => format!("not done, {}: {detail}", code.name()),
+        Outcome::NotDone { code: code @ (Code::NotSupported | Code::Refused), detail, .. } => {
+            format!("not done, {}: {detail}", code.name())
+        }
         Outcome::NotDone { code, .. } => {
             let leader = reply.leader.as_ref();
             let hint = leader.map_or(String::new(), |(node, _)| format!(", leader={node}"));
@@ -367,15 +329,9 @@ fn of_served(served: &Served) -> String {
             };
             format!("{answer}, slot={slot} revision={revision}")
         }
-        Served::Stale {
-            slot, age_ms, found, ..
-        } => {
+        Served::Stale { slot, age_ms, found, .. } => {
             let found = found.as_ref().map_or("not_found".into(), versioned);
-            let age = if *age_ms == u32::MAX {
-                "of unknown age".into()
-            } else {
-                format!("at most {age_ms}ms old")
-            };
+            let age = if *age_ms == u32::MAX { "of unknown age".into() } else { format!("at most {age_ms}ms old") };
             format!("{found}, slot={slot}, {age}")
         }
         Served::Changes(list) => {
@@ -387,33 +343,23 @@ fn of_served(served: &Served) -> String {
         Served::Members(view) => {
             let members = view.members.iter().map(|member| match member.target {
                 Some(role) if role == member.role => format!("{} {}", member.node, role.name()),
-                target => format!(
-                    "{} {} -> {}",
-                    member.node,
-                    member.role.name(),
-                    target.map_or("removed", MemberRole::name)
-                ),
+                target => {
+                    format!("{} {} -> {}", member.node, member.role.name(), target.map_or("removed", MemberRole::name))
+                }
             });
             let state = match &view.waits_for[..] {
                 _ if view.is_complete => "complete",
                 "" => "in progress",
                 obstacles => obstacles,
             };
-            format!(
-                "configuration {}: {}; {state}",
-                view.config,
-                Vec::from_iter(members).join(", ")
-            )
+            format!("configuration {}: {}; {state}", view.config, Vec::from_iter(members).join(", "))
         }
         other => render::answer_name(other).into(),
     }
 }
 
 pub(super) fn is_of_founding(record: &Record) -> bool {
-    matches!(
-        record,
-        Record::Roster(_) | Record::Lease(_) | Record::Founded | Record::Peer { .. }
-    )
+    matches!(record, Record::Roster(_) | Record::Lease(_) | Record::Founded | Record::Peer { .. })
 }
 
 /// A note as the node logs it, except that damage is shown without the path of the file and the kind.

@@ -36,12 +36,7 @@ pub(super) struct FaultRequests {
 impl FaultRequests {
     pub(super) fn new(security: Security) -> FaultRequests {
         let (sender, receiver) = mpsc::channel();
-        FaultRequests {
-            security,
-            sender,
-            receiver,
-            open: 0,
-        }
+        FaultRequests { security, sender, receiver, open: 0 }
     }
 
     /// Whether a reply is outstanding.

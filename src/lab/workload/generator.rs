@@ -121,10 +121,7 @@ impl KeySpace {
         self.ahead.insert(number);
         while self.ahead.remove(&self.count) {
             self.count += 1;
-            if matches!(
-                self.distribution,
-                Distribution::Latest { .. } | Distribution::Zipf { .. }
-            ) {
+            if matches!(self.distribution, Distribution::Latest { .. } | Distribution::Zipf { .. }) {
                 self.zipf.grow();
             }
         }
@@ -159,14 +156,8 @@ struct Zipf {
 impl Zipf {
     fn new(n: u64, theta: f64) -> Zipf {
         let zeta_n = (1..=n).map(|i| (i as f64).powf(-theta)).sum();
-        let mut zipf = Zipf {
-            n,
-            theta,
-            alpha: 1.0 / (1.0 - theta),
-            zeta_2: 1.0 + 0.5f64.powf(theta),
-            zeta_n,
-            eta: 0.0,
-        };
+        let mut zipf =
+            Zipf { n, theta, alpha: 1.0 / (1.0 - theta), zeta_2: 1.0 + 0.5f64.powf(theta), zeta_n, eta: 0.0 };
         zipf.set_eta();
         zipf
     }
@@ -208,11 +199,7 @@ impl Values {
     /// The padding is drawn once and shared by all values, so that making a value is only a copy.
     pub fn new(spec: ValueSpec, rng: &mut fastrand::Rng) -> Values {
         let filling: Vec<u8> = (0..spec.bytes).map(|_| rng.alphanumeric() as u8).collect();
-        Values {
-            bytes: spec.bytes,
-            filling: Bytes::from(filling),
-            block: BytesMut::with_capacity(BLOCK_BYTES),
-        }
+        Values { bytes: spec.bytes, filling: Bytes::from(filling), block: BytesMut::with_capacity(BLOCK_BYTES) }
     }
 
     /// The value for a writer and its counter. Different pairs give different values.
@@ -256,11 +243,7 @@ mod tests {
     use super::*;
 
     fn space(distribution: Distribution, count: u64) -> KeySpace {
-        let spec = KeySpec {
-            prefix: "k".into(),
-            count,
-            distribution,
-        };
+        let spec = KeySpec { prefix: "k".into(), count, distribution };
         KeySpace::new(&spec, 0)
     }
 
@@ -288,10 +271,7 @@ mod tests {
         for (rank, tolerance) in [(0, 0.02), (1, 0.02), (9, 0.25), (99, 0.25)] {
             let expected = 1e6 * f64::from(rank + 1).powf(-theta) / zeta;
             let found = seen[rank as usize] as f64;
-            assert!(
-                (found / expected - 1.0).abs() < tolerance,
-                "rank {rank}: {found} for {expected}"
-            );
+            assert!((found / expected - 1.0).abs() < tolerance, "rank {rank}: {found} for {expected}");
         }
     }
 
@@ -328,11 +308,7 @@ mod tests {
 
     #[test]
     fn keys_have_sixteen_bytes() {
-        let spec = KeySpec {
-            prefix: "user".into(),
-            count: 10,
-            distribution: Distribution::Uniform,
-        };
+        let spec = KeySpec { prefix: "user".into(), count: 10, distribution: Distribution::Uniform };
         assert_eq!(KeySpace::new(&spec, 0).key(7), "user000000000007");
         assert_eq!(KeySpace::new(&spec, "x7k2m9.".len()).key(7), "user00007");
         assert_eq!(KeySpace::new(&spec, "x7k2m9.".len()).key(7_000_000), "user7000000");

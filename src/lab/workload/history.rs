@@ -101,11 +101,7 @@ pub struct Event {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum End {
     /// The operation was done, with `value` as its result.
-    Ok {
-        value: Value,
-        time: u64,
-        place: Option<Place>,
-    },
+    Ok { value: Value, time: u64, place: Option<Place> },
     /// The operation had no effect and never will.
     Fail,
     /// The operation may take effect at any time after its invocation, or never.
@@ -231,11 +227,7 @@ impl Event {
 impl Place {
     /// The fields of an event, with their names.
     pub(super) fn fields(self) -> impl Iterator<Item = (String, Value)> {
-        let Place {
-            slot,
-            revision,
-            version,
-        } = self;
+        let Place { slot, revision, version } = self;
         let fields = [("slot", Some(slot)), ("revision", Some(revision)), ("version", version)];
         let given = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
         given.map(|(name, value)| (name.to_owned(), Value::from(value)))
@@ -291,10 +283,7 @@ impl HistoryBuilder {
             (EventKind::Invoke, Process::Open { line, .. }) => Err(LineError::StillOpen { since: line }),
             (EventKind::Invoke, Process::Idle) => {
                 check_argument(event.function, &event.value)?;
-                *process = Process::Open {
-                    operation: self.operations.len(),
-                    line,
-                };
+                *process = Process::Open { operation: self.operations.len(), line };
                 self.operations.push(Operation {
                     process: event.process,
                     function: event.function,
@@ -317,17 +306,9 @@ impl HistoryBuilder {
                 if event.time < operation.invoked {
                     return Err(LineError::EndsBeforeItBegins { invoked: began });
                 }
-                *process = if kind == EventKind::Info {
-                    Process::Retired { line }
-                } else {
-                    Process::Idle
-                };
+                *process = if kind == EventKind::Info { Process::Retired { line } } else { Process::Idle };
                 operation.end = match kind {
-                    EventKind::Ok => End::Ok {
-                        value: event.value,
-                        time: event.time,
-                        place: event.place,
-                    },
+                    EventKind::Ok => End::Ok { value: event.value, time: event.time, place: event.place },
                     EventKind::Fail => End::Fail,
                     EventKind::Info | EventKind::Invoke => End::Unknown,
                 };
@@ -338,10 +319,7 @@ impl HistoryBuilder {
 
     /// Returns the history. Operations that are still open are unknown.
     pub(crate) fn finish(self) -> History {
-        History {
-            operations: self.operations,
-            exact_ttls_from: self.exact_ttls_from,
-        }
+        History { operations: self.operations, exact_ttls_from: self.exact_ttls_from }
     }
 }
 
@@ -370,10 +348,7 @@ pub(super) fn for_each(
     lines: impl Iterator<Item = io::Result<(u64, Result<Option<Timed>, LineError>)>>,
     mut take: impl FnMut(u64, Timed) -> Result<(), LineError>,
 ) -> Result<(), ReadError> {
-    let mut bad = Malformed {
-        lines: Vec::new(),
-        count: 0,
-    };
+    let mut bad = Malformed { lines: Vec::new(), count: 0 };
     for line in lines {
         let (number, event) = line.map_err(ReadError::Io)?;
         let outcome = event.and_then(|event| event.map_or(Ok(()), |timed| take(number, timed)));
@@ -417,10 +392,8 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
     }
     let process = whole(&process).ok_or_else(|| field("process", "a number from 0", &process))?;
     let kind = take("type").ok_or(LineError::Missing("type"))?;
-    let kind = kind
-        .as_str()
-        .and_then(EventKind::named)
-        .ok_or_else(|| field("type", "invoke, ok, fail or info", &kind))?;
+    let kind =
+        kind.as_str().and_then(EventKind::named).ok_or_else(|| field("type", "invoke, ok, fail or info", &kind))?;
     let function = take("f").ok_or(LineError::Missing("f"))?;
     let function = function
         .as_str()
@@ -438,68 +411,40 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
     // Histories of other programs may use these names for something else, so anything but numbers is ignored.
     let mut number = |name| take(name).as_ref().and_then(whole);
     let place = match (number("slot"), number("revision"), number("version")) {
-        (Some(slot), Some(revision), version) if kind == EventKind::Ok => Some(Place {
-            slot,
-            revision,
-            version,
-        }),
+        (Some(slot), Some(revision), version) if kind == EventKind::Ok => Some(Place { slot, revision, version }),
         _ => None,
     };
-    let event = Event {
-        process,
-        kind,
-        function,
-        key,
-        value,
-        time: time.unwrap_or(0),
-        place,
-        protocol: number("protocol"),
-    };
+    let event =
+        Event { process, kind, function, key, value, time: time.unwrap_or(0), place, protocol: number("protocol") };
     Ok(Some((event, time)))
 }
 
 /// A whole number from 0. Tools that store numbers as floats write 7 as 7.0.
 fn whole(value: &Value) -> Option<u64> {
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0; // 2^53
-    let float = value
-        .as_f64()
-        .filter(|float| float.fract() == 0.0 && (0.0..EXACT_MAX).contains(float));
+    let float = value.as_f64().filter(|float| float.fract() == 0.0 && (0.0..EXACT_MAX).contains(float));
     value.as_u64().or(float.map(|float| float as u64))
 }
 
 fn check_argument(function: Function, value: &Value) -> Result<(), LineError> {
     let (is_right, expected) = match function {
         Function::Put | Function::Get | Function::Delete => return Ok(()),
-        Function::Cas => (
-            value.as_array().is_some_and(|pair| pair.len() == 2),
-            "for a cas the pair [expected, new]",
-        ),
+        Function::Cas => (value.as_array().is_some_and(|pair| pair.len() == 2), "for a cas the pair [expected, new]"),
         Function::Txn => (
             forms::txn(value).is_some(),
             "for a txn an object with if, then and else, whose actions have an f, and a key or a lease",
         ),
-        Function::Range => (
-            forms::query(value).is_some(),
-            "for a range an object with keys, or with start and end",
-        ),
+        Function::Range => (forms::query(value).is_some(), "for a range an object with keys, or with start and end"),
         Function::Watch => (
             matches!(forms::query(value), Some(Query::Changes { .. })),
             "for a watch an object with start, end and after",
         ),
     };
-    if is_right {
-        Ok(())
-    } else {
-        Err(field("value", expected, value))
-    }
+    if is_right { Ok(()) } else { Err(field("value", expected, value)) }
 }
 
 fn field(name: &'static str, expected: &'static str, found: &Value) -> LineError {
-    LineError::Field {
-        name,
-        expected,
-        found: found.to_string(),
-    }
+    LineError::Field { name, expected, found: found.to_string() }
 }
 
 #[cfg(test)]
@@ -547,16 +492,9 @@ mod tests {
 {"process":1,"type":"invoke","f":"put","key":"k","value":3,"time":34}
 "#;
         let history = read(text.as_bytes()).unwrap();
-        let ok = |value, time| End::Ok {
-            value,
-            time,
-            place: None,
-        };
-        let seen: Vec<_> = history
-            .operations
-            .into_iter()
-            .map(|op| (op.process, op.function, op.invoked, op.end))
-            .collect();
+        let ok = |value, time| End::Ok { value, time, place: None };
+        let seen: Vec<_> =
+            history.operations.into_iter().map(|op| (op.process, op.function, op.invoked, op.end)).collect();
         let expected = [
             (0, Function::Put, 10, ok(json!(1), 20)),
             (1, Function::Get, 11, ok(json!(1), 30)),
@@ -574,10 +512,7 @@ mod tests {
             ("nonsense", LineError::NotAnObject("expected ident at column 2".into())),
             ("[]", LineError::NotAnObject("it is another kind of value".into())),
             (r#"{"type":"ok"}"#, LineError::Missing("process")),
-            (
-                r#"{"process":1,"type":"ok","f":"get","time":3}"#,
-                LineError::Missing("key"),
-            ),
+            (r#"{"process":1,"type":"ok","f":"get","time":3}"#, LineError::Missing("key")),
             (
                 r#"{"process":-1,"type":"ok","f":"get","key":"k","time":3}"#,
                 field("process", "a number from 0", &json!(-1)),
@@ -598,27 +533,12 @@ mod tests {
                 r#"{"process":1,"type":"ok","f":"get","key":"k","time":1.5}"#,
                 field("time", "nanoseconds from 0, a whole number", &json!(1.5)),
             ),
-            (
-                r#"{"process":1,"type":"ok","f":"get","key":"k","time":3}"#,
-                LineError::NotOpen,
-            ),
+            (r#"{"process":1,"type":"ok","f":"get","key":"k","time":3}"#, LineError::NotOpen),
             (invoke, LineError::StillOpen { since: 1 }),
-            (
-                r#"{"process":0,"type":"ok","f":"get","key":"k","time":30}"#,
-                LineError::OtherOperation { invoked: 1 },
-            ),
-            (
-                r#"{"process":0,"type":"ok","f":"put","key":"j","time":30}"#,
-                LineError::OtherOperation { invoked: 1 },
-            ),
-            (
-                r#"{"process":0,"type":"ok","f":"put","key":"k","time":9}"#,
-                LineError::EndsBeforeItBegins { invoked: 1 },
-            ),
-            (
-                r#"{"process":0,"type":"ok","f":"put","key":"k"}"#,
-                LineError::TimeOnSomeLines,
-            ),
+            (r#"{"process":0,"type":"ok","f":"get","key":"k","time":30}"#, LineError::OtherOperation { invoked: 1 }),
+            (r#"{"process":0,"type":"ok","f":"put","key":"j","time":30}"#, LineError::OtherOperation { invoked: 1 }),
+            (r#"{"process":0,"type":"ok","f":"put","key":"k","time":9}"#, LineError::EndsBeforeItBegins { invoked: 1 }),
+            (r#"{"process":0,"type":"ok","f":"put","key":"k"}"#, LineError::TimeOnSomeLines),
         ];
         for (line, error) in table {
             assert_eq!(errors(&format!("{invoke}\n{line}\n")), [(2, error)], "{line}");

@@ -69,12 +69,7 @@ struct Sample {
 
 impl Meter {
     pub(super) fn new(endpoints: &[String], options: &Options, security: &Security) -> Meter {
-        Meter {
-            endpoints: endpoints.to_vec(),
-            options: options.clone(),
-            security: security.clone(),
-            begun: None,
-        }
+        Meter { endpoints: endpoints.to_vec(), options: options.clone(), security: security.clone(), begun: None }
     }
 
     /// Takes the first sample, when the first counted operation is about to be sent. Later calls do nothing.
@@ -97,17 +92,11 @@ impl Meter {
             return Ok(None);
         };
         let last = self.sample(now)?;
-        let generator = CpuUsage {
-            cpu: last.own.saturating_sub(first.own),
-            span: last.at.since(first.at),
-        };
+        let generator = CpuUsage { cpu: last.own.saturating_sub(first.own), span: last.at.since(first.at) };
         let (first, last) = (join_statuses(first.nodes)?, join_statuses(last.nodes)?);
         let samples = self.endpoints.iter().zip(first.iter().zip(&last));
         let nodes = samples.map(|(endpoint, (first, last))| NodeCost::between(endpoint, first, last));
-        Ok(Some(Costs {
-            generator,
-            nodes: nodes.collect(),
-        }))
+        Ok(Some(Costs { generator, nodes: nodes.collect() }))
     }
 
     fn sample(&self, at: Time) -> io::Result<Sample> {
@@ -120,9 +109,7 @@ impl Meter {
 }
 
 fn join_statuses(thread: JoinHandle<io::Result<Vec<Result<Value, String>>>>) -> io::Result<Vec<Value>> {
-    let answers = thread
-        .join()
-        .map_err(|_| io::Error::other("the thread that asks nodes failed"))?;
+    let answers = thread.join().map_err(|_| io::Error::other("the thread that asks nodes failed"))?;
     Ok(answers?.into_iter().map(Result::unwrap_or_default).collect())
 }
 
@@ -133,16 +120,11 @@ impl NodeCost {
             |status: &Value, name: &str, unit: u64| status[name].as_u64().map(|n| Duration::from_micros(n * unit));
         let cpu = micros(first, "cpu_us", 1).zip(micros(last, "cpu_us", 1));
         let uptime = micros(first, "uptime_ms", 1000).zip(micros(last, "uptime_ms", 1000));
-        let used = cpu
-            .zip(uptime)
-            .filter(|(cpu, uptime)| cpu.0 <= cpu.1 && uptime.0 < uptime.1);
+        let used = cpu.zip(uptime).filter(|(cpu, uptime)| cpu.0 <= cpu.1 && uptime.0 < uptime.1);
         NodeCost {
             endpoint: endpoint.to_owned(),
             id: last["id"].as_u64(),
-            used: used.map(|(cpu, uptime)| CpuUsage {
-                cpu: cpu.1 - cpu.0,
-                span: uptime.1 - uptime.0,
-            }),
+            used: used.map(|(cpu, uptime)| CpuUsage { cpu: cpu.1 - cpu.0, span: uptime.1 - uptime.0 }),
             resident_bytes: last["resident_bytes"].as_u64(),
         }
     }
@@ -190,16 +172,11 @@ impl Costs {
 
     /// The costs as text of a few lines.
     pub fn text(&self, ops_per_s: f64) -> String {
-        let mut text = format!(
-            "CPU   generator {:.0}% of a core; nodes",
-            100.0 * self.generator.share()
-        );
+        let mut text = format!("CPU   generator {:.0}% of a core; nodes", 100.0 * self.generator.share());
         let mut line_begins = 0;
         for node in &self.nodes {
             let name = node.id.map_or(node.endpoint.clone(), |id| id.to_string());
-            let share = node
-                .used
-                .map_or("?".to_owned(), |used| format!("{:.0}%", 100.0 * used.share()));
+            let share = node.used.map_or("?".to_owned(), |used| format!("{:.0}%", 100.0 * used.share()));
             let cost = format!("  {name}: {share}");
             if text.len() - line_begins + cost.len() > TEXT_COLUMNS {
                 text.push_str("\n    ");
@@ -210,11 +187,8 @@ impl Costs {
         let million = |share| format!("{:.1}s", per_million(share, ops_per_s));
         let nodes = self.nodes_share().map_or("?".to_owned(), million);
         let generator = million(self.generator.share());
-        writeln!(
-            text,
-            "\n      for a million operations: generator {generator}, nodes {nodes}"
-        )
-        .expect("writing to a String cannot fail");
+        writeln!(text, "\n      for a million operations: generator {generator}, nodes {nodes}")
+            .expect("writing to a String cannot fail");
         text
     }
 }
@@ -245,10 +219,7 @@ mod tests {
     #[test]
     fn costs_are_told_for_a_million_operations() {
         let mut costs = Costs {
-            generator: CpuUsage {
-                cpu: Duration::from_secs(1),
-                span: Duration::from_secs(4),
-            },
+            generator: CpuUsage { cpu: Duration::from_secs(1), span: Duration::from_secs(4) },
             nodes: vec![NodeCost::between("a:1", &status(0, 0), &status(500_000, 1_000))],
         };
         let json = Value::Object(costs.json(10_000.0));
@@ -262,9 +233,6 @@ mod tests {
         assert!(text.lines().all(|line| line.len() <= TEXT_COLUMNS), "{text}");
         assert!(text.contains("\n      node-"), "{text}");
         let json = Value::Object(costs.json(10_000.0));
-        assert!(
-            json["nodes_cpu_s_per_million"].is_null(),
-            "the sum is not known: {json}"
-        );
+        assert!(json["nodes_cpu_s_per_million"].is_null(), "the sum is not known: {json}");
     }
 }

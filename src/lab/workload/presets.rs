@@ -132,20 +132,9 @@ impl Preset {
 
     /// The text of the script.
     pub fn script(&self) -> String {
-        let Preset {
-            name,
-            about,
-            keys,
-            value_bytes,
-            loads,
-            mix,
-        } = self;
+        let Preset { name, about, keys, value_bytes, loads, mix } = self;
         let load = if *loads { "load k v\n" } else { "" };
-        let lengths = if mix.contains("$lengths") {
-            "keys lengths uniform 100 prefix ''\n"
-        } else {
-            ""
-        };
+        let lengths = if mix.contains("$lengths") { "keys lengths uniform 100 prefix ''\n" } else { "" };
         let mix: String = mix.lines().map(|line| format!("      {line}\n")).collect();
         format!(
             "# {name}: {about}\n\
@@ -195,9 +184,6 @@ mod tests {
     fn a_preset_reads_like_a_script_written_by_hand() {
         let text = Preset::named("register").map(Preset::script).unwrap_or_default();
         assert!(text.starts_with("# register: 40% get"));
-        assert!(
-            text.contains("\n      20 do\n        let key = $k\n        get $key\n"),
-            "{text}"
-        );
+        assert!(text.contains("\n      20 do\n        let key = $k\n        get $key\n"), "{text}");
     }
 }

@@ -20,12 +20,7 @@ pub(super) struct Progress {
 impl Progress {
     /// `is_shown`: whether standard error is a terminal.
     pub(super) fn new(is_shown: bool) -> Progress {
-        Progress {
-            is_shown,
-            is_on_line: false,
-            last: Time::ZERO,
-            last_done: 0,
-        }
+        Progress { is_shown, is_on_line: false, last: Time::ZERO, last_done: 0 }
     }
 
     /// Updates the line, at most once in each period.

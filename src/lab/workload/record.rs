@@ -209,60 +209,32 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::ReplyPart { .. }
         | RequestOp::Unwatch { .. } => return None,
     };
-    Some(Open {
-        function,
-        key,
-        argument,
-    })
+    Some(Open { function, key, argument })
 }
 
 fn open_of_write(op: &Op) -> Option<Open> {
     let (function, key, argument) = match op {
-        Op::Put {
-            key,
-            value,
-            if_absent: false,
-            ..
-        } => (Function::Put, value_of(key), value_of(value)),
+        Op::Put { key, value, if_absent: false, .. } => (Function::Put, value_of(key), value_of(value)),
         Op::Put { key, value, .. } => (Function::Cas, value_of(key), json!([null, value_of(value)])),
         Op::Del { key, .. } => (Function::Delete, value_of(key), Value::Null),
-        Op::Cas {
-            key,
-            expect: Expect::Value(old),
-            value,
-            ..
-        } => (Function::Cas, value_of(key), json!([value_of(old), value_of(value)])),
-        Op::Cas {
-            key,
-            expect: Expect::Version(version),
-            value,
-            ..
-        } => {
+        Op::Cas { key, expect: Expect::Value(old), value, .. } => {
+            (Function::Cas, value_of(key), json!([value_of(old), value_of(value)]))
+        }
+        Op::Cas { key, expect: Expect::Version(version), value, .. } => {
             let txn = cas_by_version(key.clone(), *version, value.clone());
             (Function::Txn, Value::Null, forms::of_txn(&txn))
         }
         Op::Txn(txn) => (Function::Txn, Value::Null, forms::of_txn(txn)),
         Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => return None,
     };
-    Some(Open {
-        function,
-        key,
-        argument,
-    })
+    Some(Open { function, key, argument })
 }
 
 /// The transaction that does the same as a cas that expects a version.
 fn cas_by_version(key: Bytes, version: u64, value: Bytes) -> Txn {
     Txn {
-        conditions: vec![Condition {
-            key: key.clone(),
-            test: Test::Version(version),
-        }],
-        then: vec![Action::Put {
-            key,
-            value,
-            ttl: Ttl::Never,
-        }],
+        conditions: vec![Condition { key: key.clone(), test: Test::Version(version) }],
+        then: vec![Action::Put { key, value, ttl: Ttl::Never }],
         otherwise: Vec::new(),
     }
 }
@@ -317,11 +289,7 @@ fn place_of(served: &Served) -> Option<Place> {
         }
         _ => None,
     };
-    Some(Place {
-        slot: slot.0,
-        revision: *revision,
-        version: shown,
-    })
+    Some(Place { slot: slot.0, revision: *revision, version: shown })
 }
 
 #[cfg(test)]
@@ -338,19 +306,11 @@ mod tests {
     }
 
     fn done(answer: Answer) -> Ended {
-        Ended::Done(Served::Done(Done {
-            slot: Slot(1),
-            revision: 1,
-            answer,
-        }))
+        Ended::Done(Served::Done(Done { slot: Slot(1), revision: 1, answer }))
     }
 
     fn versioned(value: &'static str) -> Versioned {
-        Versioned {
-            value: Bytes::from_static(value.as_bytes()),
-            created: 1,
-            version: 1,
-        }
+        Versioned { value: Bytes::from_static(value.as_bytes()), created: 1, version: 1 }
     }
 
     fn record(steps: &[(usize, &str, Ended)]) -> String {
@@ -366,47 +326,29 @@ mod tests {
         assert_eq!(super::super::history::read(text.as_bytes()).unwrap(), kept);
         let mut edn = Vec::new();
         edn::to_edn(text.as_bytes(), &mut edn).unwrap();
-        assert_eq!(
-            edn::read_either(edn.as_slice()).unwrap(),
-            kept,
-            "the same history as EDN"
-        );
+        assert_eq!(edn::read_either(edn.as_slice()).unwrap(), kept, "the same history as EDN");
         text
     }
 
     #[test]
     fn every_kind_of_result_has_its_form() {
-        let written = || Answer::Written {
-            previous: Previous::NotAsked,
-        };
+        let written = || Answer::Written { previous: Previous::NotAsked };
         let table = [
             ("put k a", done(written()), r#""put","key":"k","value":"a""#),
+            ("put k a --if-absent", done(written()), r#""cas","key":"k","value":true"#),
             (
                 "put k a --if-absent",
-                done(written()),
-                r#""cas","key":"k","value":true"#,
-            ),
-            (
-                "put k a --if-absent",
-                done(Answer::Exists {
-                    current: versioned("b"),
-                }),
+                done(Answer::Exists { current: versioned("b") }),
                 r#""cas","key":"k","value":{"actual":"b"}"#,
             ),
-            (
-                "get k",
-                done(Answer::Found(versioned("b"))),
-                r#""get","key":"k","value":"b""#,
-            ),
+            ("get k", done(Answer::Found(versioned("b"))), r#""get","key":"k","value":"b""#),
             ("get k", done(Answer::NotFound), r#""get","key":"k","value":null"#),
             ("del k", done(written()), r#""delete","key":"k","value":true"#),
             ("del k", done(Answer::NotFound), r#""delete","key":"k","value":false"#),
             ("cas k --old a b", done(written()), r#""cas","key":"k","value":true"#),
             (
                 "cas k --old a b",
-                done(Answer::CasFailed {
-                    current: Some(versioned("c")),
-                }),
+                done(Answer::CasFailed { current: Some(versioned("c")) }),
                 r#""cas","key":"k","value":{"actual":"c"}"#,
             ),
             (
@@ -432,19 +374,10 @@ mod tests {
 
     #[test]
     fn transactions_and_ranges_have_their_forms() {
-        let held = |answer| {
-            done(Answer::Txn(TxnAnswer {
-                held: true,
-                answers: vec![answer],
-            }))
-        };
+        let held = |answer| done(Answer::Txn(TxnAnswer { held: true, answers: vec![answer] }));
         let page = done(Answer::Page(
             Page {
-                entries: vec![Entry {
-                    key: Bytes::from_static(b"k"),
-                    value: versioned("a"),
-                    ttl_ms: Some(5),
-                }],
+                entries: vec![Entry { key: Bytes::from_static(b"k"), value: versioned("a"), ttl_ms: Some(5) }],
                 count: 1,
                 ..Page::default()
             }
@@ -511,10 +444,8 @@ mod tests {
             cause: synod_client::Cause::Code(synod_proto::wire::Code::LeaderLost),
             why: String::new(),
         };
-        let not_done = Ended::NotDone {
-            cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader),
-            why: String::new(),
-        };
+        let not_done =
+            Ended::NotDone { cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader), why: String::new() };
         let text = record(&[
             (1, "get k", not_done),
             (1, "put k a", unknown.clone()),
@@ -526,10 +457,7 @@ mod tests {
             .lines()
             .map(|line| {
                 let line: Value = serde_json::from_str(line).unwrap();
-                (
-                    line["process"].as_u64().unwrap(),
-                    line["type"].as_str().unwrap().to_owned(),
-                )
+                (line["process"].as_u64().unwrap(), line["type"].as_str().unwrap().to_owned())
             })
             .collect();
         let seen: Vec<_> = seen.iter().map(|(process, kind)| (*process, kind.as_str())).collect();

@@ -119,10 +119,9 @@ impl fmt::Display for RunError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RunError::Io(error) => error.fmt(f),
-            RunError::Broken(error) => write!(
-                f,
-                "the run was aborted, and some operations may have taken effect: {error}"
-            ),
+            RunError::Broken(error) => {
+                write!(f, "the run was aborted, and some operations may have taken effect: {error}")
+            }
             RunError::Record(error) => error.fmt(f),
             RunError::Nodes(why) => f.write_str(why),
         }
@@ -168,11 +167,7 @@ pub fn run<'n>(
     interrupt: &AtomicBool,
 ) -> Result<Report, RunError> {
     let is_recorded = settings.history.is_some() || settings.is_checked;
-    let run = if is_recorded {
-        random_key_prefix(&settings.options)
-    } else {
-        String::new()
-    };
+    let run = if is_recorded { random_key_prefix(&settings.options) } else { String::new() };
     let mut pool = Pool::with_security(settings.security.clone())?;
     for client in 0..program.clients() {
         pool.add(new_client(settings, client));
@@ -235,10 +230,7 @@ impl Runner<'_, '_> {
             if self.plan.is_over() || self.plan.stopped().is_some() {
                 return Ok(());
             }
-            let until = self
-                .plan
-                .deadline()
-                .map_or(self.next_poll, |due| due.min(self.next_poll));
+            let until = self.plan.deadline().map_or(self.next_poll, |due| due.min(self.next_poll));
             self.pool.turn(Some(until), &mut completions)?;
             for completion in completions.drain(..) {
                 self.finish(completion)?;
@@ -271,13 +263,7 @@ impl Runner<'_, '_> {
 
     /// Queues an operation. Its bytes are sent in the pool's next turn, so `now` is before the first byte.
     fn submit(&mut self, submission: Submission, now: Time) -> Result<(), RunError> {
-        let Submission {
-            worker,
-            client,
-            op,
-            intended,
-            counted,
-        } = submission;
+        let Submission { worker, client, op, intended, counted } = submission;
         if counted.is_some() {
             self.meter.begin(now)?;
         }
@@ -289,21 +275,12 @@ impl Runner<'_, '_> {
         if self.open.len() <= worker {
             self.open.resize(worker + 1, None);
         }
-        self.open[worker] = Some(InFlight {
-            intended,
-            begun: now,
-            counted,
-        });
+        self.open[worker] = Some(InFlight { intended, begun: now, counted });
         Ok(())
     }
 
     fn finish(&mut self, completion: Completion) -> Result<(), RunError> {
-        let Completion {
-            client,
-            token,
-            ended: now,
-            mut end,
-        } = completion;
+        let Completion { client, token, ended: now, mut end } = completion;
         let worker = usize::try_from(token).expect("a token is the number of a worker");
         if let End::Done(Served::Changes(changes)) = &mut end {
             if changes.changes.is_empty() || self.open[worker].is_none() {
@@ -318,12 +295,7 @@ impl Runner<'_, '_> {
             recorder.end(worker, &ended, now)?;
         }
         let in_flight = self.open.get_mut(worker).and_then(Option::take);
-        if let Some(InFlight {
-            intended,
-            begun,
-            counted: Some(kind),
-        }) = in_flight
-        {
+        if let Some(InFlight { intended, begun, counted: Some(kind) }) = in_flight {
             self.summary.add_late(begun.since(intended));
             self.summary.add(kind, intended, now, &ended);
         }
@@ -340,11 +312,7 @@ impl Runner<'_, '_> {
             nodes.poll().map_err(RunError::Nodes)?;
         }
         self.progress.show(now, &self.summary);
-        let span = if self.fault_requests.is_open() {
-            REPLY_POLL_INTERVAL
-        } else {
-            POLL_INTERVAL
-        };
+        let span = if self.fault_requests.is_open() { REPLY_POLL_INTERVAL } else { POLL_INTERVAL };
         self.next_poll = now + span;
         Ok(())
     }
@@ -385,14 +353,8 @@ fn new_client(settings: &Settings, client: usize) -> ClientMachine {
 fn to_ended(end: End) -> Ended {
     match end {
         End::Done(served) => Ended::Done(served),
-        End::NotDone(failure) => Ended::NotDone {
-            cause: failure.cause,
-            why: failure.to_string(),
-        },
-        End::Unknown(failure) => Ended::Unknown {
-            cause: failure.cause,
-            why: failure.to_string(),
-        },
+        End::NotDone(failure) => Ended::NotDone { cause: failure.cause, why: failure.to_string() },
+        End::Unknown(failure) => Ended::Unknown { cause: failure.cause, why: failure.to_string() },
     }
 }
 
@@ -401,9 +363,7 @@ fn random_key_prefix(options: &Options) -> String {
     // The session id is random for every process, whereas the user may repeat the seed.
     let folded = (options.session_id >> 64) ^ options.session_id;
     let mut rng = fastrand::Rng::with_seed((folded & u128::from(u64::MAX)) as u64);
-    let mut name: String = std::iter::repeat_with(|| rng.lowercase())
-        .take(KEY_PREFIX_LETTERS)
-        .collect();
+    let mut name: String = std::iter::repeat_with(|| rng.lowercase()).take(KEY_PREFIX_LETTERS).collect();
     name.push('.');
     name
 }

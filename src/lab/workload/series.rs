@@ -61,9 +61,7 @@ impl Series {
         if is_done {
             self.done += 1;
             // The histogram resizes itself; only a latency of centuries could fail.
-            let _ = self
-                .latencies
-                .record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+            let _ = self.latencies.record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
         } else {
             self.failed += 1;
         }

@@ -96,9 +96,7 @@ impl Figures {
                 self.done += 1;
                 self.no += u64::from(render::is_no(served));
                 // The histogram resizes itself; only a latency of centuries could fail.
-                let _ = self
-                    .latencies
-                    .record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+                let _ = self.latencies.record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
             }
             Ended::NotDone { .. } => self.not_done += 1,
             Ended::Unknown { .. } => self.unknown += 1,
@@ -302,10 +300,8 @@ impl Summary {
 
     /// The figures of each second as a table.
     pub fn series_text(&self) -> String {
-        let mut text = format!(
-            "{:>6}{:>10}{:>10}{:>10}{:>10}{:>10}\n",
-            "second", "done", "failed", "p50", "p99", "max"
-        );
+        let mut text =
+            format!("{:>6}{:>10}{:>10}{:>10}{:>10}{:>10}\n", "second", "done", "failed", "p50", "p99", "max");
         for (number, second) in self.series.seconds().iter().enumerate() {
             let [p50, p99, max] = [second.p50_us, second.p99_us, second.max_us].map(format_us);
             let (done, failed) = (second.done, second.failed);
@@ -341,10 +337,7 @@ impl Summary {
             let late = late.map(|(name, quantile)| (name.to_owned(), json!(rounded(self.late_us(quantile)))));
             object.insert("late_us".into(), Value::Object(late.into_iter().collect()));
         }
-        let causes = self
-            .causes
-            .iter()
-            .map(|(cause, count, _)| (cause.name().to_owned(), json!(count)));
+        let causes = self.causes.iter().map(|(cause, count, _)| (cause.name().to_owned(), json!(count)));
         object.insert("causes".into(), Value::Object(causes.collect()));
         object.insert("histogram_us".into(), json!(all.histogram()));
         object.insert("seconds".into(), self.series.json());
@@ -403,9 +396,7 @@ fn format_us(micros: f64) -> String {
 /// All commands in the order of the figures: the most common ones first.
 fn shown_order() -> impl Iterator<Item = Verb> {
     const FIRST: [Verb; 4] = [Verb::Get, Verb::Put, Verb::Del, Verb::Cas];
-    FIRST
-        .into_iter()
-        .chain(Verb::all().filter(|verb| !FIRST.contains(verb)))
+    FIRST.into_iter().chain(Verb::all().filter(|verb| !FIRST.contains(verb)))
 }
 
 #[cfg(test)]
@@ -418,11 +409,7 @@ mod tests {
     use synod_proto::wire::Served;
 
     fn done(answer: Answer) -> Ended {
-        Ended::Done(Served::Done(Done {
-            slot: Slot(1),
-            revision: 1,
-            answer,
-        }))
+        Ended::Done(Served::Done(Done { slot: Slot(1), revision: 1, answer }))
     }
 
     fn summary() -> Summary {
@@ -432,10 +419,7 @@ mod tests {
             summary.add(kind, Time::ZERO, Time::from_millis(ms), &done(Answer::NotFound));
         }
         let why = "the leader was lost".to_owned();
-        let lost = Ended::Unknown {
-            cause: Cause::Code(synod_proto::wire::Code::LeaderLost),
-            why,
-        };
+        let lost = Ended::Unknown { cause: Cause::Code(synod_proto::wire::Code::LeaderLost), why };
         summary.add(Verb::Cas, Time::ZERO, Time::from_millis(2000), &lost);
         summary
     }
@@ -452,11 +436,7 @@ mod tests {
         let json = Value::Object(summary.json());
         assert_eq!(json["late_us"]["p50"].as_f64().map(f64::round), Some(50.0));
         assert_eq!(json["late_us"]["max"].as_f64().map(f64::round), Some(100.0));
-        assert!(
-            summary.text().contains("delay of starts: p50 50."),
-            "{}",
-            summary.text()
-        );
+        assert!(summary.text().contains("delay of starts: p50 50."), "{}", summary.text());
     }
 
     #[test]
@@ -470,13 +450,7 @@ mod tests {
         assert_eq!(json["operations"]["get"]["done"], 500);
         assert_eq!(json["operations"]["cas"]["unknown"], 1);
         assert_eq!(json["causes"]["leader_lost"], 1);
-        for (name, expected) in [
-            ("p50", 5e5),
-            ("p90", 9e5),
-            ("p99", 9.9e5),
-            ("p999", 9.99e5),
-            ("max", 1e6),
-        ] {
+        for (name, expected) in [("p50", 5e5), ("p90", 9e5), ("p99", 9.9e5), ("p999", 9.99e5), ("max", 1e6)] {
             let found = json["latency_us"][name].as_f64().unwrap();
             assert!((found / expected - 1.0).abs() < 0.002, "{name}: {found}");
         }
@@ -525,12 +499,7 @@ mod tests {
 
     #[test]
     fn tables_fit_eighty_columns_whatever_is_counted() {
-        let mut figures = Figures {
-            done: 99_999_999,
-            not_done: 12_345_678,
-            unknown: 1_234_567,
-            ..Figures::default()
-        };
+        let mut figures = Figures { done: 99_999_999, not_done: 12_345_678, unknown: 1_234_567, ..Figures::default() };
         for nanos in [87_260, 999_700, 99_960_000, 5_000_000_000] {
             figures.latencies.record(nanos).unwrap();
         }

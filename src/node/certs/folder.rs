@@ -131,12 +131,7 @@ impl Folder {
                 path.display()
             )));
         }
-        let folder = Folder {
-            path: path.into(),
-            cluster: cluster.into(),
-            nodes,
-            hosts: hosts.to_vec(),
-        };
+        let folder = Folder { path: path.into(), cluster: cluster.into(), nodes, hosts: hosts.to_vec() };
         let (authority, pair) = Authority::create(cluster, now)?;
         create_whole(path, |path| {
             write(&path.join(CLUSTER), &folder.description(), PUBLIC)?;
@@ -199,21 +194,14 @@ impl Folder {
     /// The files that a node or a client needs.
     pub fn files(&self, holder: &Holder) -> Files {
         let place = self.path.join(holder.folder());
-        Files {
-            ca: place.join(CA_CERTIFICATE),
-            own: Some((place.join(CERTIFICATE), place.join(KEY))),
-        }
+        Files { ca: place.join(CA_CERTIFICATE), own: Some((place.join(CERTIFICATE), place.join(KEY))) }
     }
 
     /// Commands for a shell whose `synod` connects as this holder.
     pub fn exports(&self, holder: &Holder) -> String {
         let Files { ca, own } = self.files(holder);
         let (certificate, key) = own.unzip();
-        let files = [
-            ("SYNOD_TLS_CA", Some(ca)),
-            ("SYNOD_TLS_CERT", certificate),
-            ("SYNOD_TLS_KEY", key),
-        ];
+        let files = [("SYNOD_TLS_CA", Some(ca)), ("SYNOD_TLS_CERT", certificate), ("SYNOD_TLS_KEY", key)];
         let line = |(name, file): (&str, Option<PathBuf>)| {
             let file = file?;
             let file = std::path::absolute(&file).unwrap_or(file);
@@ -298,9 +286,7 @@ impl Folder {
         let others = self.nodes.members().iter().filter(|other| other.node != member.node);
         let (replaced, kept): (Vec<&Member>, Vec<&Member>) = others.partition(|other| other.address == member.address);
         let replaced = replaced.first().map(|other| other.node);
-        self.nodes = list_of(kept.into_iter().chain([member]))
-            .parse()
-            .map_err(CertsError::Refused)?;
+        self.nodes = list_of(kept.into_iter().chain([member])).parse().map_err(CertsError::Refused)?;
         self.reissue(&authority, &trusted, &holder, now)?;
         self.save()?;
         Ok(replaced)
@@ -413,11 +399,7 @@ impl Folder {
         replace(&self.path.join(CA).join(CA_CERTIFICATE), certificates, PUBLIC)?;
         let holders = self.holders()?;
         for holder in &holders {
-            replace(
-                &self.path.join(holder.folder()).join(CA_CERTIFICATE),
-                certificates,
-                PUBLIC,
-            )?;
+            replace(&self.path.join(holder.folder()).join(CA_CERTIFICATE), certificates, PUBLIC)?;
         }
         Ok(holders)
     }
@@ -527,10 +509,7 @@ fn is_of(certificate: &str, authority: &str) -> bool {
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> CertsError {
-    |source| CertsError::File {
-        path: path.into(),
-        source,
-    }
+    |source| CertsError::File { path: path.into(), source }
 }
 
 fn make_directory(path: &Path) -> Result<(), CertsError> {
@@ -622,11 +601,7 @@ mod tests {
         let again = Folder::create(&folder.path, "test", folder.nodes.clone(), now());
         assert!(again.unwrap_err().to_string().contains("is not empty"));
         assert_eq!(read(&folder, "ca/ca.key"), before);
-        assert_eq!(
-            fs::read_dir(folder.path.parent().unwrap()).unwrap().count(),
-            1,
-            "nothing else"
-        );
+        assert_eq!(fs::read_dir(folder.path.parent().unwrap()).unwrap().count(), 1, "nothing else");
     }
 
     #[test]
@@ -636,24 +611,12 @@ mod tests {
         let alice = folder.add_user("alice", now()).unwrap();
         let days = folder.expires(&alice).unwrap().duration_since(now()).unwrap().as_secs() / 86_400;
         assert_eq!(days, 799, "it began a day ago");
-        assert!(
-            folder
-                .add_user("alice", now())
-                .unwrap_err()
-                .to_string()
-                .contains("has a certificate")
-        );
+        assert!(folder.add_user("alice", now()).unwrap_err().to_string().contains("has a certificate"));
         for name in ["", "../x", "a b", "é", &"a".repeat(65)] {
             assert!(folder.add_user(name, now()).is_err(), "{name:?}");
         }
         fs::remove_file(folder.path.join("ca/ca.key")).unwrap();
-        assert!(
-            folder
-                .add_user("bob", now())
-                .unwrap_err()
-                .to_string()
-                .contains("--new-ca")
-        );
+        assert!(folder.add_user("bob", now()).unwrap_err().to_string().contains("--new-ca"));
         let names: Vec<String> = folder.holders().unwrap().iter().map(Holder::folder).collect();
         assert_eq!(names, ["node-1", "node-2", "user-admin", "user-alice"]);
     }
@@ -685,13 +648,7 @@ mod tests {
         let both = read(&folder, "user-admin/ca.crt");
         assert!(both.ends_with(&old_ca) && certificates(&both).count() == 2);
         assert!(folder.begin_ca(now()).is_err(), "one change at a time");
-        assert!(
-            folder
-                .end_ca()
-                .unwrap_err()
-                .to_string()
-                .contains("signed by the old CA")
-        );
+        assert!(folder.end_ca().unwrap_err().to_string().contains("signed by the old CA"));
         folder.renew(now()).unwrap();
         folder.end_ca().unwrap();
         let new_ca = read(&folder, "node-2/ca.crt");
@@ -718,10 +675,7 @@ mod tests {
         assert_eq!(folder.add_node(&Member { node, address }, now()).unwrap(), None);
         let mut folder = Folder::open(&folder.path).unwrap();
         for host in ["synod.example", "10.0.0.9", "a.kv.example", "localhost"] {
-            assert!(
-                [1, 2, 4].iter().all(|node| is_valid_for(&folder, *node, host)),
-                "{host}"
-            );
+            assert!([1, 2, 4].iter().all(|node| is_valid_for(&folder, *node, host)), "{host}");
         }
         folder.change_hosts(&[], &hosts[..1]).unwrap();
         assert!(folder.change_hosts(&[], &hosts[..1]).is_err());
@@ -740,12 +694,7 @@ mod tests {
             let (node, address) = (NodeId(node), address.into());
             folder.add_node(&Member { node, address }, now())
         };
-        assert!(
-            add(1, "db1.example:7001")
-                .unwrap_err()
-                .to_string()
-                .contains("has a certificate")
-        );
+        assert!(add(1, "db1.example:7001").unwrap_err().to_string().contains("has a certificate"));
         assert_eq!(add(1, "new.example:7001").unwrap(), None);
         assert_eq!(add(6, "10.0.0.2:7001").unwrap(), Some(NodeId(2)));
         assert!(is_valid_for(&folder, 1, "new.example") && !is_valid_for(&folder, 1, "db1.example"));

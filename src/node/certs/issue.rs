@@ -43,14 +43,8 @@ impl Authority {
         let mut parameters = parameters(&name_of(cluster, &key), now, CA_LIFETIME);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let pair = Pair {
-            certificate: parameters.self_signed(&key)?.pem(),
-            key: key.serialize_pem(),
-        };
-        let authority = Authority {
-            cluster: cluster.into(),
-            issuer: Issuer::new(parameters, key),
-        };
+        let pair = Pair { certificate: parameters.self_signed(&key)?.pem(), key: key.serialize_pem() };
+        let authority = Authority { cluster: cluster.into(), issuer: Issuer::new(parameters, key) };
         Ok((authority, pair))
     }
 
@@ -62,10 +56,7 @@ impl Authority {
         let key = KeyPair::from_pem(key)?;
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = common_name(&name_of(cluster, &key));
-        Ok(Authority {
-            cluster: cluster.into(),
-            issuer: Issuer::new(parameters, key),
-        })
+        Ok(Authority { cluster: cluster.into(), issuer: Issuer::new(parameters, key) })
     }
 
     /// The common name of the CA, which its certificate and all certificates that it has signed contain.
@@ -117,10 +108,7 @@ impl Authority {
             Who::Node(node) => format!("node {}", node.0),
             Who::User(user) => user.clone(),
         };
-        let name = Name {
-            cluster: self.cluster.clone(),
-            who,
-        };
+        let name = Name { cluster: self.cluster.clone(), who };
         let mut parameters = parameters(&common_name, now, LIFETIME);
         parameters.subject_alt_names = vec![SanType::URI(Ia5String::try_from(name.to_string())?)];
         parameters.subject_alt_names.extend(hosts);
@@ -129,10 +117,7 @@ impl Authority {
         parameters.extended_key_usages = usages;
         parameters.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        Ok(Pair {
-            certificate: parameters.signed_by(&key, &self.issuer)?.pem(),
-            key: key.serialize_pem(),
-        })
+        Ok(Pair { certificate: parameters.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
     }
 }
 

@@ -142,10 +142,8 @@ impl Catcher {
     /// The signals that were caught since the last call.
     pub fn take(&mut self) -> Vec<Caught> {
         let pending = self.delivery.pending().filter(|info| info.si_signo != SIGCHLD);
-        let caught = pending.map(|info| Caught {
-            signal: info.si_signo,
-            is_from_kernel: is_signal_from_kernel(info.si_code),
-        });
+        let caught =
+            pending.map(|info| Caught { signal: info.si_signo, is_from_kernel: is_signal_from_kernel(info.si_code) });
         caught.collect()
     }
 }

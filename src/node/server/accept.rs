@@ -40,8 +40,7 @@ impl Listeners {
         let mut open = Vec::new();
         for (port, given) in Port::enabled(config) {
             let (mut socket, address) = bind(given)?;
-            port.check_address(given, address, config)
-                .map_err(ServerError::NotLoopback)?;
+            port.check_address(given, address, config).map_err(ServerError::NotLoopback)?;
             let token = Token(FIRST_LISTENER + open.len());
             let registered = registry.register(&mut socket, token, Interest::READABLE);
             registered.map_err(ServerError::System)?;
@@ -53,10 +52,7 @@ impl Listeners {
                 is_ready: false,
             });
         }
-        Ok(Listeners {
-            open,
-            paused_until: None,
-        })
+        Ok(Listeners { open, paused_until: None })
     }
 
     /// Where each port listens.
@@ -104,13 +100,8 @@ impl Listeners {
 
 /// Listens on the first address of the name that belongs to this machine.
 fn bind(text: &str) -> Result<(TcpListener, SocketAddr), ServerError> {
-    let failed = |source| ServerError::Listen {
-        address: text.to_string(),
-        source,
-    };
-    let found = text
-        .to_socket_addrs()
-        .map_err(|error| failed(not_found(text, &error)))?;
+    let failed = |source| ServerError::Listen { address: text.to_string(), source };
+    let found = text.to_socket_addrs().map_err(|error| failed(not_found(text, &error)))?;
     let mut last = io::Error::new(ErrorKind::NotFound, "the name stands for no address");
     for address in found {
         match TcpListener::bind(address) {
@@ -129,9 +120,7 @@ fn bind(text: &str) -> Result<(TcpListener, SocketAddr), ServerError> {
 
 fn not_found(text: &str, error: &io::Error) -> io::Error {
     let port = text.rsplit(':').next().unwrap_or_default();
-    io::Error::other(format!(
-        "{error}; an IP address needs no name server, and 0.0.0.0:{port} means all of them"
-    ))
+    io::Error::other(format!("{error}; an IP address needs no name server, and 0.0.0.0:{port} means all of them"))
 }
 
 fn is_of_no_family(error: &io::Error) -> bool {
@@ -233,23 +222,15 @@ impl Server {
         self.gateway.monitor().metrics.refused += 1;
         self.gateway.monitor().metrics.error(ErrorCode::TooManyConnections);
         let detail = format!("{} connections are the limit", self.config.max_connections);
-        let error = Frame::Error {
-            code: ErrorCode::TooManyConnections,
-            detail: detail.clone(),
-        };
+        let error = Frame::Error { code: ErrorCode::TooManyConnections, detail: detail.clone() };
         let _ = stream.write(&frame::encode_to_bytes(&error, 0));
-        self.gateway
-            .monitor()
-            .warn("turned_away", now, &format!("{remote}: refused: {detail}"));
+        self.gateway.monitor().warn("turned_away", now, &format!("{remote}: refused: {detail}"));
     }
 
     fn add_stream(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
         let number = self.links.next_number();
         let interest = Interest::READABLE | Interest::WRITABLE;
-        let registered = self
-            .poll
-            .registry()
-            .register(&mut stream, Token(number as usize), interest);
+        let registered = self.poll.registry().register(&mut stream, Token(number as usize), interest);
         let is_binary = port == Port::Binary;
         match is_binary {
             true => socket::set_options_of_program(&stream),
@@ -264,11 +245,7 @@ impl Server {
         connection.note_ready(true, true, false);
         self.gateway.on_readable(number, now);
         self.ready.note(number);
-        let mut link = Link::new(
-            connection,
-            port,
-            is_binary.then(|| self.connections.accepted(now, number)),
-        );
+        let mut link = Link::new(connection, port, is_binary.then(|| self.connections.accepted(now, number)));
         link.is_from_member = may_use_tls && self.addresses.values().any(|address| address.is_at(remote.ip()));
         self.links.insert(link);
         self.arm(number);
@@ -307,13 +284,7 @@ mod tests {
     #[test]
     fn only_errors_of_the_listener_pause_accepting() {
         let is_of_one = |errno: Errno| is_of_one_connection(&io::Error::from_raw_os_error(errno.raw_os_error()));
-        for errno in [
-            Errno::CONNABORTED,
-            Errno::PROTO,
-            Errno::HOSTUNREACH,
-            Errno::TIMEDOUT,
-            Errno::PERM,
-        ] {
+        for errno in [Errno::CONNABORTED, Errno::PROTO, Errno::HOSTUNREACH, Errno::TIMEDOUT, Errno::PERM] {
             assert!(is_of_one(errno), "{errno}");
         }
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::BADF] {
@@ -324,10 +295,7 @@ mod tests {
     #[test]
     fn a_name_that_is_not_found_says_what_helps() {
         let error = bind("no-such-host.invalid:7001").unwrap_err().to_string();
-        assert!(
-            error.contains("no-such-host.invalid:7001") && error.contains("0.0.0.0:7001"),
-            "{error}"
-        );
+        assert!(error.contains("no-such-host.invalid:7001") && error.contains("0.0.0.0:7001"), "{error}");
         assert!(bind("localhost:0").is_ok());
     }
 }

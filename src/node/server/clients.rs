@@ -76,11 +76,7 @@ impl Server {
         for class in classes {
             let mut ready = self.take_round(class, turn);
             let mut began = None;
-            let time = if class == Class::Light {
-                TURN_LIGHT_READ_TIME
-            } else {
-                TURN_READ_TIME
-            };
+            let time = if class == Class::Light { TURN_LIGHT_READ_TIME } else { TURN_READ_TIME };
             for number in ready.drain(..) {
                 let has_enough = self.rounds.0[class as usize].spent >= time
                     || self.gateway.monitor().metrics.bytes_in - bytes_before >= TURN_READ_BYTES

@@ -110,10 +110,7 @@ impl Environment<File> for Server {
                 let held = HeldFrame {
                     link: number,
                     to,
-                    summary: FrameSummary {
-                        delayed: span,
-                        ..summary
-                    },
+                    summary: FrameSummary { delayed: span, ..summary },
                     pieces: self.encode_once(request_id, frame),
                 };
                 self.delayed.hold(now + span, Held::Out(Box::new(held)));
@@ -271,10 +268,7 @@ impl Server {
 
     pub(super) fn drop_frame(&mut self, now: Time, to: NodeId, summary: FrameSummary, why: &'static str) {
         self.gateway.monitor().metrics.frame_dropped(summary.name);
-        self.gateway
-            .monitor()
-            .event_log
-            .push(now, Event::Dropped(to, summary, why));
+        self.gateway.monitor().event_log.push(now, Event::Dropped(to, summary, why));
     }
 
     /// The bytes of a frame. An ACCEPT that goes to several peers in a row is encoded once.
@@ -329,10 +323,7 @@ impl Server {
         };
         let (is_full, at) = (link.unsent_bytes() > PEER_OUTPUT_MAX_BYTES, self.time());
         self.gateway.monitor().metrics.frame_out(summary.name);
-        self.gateway
-            .monitor()
-            .event_log
-            .push(at, Event::Sent(to, FrameSummary { place, ..summary }));
+        self.gateway.monitor().event_log.push(at, Event::Sent(to, FrameSummary { place, ..summary }));
         if is_full {
             let now = self.clock;
             self.count_error(number, None, ErrorCode::SlowReader, "its queue is full", now);
@@ -386,13 +377,7 @@ fn is_accept(frame: &Frame) -> bool {
 /// Whether two frames are the same ACCEPT, and so have the same bytes.
 fn is_same_accept(a: &Frame, b: &Frame) -> bool {
     let (
-        Frame::Paxos(Message::Accept {
-            ballot,
-            config,
-            slot,
-            chosen_upto,
-            entry,
-        }),
+        Frame::Paxos(Message::Accept { ballot, config, slot, chosen_upto, entry }),
         Frame::Paxos(Message::Accept {
             ballot: other_ballot,
             config: other_config,

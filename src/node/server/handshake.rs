@@ -23,8 +23,7 @@ impl Server {
         let (state, mut actions) = (&mut side.state, Vec::new());
         let received = (hello.clone(), error_follows(&side.buffers.input));
         self.connections.set_clients(self.gateway.clients(Port::Binary));
-        self.connections
-            .on_hello(now, (number, state), received, machine.identity(), &mut actions);
+        self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
         let (is_client, channel) = (state.role() == Role::Client, state.channel().clone());
         if channel == Channel::Plain {
             self.tls.plain_seen = Some(now);
@@ -33,10 +32,7 @@ impl Server {
         actions.into_iter().for_each(|action| self.carry_out(action, now));
         if is_client && let Some(connection) = self.detach(number, "", now) {
             self.gateway.adopt(connection, channel, &hello, now);
-            self.links
-                .get_mut(number)
-                .into_iter()
-                .for_each(|link| link.is_adopted = true);
+            self.links.get_mut(number).into_iter().for_each(|link| link.is_adopted = true);
         }
     }
 
@@ -48,9 +44,7 @@ impl Server {
         let Some(link) = self.links.get_mut(number) else { return };
         let received_at = link.connection.received_at();
         if let Some(state) = link.state() {
-            let action = self
-                .connections
-                .on_deadline(now, (number, state), received_at, machine.identity());
+            let action = self.connections.on_deadline(now, (number, state), received_at, machine.identity());
             action.into_iter().for_each(|action| self.carry_out(action, now));
         }
     }
@@ -125,10 +119,7 @@ impl Server {
             _ => self.count_error(number, refusal.peer, *code, detail, now),
         }
         self.connections.explain_probe(number, detail);
-        let may_speak = self
-            .links
-            .get(number)
-            .is_some_and(|link| !link.connection.is_handshaking());
+        let may_speak = self.links.get(number).is_some_and(|link| !link.connection.is_handshaking());
         if let Some(connection) = self.detach(number, "refused", now) {
             let bytes = if may_speak { refusal.encode() } else { Bytes::new() };
             self.gateway.dismiss(connection, bytes, now);

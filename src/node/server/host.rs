@@ -50,18 +50,14 @@ impl Server {
             match action {
                 Action::Read(id) => self.ready.note(id),
                 Action::Write(id) => self.dirty.note(id),
-                Action::ShutWrite(id) => self
-                    .links
-                    .get_mut(id)
-                    .into_iter()
-                    .for_each(|link| link.connection.shut_write()),
+                Action::ShutWrite(id) => {
+                    self.links.get_mut(id).into_iter().for_each(|link| link.connection.shut_write())
+                }
                 Action::Close(id) => self.forget(id),
                 Action::Send(id, request_id, frame) => {
                     // Agreement is more important than the reply to a question.
-                    let is_behind = self
-                        .links
-                        .get(id)
-                        .is_some_and(|link| link.unsent_bytes() > DEBUG_REPLY_BEHIND_MAX_BYTES);
+                    let is_behind =
+                        self.links.get(id).is_some_and(|link| link.unsent_bytes() > DEBUG_REPLY_BEHIND_MAX_BYTES);
                     if !(is_behind && matches!(*frame, Frame::DebugReply { .. })) {
                         self.push_frame(id, request_id, &frame);
                     }

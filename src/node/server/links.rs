@@ -96,11 +96,7 @@ impl Server {
                 }
             }
         }
-        Some(Handover {
-            id: number,
-            remote,
-            buffers: side.buffers,
-        })
+        Some(Handover { id: number, remote, buffers: side.buffers })
     }
 
     /// Takes the peers to dial, and their addresses, from the machine.
@@ -158,11 +154,7 @@ impl Server {
     /// A refused dial shows that the process of the peer has ended only if the peer was reached at this address before.
     fn failure_at_address(&mut self, peer: NodeId, failure: DialFailure) -> DialFailure {
         let address = self.addresses.get_mut(&peer);
-        if address.is_some_and(PeerAddresses::failed) {
-            failure
-        } else {
-            DialFailure::Other
-        }
+        if address.is_some_and(PeerAddresses::failed) { failure } else { DialFailure::Other }
     }
 
     fn after_failed_dial(&mut self, peer: NodeId, died: Option<Input>, why: &str, now: Time) {
@@ -171,10 +163,7 @@ impl Server {
         }
         let failed_dials = self.connections.peers().get(&peer).map(|peer| peer.failed_dials());
         if failed_dials >= Some(DIALS_BEFORE_A_LINE)
-            && let Some(addresses) = self
-                .addresses
-                .get(&peer)
-                .filter(|addresses| !addresses.all().is_empty())
+            && let Some(addresses) = self.addresses.get(&peer).filter(|addresses| !addresses.all().is_empty())
             && self.gateway.monitor().log_limiter.allow_repeat("dial", peer, now)
         {
             let texts = Vec::from_iter(addresses.all().iter().map(|address| address.text.as_str()));
@@ -185,11 +174,7 @@ impl Server {
     /// Takes the results of the resolver.
     pub(super) fn take_resolved(&mut self, now: Time) {
         while let Some((peer, name, found)) = self.resolver.take() {
-            if let Some(address) = self
-                .join
-                .iter_mut()
-                .find(|address| peer == ANYONE && address.text == name)
-            {
+            if let Some(address) = self.join.iter_mut().find(|address| peer == ANYONE && address.text == name) {
                 address.found(now, found);
                 continue;
             }
@@ -203,9 +188,7 @@ impl Server {
     pub(super) fn connect(&self, remote: SocketAddr, number: u64) -> io::Result<TcpStream> {
         let mut stream = TcpStream::connect(remote)?;
         let interest = Interest::READABLE | Interest::WRITABLE;
-        self.poll
-            .registry()
-            .register(&mut stream, Token(number as usize), interest)?;
+        self.poll.registry().register(&mut stream, Token(number as usize), interest)?;
         socket::set_options_of_program(&stream);
         Ok(stream)
     }

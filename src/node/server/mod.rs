@@ -162,10 +162,7 @@ impl Server {
     ///
     /// # Errors
     /// [`ServerError`].
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the loop reads the clock, so that the machine need not"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "the loop reads the clock, so that the machine need not")]
     pub fn new(config: &Config, sockets_max: usize, seed: [u8; 32]) -> Result<Server, ServerError> {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
@@ -175,9 +172,7 @@ impl Server {
         let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
         let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
-        listeners
-            .addresses()
-            .for_each(|(port, address)| gateway.listening(port, address));
+        listeners.addresses().for_each(|(port, address)| gateway.listening(port, address));
         let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
         connections.demand(config.security());
         Ok(Server {
@@ -235,9 +230,7 @@ impl Server {
 
     /// Where a port listens. `None`: it is off.
     pub fn address(&self, port: Port) -> Option<SocketAddr> {
-        self.listeners
-            .addresses()
-            .find_map(|(open, address)| (open == port).then_some(address))
+        self.listeners.addresses().find_map(|(open, address)| (open == port).then_some(address))
     }
 
     /// When the shutdown began; `None`: the node is not shutting down.
@@ -299,11 +292,7 @@ impl Server {
         self.pause();
         self.reload_users(machine);
         self.follow_peers(machine);
-        let wait = if self.gateway.has_news(machine) {
-            Some(Duration::ZERO)
-        } else {
-            wait
-        };
+        let wait = if self.gateway.has_news(machine) { Some(Duration::ZERO) } else { wait };
         self.poll_and_read_peers(machine, wait)?;
         if !self.should_answer_first(machine) {
             self.read_clients(machine);
@@ -325,11 +314,7 @@ impl Server {
     /// Puts a changed users file in force.
     fn reload_users(&mut self, machine: &Machine) {
         let at_once = std::mem::take(&mut self.must_take_users);
-        if let Some(users) = self
-            .users
-            .as_mut()
-            .and_then(|file| file.take_again(self.clock, at_once))
-        {
+        if let Some(users) = self.users.as_mut().and_then(|file| file.take_again(self.clock, at_once)) {
             self.gateway.set_users(users, machine, self.clock);
         }
     }
@@ -362,10 +347,7 @@ impl Server {
         self.ready_clients.len() >= POSTPONED_CLIENTS_MIN
             && !self.inputs.is_empty()
             && machine.has_proposed_writes()
-            && [self.timers.next(), self.gateway.deadline()]
-                .into_iter()
-                .flatten()
-                .all(|at| at > self.clock)
+            && [self.timers.next(), self.gateway.deadline()].into_iter().flatten().all(|at| at > self.clock)
     }
 
     /// Carries out the injected fault `pause`: the whole loop sleeps.
@@ -417,8 +399,7 @@ impl Server {
             std::thread::yield_now();
             awake = self.read_clock().since(began);
         }
-        self.poll
-            .poll(&mut self.events, wait.map(|wait| wait.saturating_sub(awake)))
+        self.poll.poll(&mut self.events, wait.map(|wait| wait.saturating_sub(awake)))
     }
 
     /// How long the poll may wait (`poll-waits-only-when-idle`): until the machine's `wait` ends, or a deadline of the

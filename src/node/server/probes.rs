@@ -34,11 +34,7 @@ impl Server {
         for index in 0..self.join.len() {
             let name = self.join[index].text.clone();
             self.join[index].look_up(now, true, |name| self.resolver.ask(ANYONE, name));
-            let probe = |address: String, reason: String| Probe {
-                name: name.clone(),
-                address,
-                result: Err(reason),
-            };
+            let probe = |address: String, reason: String| Probe { name: name.clone(), address, result: Err(reason) };
             let remotes = match self.join[index].all() {
                 Ok(remotes) if probes.len() + remotes.len() <= PROBES_MAX => remotes.to_vec(),
                 Ok(_) => {

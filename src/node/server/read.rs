@@ -105,13 +105,7 @@ impl Server {
             return self.gateway.on_input_ended(number);
         };
         if !side.buffers.input.is_empty() {
-            self.count_error(
-                number,
-                None,
-                ErrorCode::BadBody,
-                "the connection ended within a frame",
-                now,
-            );
+            self.count_error(number, None, ErrorCode::BadBody, "the connection ended within a frame", now);
         }
         self.close(number, "closed by the other side", now);
     }
@@ -155,9 +149,9 @@ impl Server {
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_) => self.on_peer_frame((number, role), header.request_id, frame, now),
-            Frame::Debug { line } => self.with_node(machine, |gateway, node| {
-                gateway.on_peer_command(asked, &line, node, now)
-            }),
+            Frame::Debug { line } => {
+                self.with_node(machine, |gateway, node| gateway.on_peer_command(asked, &line, node, now))
+            }
             Frame::DebugReply { text } => {
                 if let Some(peer) = role.peer() {
                     self.gateway.on_peer_answer(peer, header.request_id, text);
@@ -196,10 +190,7 @@ impl Server {
         if let Delivery::Delay(span) = delivery {
             summary.delayed = span;
         }
-        self.gateway
-            .monitor()
-            .event_log
-            .push(at, Event::Received(from, summary));
+        self.gateway.monitor().event_log.push(at, Event::Received(from, summary));
         let Some(input) = role.peer_input(request_id, frame) else {
             return;
         };

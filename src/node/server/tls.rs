@@ -59,11 +59,7 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn new(certificates: Option<Certificates>, security: Security) -> Tls {
-        Tls {
-            certificates,
-            security,
-            ..Tls::default()
-        }
+        Tls { certificates, security, ..Tls::default() }
     }
 
     /// Whether the next dial, or the next survey, tries TLS. Called once for each.
@@ -213,10 +209,7 @@ impl Server {
         self.leave_handshakes(number);
         let Some(link) = self.links.get_mut(number) else { return };
         let name = link.connection.peer_name().cloned();
-        let expiry = link
-            .connection
-            .tls()
-            .and_then(|session| session.next_expiry(UNIX_EPOCH));
+        let expiry = link.connection.tls().and_then(|session| session.next_expiry(UNIX_EPOCH));
         self.tls.expiries.extend(expiry.map(|at| (number, at)));
         if let Some(state) = link.state() {
             state.restart(now); // for its HELLO
@@ -285,14 +278,10 @@ impl Server {
             _ => "tls",
         };
         let mut members = self.addresses.iter();
-        let member = members
-            .find(|(_, addresses)| addresses.is_at(remote.ip()))
-            .map(|(node, _)| *node);
+        let member = members.find(|(_, addresses)| addresses.is_at(remote.ip())).map(|(node, _)| *node);
         let why = error.to_string();
         if member.is_none_or(|member| self.gateway.monitor().log_limiter.allow_reason(kind, member, &why, now)) {
-            self.gateway
-                .monitor()
-                .warn(kind, now, &format!("{remote}: TLS failed: {why}"));
+            self.gateway.monitor().warn(kind, now, &format!("{remote}: TLS failed: {why}"));
         }
     }
 
@@ -301,10 +290,7 @@ impl Server {
     pub(super) fn note_tls_failure(&mut self, peer: NodeId, why: &str, is_refused: bool, now: Time) {
         if peer == ANYONE {
             // The survey has the reason.
-            return self
-                .tls
-                .plain_next
-                .extend((self.tls.security == Security::Allow).then_some(peer));
+            return self.tls.plain_next.extend((self.tls.security == Security::Allow).then_some(peer));
         }
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
         let falls_back = self.tls.security == Security::Allow && (is_refused || !is_first);
@@ -322,10 +308,7 @@ impl Server {
     /// A link to a peer is up. If it uses TLS, earlier failures no longer matter.
     pub(super) fn note_link_security(&mut self, peer: NodeId) {
         let outgoing = self.connections.peers().get(&peer).and_then(|peer| peer.outgoing);
-        if outgoing
-            .and_then(|number| self.links.get(number))
-            .is_some_and(|link| link.connection.tls().is_some())
-        {
+        if outgoing.and_then(|number| self.links.get(number)).is_some_and(|link| link.connection.tls().is_some()) {
             self.tls.failures.remove(&peer);
         }
     }
@@ -373,10 +356,7 @@ impl Server {
             return;
         };
         match session.check_again(certificates.credentials(), date) {
-            Ok(()) => self
-                .tls
-                .expiries
-                .extend(session.next_expiry(date).map(|at| (number, at))),
+            Ok(()) => self.tls.expiries.extend(session.next_expiry(date).map(|at| (number, at))),
             // No refusal is sent: the client may have a renewed certificate, and should connect again at once.
             Err(why) if has_expired => {
                 let line = format!("{}: disconnected: {why}", link.connection.remote());

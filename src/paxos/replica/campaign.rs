@@ -33,10 +33,7 @@ impl Replica {
             return self.campaign(now, false, out);
         }
         let ask = self.send_pre_vote(now, out);
-        out.note(Note::StartsPreVote {
-            attempt: ask.attempt,
-            reason,
-        });
+        out.note(Note::StartsPreVote { attempt: ask.attempt, reason });
         self.election.begin_attempt(now);
         if self.config.membership.is_quorum(ask.granted) {
             return self.campaign(now, false, out); // a cluster of one
@@ -60,13 +57,7 @@ impl Replica {
         let ask = self.election.begin_pre_vote(&self.config.membership, own);
         let highest = self.highest_seen;
         for node in self.others() {
-            out.send(
-                node,
-                Message::PreVote {
-                    attempt: ask.attempt,
-                    highest,
-                },
-            );
+            out.send(node, Message::PreVote { attempt: ask.attempt, highest });
         }
         ask
     }
@@ -82,12 +73,8 @@ impl Replica {
             Proposer::Leader(_) => true,
             _ => self.election.hears_leader_other_than(from, now) || self.grants.blocking(from).is_some(),
         };
-        let answer = Message::PreVoteAnswer {
-            attempt,
-            granted: !hears_leader,
-            highest: self.highest_seen,
-            voter: self.voter(),
-        };
+        let answer =
+            Message::PreVoteAnswer { attempt, granted: !hears_leader, highest: self.highest_seen, voter: self.voter() };
         out.send(from, answer);
     }
 
@@ -162,11 +149,7 @@ impl Replica {
     pub(super) fn campaign(&mut self, now: Time, keeps_clients: bool, out: &mut Outbox) {
         let rules = self.config.rules;
         let ballot = self.next_ballot();
-        assert!(
-            ballot > self.used || !rules.use_ballots_once,
-            "use-ballots-once: ballot {ballot} after {}",
-            self.used
-        );
+        assert!(ballot > self.used || !rules.use_ballots_once, "use-ballots-once: ballot {ballot} after {}", self.used);
         self.used = ballot;
         self.observe(ballot);
         out.write(Write::Used(ballot));
@@ -181,10 +164,7 @@ impl Replica {
         self.election.lose_leader();
         let from_slot = self.learner.chosen_upto().next();
         out.note(Note::StartsPhase1 { ballot, from_slot });
-        self.proposer = Proposer::Candidate {
-            phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)),
-            keeps_clients,
-        };
+        self.proposer = Proposer::Candidate { phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)), keeps_clients };
         self.election.begin_ballot(now);
         self.run_after_sync(Claim::BallotUsed { ballot }, out);
     }
@@ -195,10 +175,7 @@ impl Replica {
         if self.config.rules.use_ballots_once {
             highest = highest.max(self.used).max(self.promised());
         }
-        Ballot {
-            round: highest.round + 1,
-            node: self.config.node,
-        }
+        Ballot { round: highest.round + 1, node: self.config.node }
     }
 
     /// The ballot is durable as used. PREPARE can be sent, and this node's own promise counts.
@@ -304,18 +281,10 @@ impl Replica {
         };
         phase1.forget(&self.config.membership, from);
         if let Some(incarnation) = self.incarnations.note_forgetful(from) {
-            let message = Message::Forgotten {
-                incarnation,
-                ballot,
-                slot,
-            };
+            let message = Message::Forgotten { incarnation, ballot, slot };
             out.send(from, message);
         }
-        out.note(Note::VoteMissing {
-            node: from,
-            ballot,
-            slot,
-        });
+        out.note(Note::VoteMissing { node: from, ballot, slot });
         true
     }
 
@@ -338,9 +307,7 @@ impl Replica {
             self.send_prepare(now, out);
             // This node's own acceptor may have restarted.
             if let Proposer::Candidate { phase1, .. } = &self.proposer
-                && phase1
-                    .missing(&self.config.membership)
-                    .any(|node| node == self.config.node)
+                && phase1.missing(&self.config.membership).any(|node| node == self.config.node)
             {
                 self.add_own_promise(now, ballot, out);
             }
@@ -356,13 +323,7 @@ impl Replica {
         let in_pre_vote = matches!(self.proposer, Proposer::PreCandidate(_));
         self.proposer = Proposer::Follower;
         let backoff = self.election.back_off(now);
-        out.note(Note::LostElection {
-            ballot,
-            reason,
-            backoff,
-            in_pre_vote,
-            tries: self.election.tries(),
-        });
+        out.note(Note::LostElection { ballot, reason, backoff, in_pre_vote, tries: self.election.tries() });
     }
 
     /// A leader hands over to this node, which campaigns without a pre-vote.

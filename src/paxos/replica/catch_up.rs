@@ -91,8 +91,7 @@ impl Replica {
         let clock = self.suspends.with_suspends(now);
         // An echo from the future is a reading of an earlier process, whose clock was another one.
         if confirmed_ms != u32::MAX && echo_ms != 0 && sent_after <= clock {
-            self.freshness
-                .heartbeat(sent_after, confirmed, chosen_upto, self.learner.applied());
+            self.freshness.heartbeat(sent_after, confirmed, chosen_upto, self.learner.applied());
         }
         if self.votes() {
             self.grant(ballot, out);
@@ -185,11 +184,7 @@ impl Replica {
     pub fn end_install(&mut self, now: Time, from: Option<NodeId>) {
         self.catch_up.is_installing = false;
         let first = self.learner.chosen_upto().next();
-        self.catch_up.request = from.map(|peer| FetchRequest {
-            peer,
-            first,
-            until: now,
-        });
+        self.catch_up.request = from.map(|peer| FetchRequest { peer, first, until: now });
     }
 
     /// Requests missing entries if no request is open, or asks another peer if the last one did not answer.
@@ -216,23 +211,11 @@ impl Replica {
         let Some(peer) = self.catch_up_peer(last) else { return };
         let first = have.next();
         // Entries after the gap are known already.
-        let to = self
-            .learner
-            .chosen_after_gap(first)
-            .next()
-            .map_or(want, |(island, _)| want.min(island.prev()));
+        let to = self.learner.chosen_after_gap(first).next().map_or(want, |(island, _)| want.min(island.prev()));
         if !std::mem::replace(&mut self.catch_up.is_logged, true) {
-            out.note(Note::CatchesUp {
-                from: peer,
-                first,
-                last: want,
-            });
+            out.note(Note::CatchesUp { from: peer, first, last: want });
         }
-        self.catch_up.request = Some(FetchRequest {
-            peer,
-            first,
-            until: now + self.config.timing.election_timeout,
-        });
+        self.catch_up.request = Some(FetchRequest { peer, first, until: now + self.config.timing.election_timeout });
         out.send(peer, Message::Fetch { from: first, to });
     }
 
@@ -264,12 +247,7 @@ impl Replica {
         let Some(silent) = silent else {
             let leader = self.election.following().map(|ballot| ballot.node);
             let is_other = |node: &NodeId| others.contains(node);
-            return self
-                .catch_up
-                .preferred
-                .filter(is_other)
-                .or(leader.filter(is_other))
-                .or(others.first().copied());
+            return self.catch_up.preferred.filter(is_other).or(leader.filter(is_other)).or(others.first().copied());
         };
         self.catch_up.preferred = None;
         others.iter().find(|node| **node > silent).or(others.first()).copied()
@@ -304,14 +282,7 @@ impl Replica {
     /// Sends chosen entries from slot `first` on, without a gap. Empty: this node does not have them.
     pub fn send_chosen(&self, to: NodeId, first: Slot, entries: Vec<Entry>, out: &mut Outbox) {
         let chosen_upto = self.learner.chosen_upto();
-        out.send(
-            to,
-            Message::Chosen {
-                first,
-                entries,
-                chosen_upto,
-            },
-        );
+        out.send(to, Message::Chosen { first, entries, chosen_upto });
     }
 
     /// Chosen entries of a peer.
@@ -341,11 +312,7 @@ impl Replica {
         let mut slot = first;
         for entry in &entries {
             if self.was_chosen_by_higher_ballot(slot, entry) {
-                return self.step_down(
-                    now,
-                    format!("{from} shows what a higher ballot chose in slot {slot}"),
-                    out,
-                );
+                return self.step_down(now, format!("{from} shows what a higher ballot chose in slot {slot}"), out);
             }
             // A slot that this leader has open is chosen only by votes at its ballot.
             if self.open_entry(slot).is_none() && (!self.is_in_reach(slot) || !self.learn_from_peer(slot, entry, out)) {

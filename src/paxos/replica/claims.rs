@@ -41,27 +41,13 @@ impl Claim {
     /// Extends this ACCEPTED by `next`, if that is one for the following slots. A vote names the newest incarnations that
     /// its node knows, so votes from before and after a change are not joined.
     fn join(&mut self, next: &Claim) -> bool {
-        let (
-            Claim::Send { to, message },
-            Claim::Send {
-                to: next_to,
-                message: next,
-            },
-        ) = (self, next)
-        else {
+        let (Claim::Send { to, message }, Claim::Send { to: next_to, message: next }) = (self, next) else {
             return false;
         };
         match (message, next) {
             (
-                Message::Accepted {
-                    ballot, last, voter, ..
-                },
-                Message::Accepted {
-                    ballot: next_ballot,
-                    first,
-                    last: next_last,
-                    voter: next_voter,
-                },
+                Message::Accepted { ballot, last, voter, .. },
+                Message::Accepted { ballot: next_ballot, first, last: next_last, voter: next_voter },
             ) if (&*to, &*ballot, last.next(), &*voter) == (next_to, next_ballot, *first, next_voter) => {
                 *last = *next_last;
                 true
@@ -86,9 +72,7 @@ impl Claims {
     }
 
     fn pop_if(&mut self, synced: u64, is_taken: impl FnOnce(&Claim) -> bool) -> Option<Claim> {
-        self.queue
-            .front()
-            .filter(|(record, claim)| *record <= synced && is_taken(claim))?;
+        self.queue.front().filter(|(record, claim)| *record <= synced && is_taken(claim))?;
         let (_, claim) = self.queue.pop_front()?;
         self.bytes -= claim.bytes();
         Some(claim)

@@ -104,16 +104,12 @@ impl Leader {
         let is_recent = |at: Time| now < at + QUORUM_ROUNDS_FOR;
         let is_writing = self.phase2.open_size().0 > 0 || is_recent(self.last_entry_at);
         let is_reading = self.read_round_at.is_some_and(is_recent);
-        self.rounds
-            .fastest_quorum()
-            .filter(|_| is_reading && !is_writing && is_recent(self.full_round.1))
+        self.rounds.fastest_quorum().filter(|_| is_reading && !is_writing && is_recent(self.full_round.1))
     }
 
     pub(super) fn deadline(&self, config: &Config) -> Time {
-        let mut next = self.heartbeat_at(config).min(
-            self.heard
-                .quorum_until(&config.membership, config.timing.election_timeout),
-        );
+        let mut next =
+            self.heartbeat_at(config).min(self.heard.quorum_until(&config.membership, config.timing.election_timeout));
         if let Some(sent) = self.phase2.oldest_sent() {
             next = next.min(sent + resend_after(config));
         }
@@ -128,9 +124,7 @@ impl Leader {
     }
 
     pub(super) fn timers(&self, config: &Config) -> Vec<(&'static str, Time)> {
-        let until = self
-            .heard
-            .quorum_until(&config.membership, config.timing.election_timeout);
+        let until = self.heard.quorum_until(&config.membership, config.timing.election_timeout);
         let mut timers = vec![("heartbeat", self.heartbeat_at(config)), ("step_down", until)];
         let resend = self.phase2.oldest_sent().map(|sent| sent + resend_after(config));
         timers.extend(resend.map(|due| ("resend_accept", due)));
@@ -156,10 +150,7 @@ impl Replica {
         // A chosen entry above the watermark must be learned now, or this leader would propose another one there.
         // Entries below it can be fetched.
         let (mark, chosen) = (report.chosen_upto, &report.chosen);
-        if !chosen
-            .range(mark.next()..)
-            .all(|(slot, entry)| self.learn_from_peer(*slot, entry, out))
-        {
+        if !chosen.range(mark.next()..).all(|(slot, entry)| self.learn_from_peer(*slot, entry, out)) {
             return self.lose_election(now, "its disk has no room for what is chosen".into(), out);
         }
         for (slot, entry) in chosen.range(..=mark) {
@@ -187,11 +178,7 @@ impl Replica {
         }));
         self.election.lead(ballot, now);
         let recovered = self.propose_recovered(now, &report, recovery_upto, out);
-        out.note(Note::Leads {
-            ballot,
-            recovered,
-            first_open: recovery_upto.next(),
-        });
+        out.note(Note::Leads { ballot, recovered, first_open: recovery_upto.next() });
         self.learner.observe(report.chosen_upto);
         if let Some(node) = report.chosen_upto_at {
             self.catch_up.prefer(node);
@@ -231,10 +218,7 @@ impl Replica {
     }
 
     fn open(&mut self, now: Time, slot: Slot, entry: Entry) {
-        assert!(
-            !self.learner.knows(slot),
-            "never-propose-over-chosen: slot {slot} proposed, and known as chosen"
-        );
+        assert!(!self.learner.knows(slot), "never-propose-over-chosen: slot {slot} proposed, and known as chosen");
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.phase2.open(slot, entry, now);
         }
@@ -265,23 +249,13 @@ impl Replica {
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.lag.on_own_accept(slot);
         }
-        let record = if self.config.rules.sync_before_own_vote {
-            out.written()
-        } else {
-            0
-        };
+        let record = if self.config.rules.sync_before_own_vote { out.written() } else { 0 };
         self.claims.push(record, Claim::OwnVote { ballot, slot });
     }
 
     fn accept_message(&self, ballot: Ballot, slot: Slot, entry: Entry) -> Message {
         let config = self.config.membership.number;
-        Message::Accept {
-            ballot,
-            config,
-            slot,
-            chosen_upto: self.learner.chosen_upto(),
-            entry,
-        }
+        Message::Accept { ballot, config, slot, chosen_upto: self.learner.chosen_upto(), entry }
     }
 
     /// This node's own vote is durable (`sync-before-promise`).
@@ -531,11 +505,7 @@ impl Replica {
             return self.step_down(now, "no quorum is heard".into(), out);
         }
         if leader.challenge.as_ref().is_some_and(|(_, until)| now >= *until) {
-            return self.step_down(
-                now,
-                "refused, and no quorum would follow to a higher ballot".into(),
-                out,
-            );
+            return self.step_down(now, "refused, and no quorum would follow to a higher ballot".into(), out);
         }
         if leader.fetch_due.is_some_and(|due| now >= due) {
             if self.learner.chosen_upto() < leader.phase2.phase1_chosen_upto {
@@ -568,10 +538,7 @@ impl Replica {
             if bytes > RESEND_BYTES.max(open.entry.body.len()) {
                 break; // the rest is sent after the same time
             }
-            for node in self
-                .others()
-                .filter(|node| !self.config.membership.has(open.votes, *node))
-            {
+            for node in self.others().filter(|node| !self.config.membership.has(open.votes, *node)) {
                 out.send(node, self.accept_message(ballot, slot, open.entry.clone()));
             }
             let voted = self.config.membership.has(open.votes, self.config.node);
@@ -620,10 +587,7 @@ impl Replica {
     pub(super) fn step_down(&mut self, now: Time, reason: String, out: &mut Outbox) {
         self.release_lease(out);
         if let Proposer::Leader(leader) = &self.proposer {
-            out.note(Note::StepsDown {
-                ballot: leader.phase2.ballot,
-                reason,
-            });
+            out.note(Note::StepsDown { ballot: leader.phase2.ballot, reason });
             self.proposer = Proposer::Follower;
             self.election.lose_leader();
             self.election.wait_for_leader(now);
@@ -753,9 +717,7 @@ impl Replica {
         let Proposer::Leader(leader) = &self.proposer else {
             return false;
         };
-        let heard = leader
-            .heard
-            .after(&self.config.membership, now - self.config.timing.election_timeout);
+        let heard = leader.heard.after(&self.config.membership, now - self.config.timing.election_timeout);
         self.config.membership.is_quorum(heard)
     }
 
@@ -774,18 +736,13 @@ impl Replica {
     /// Learns a chosen entry, and writes it unless the record of this node's own vote holds it. False if the disk has no
     /// space for it. Nothing has changed then.
     pub(super) fn learn_from_peer(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
-        let is_on_disk = self
-            .acceptor()
-            .and_then(|acceptor| acceptor.vote(slot))
-            .is_some_and(|vote| vote.entry == *entry);
+        let is_on_disk =
+            self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry == *entry);
         if !is_on_disk && !self.learner.knows(slot) && !self.take_room(entry) {
             return false;
         }
         if self.learner.learn(slot, entry) && !is_on_disk {
-            out.write(Write::Learned {
-                slot,
-                entry: entry.clone(),
-            });
+            out.write(Write::Learned { slot, entry: entry.clone() });
             self.wrote_acceptance = true;
         }
         true

@@ -243,11 +243,7 @@ impl Replica {
     /// while the acceptor is down, because its promise is unknown then.
     pub fn hard_state(&self) -> Option<HardState> {
         let acceptor = self.acceptor()?;
-        Some(HardState {
-            promised: acceptor.promised(),
-            used: self.used,
-            chosen_upto: self.learner.chosen_upto(),
-        })
+        Some(HardState { promised: acceptor.promised(), used: self.used, chosen_upto: self.learner.chosen_upto() })
     }
 
     /// The record that the log should have for the entry of `slot`, if the entry is in memory: chosen, voted for, or a
@@ -297,10 +293,7 @@ impl Replica {
     fn recover_chosen_upto(&mut self, upto: Slot) {
         while self.learner.chosen_upto() < upto {
             let slot = self.learner.chosen_upto().next();
-            let entry = self
-                .acceptor()
-                .and_then(|acceptor| acceptor.vote(slot))
-                .map(|vote| vote.entry.clone());
+            let entry = self.acceptor().and_then(|acceptor| acceptor.vote(slot)).map(|vote| vote.entry.clone());
             // The record is missing, so the watermark proves nothing. The entry is fetched from a peer.
             let Some(entry) = entry else { break };
             self.learner.learn(slot, &entry);
@@ -391,50 +384,25 @@ impl Replica {
             return;
         }
         match message {
-            Message::Prepare {
-                ballot,
-                attempt,
-                from_slot,
-                ..
-            } => {
+            Message::Prepare { ballot, attempt, from_slot, .. } => {
                 self.on_prepare(now, from, ballot, attempt, from_slot, out);
             }
             Message::Promise(promise) => self.on_promise(now, from, promise, out),
-            Message::Accept {
-                ballot,
-                slot,
-                chosen_upto,
-                entry,
-                ..
-            } => {
+            Message::Accept { ballot, slot, chosen_upto, entry, .. } => {
                 self.on_accept(now, from, ballot, slot, chosen_upto, &entry, out);
             }
-            Message::Accepted {
-                ballot,
-                first,
-                last,
-                voter,
-            } => {
+            Message::Accepted { ballot, first, last, voter } => {
                 self.on_accepted(now, from, ballot, first, last, &voter, out);
             }
             Message::Nack { ballot, promised } => self.on_nack(now, ballot, promised, out),
             Message::PreVote { attempt, highest } => self.on_pre_vote(now, from, attempt, highest, out),
-            Message::PreVoteAnswer {
-                attempt,
-                granted,
-                highest,
-                voter,
-            } => {
+            Message::PreVoteAnswer { attempt, granted, highest, voter } => {
                 self.on_pre_vote_answer(now, from, attempt, granted, highest, &voter, out);
             }
             Message::Heartbeat(heartbeat) => self.on_heartbeat(now, from, heartbeat, out),
             Message::HeartbeatAck(ack) => self.on_heartbeat_ack(now, from, ack, out),
             Message::Fetch { from: first, to } => self.on_fetch(from, first, to, out),
-            Message::Chosen {
-                first,
-                entries,
-                chosen_upto,
-            } => {
+            Message::Chosen { first, entries, chosen_upto } => {
                 self.on_chosen(now, from, first, entries, chosen_upto, out);
             }
             Message::HandOver { ballot } => self.on_hand_over(now, from, ballot, out),
@@ -442,9 +410,9 @@ impl Replica {
             Message::Release { .. } => {}
             Message::RecoverAnswer(answer) => self.on_recover_answer(now, from, answer, out),
             // The machine answers the reads that wait for the position. Here the watermark is like that of a heartbeat.
-            Message::ReadPositionAnswer {
-                ballot, chosen_upto, ..
-            } => self.on_position(now, from, ballot, chosen_upto, out),
+            Message::ReadPositionAnswer { ballot, chosen_upto, .. } => {
+                self.on_position(now, from, ballot, chosen_upto, out)
+            }
             // The machine handles these: they concern identities or clients.
             Message::Recover { .. } | Message::Forgotten { .. } | Message::ReadPosition { .. } => {}
         }
@@ -463,9 +431,7 @@ impl Replica {
             return;
         }
         match health {
-            Health::Sound => out.note(Note::DigestsAgree {
-                slot: self.digests.agreed().0,
-            }),
+            Health::Sound => out.note(Note::DigestsAgree { slot: self.digests.agreed().0 }),
             Health::Suspect { slot, peer } => {
                 out.note(Note::DigestsDiffer { slot, peer });
                 self.begin_round(now, out);
@@ -583,10 +549,7 @@ impl Replica {
         {
             self.election.lose_leader();
             self.election.campaign_soon(now);
-            out.note(Note::LeaderLost {
-                leader: peer,
-                reason: "its process is gone",
-            });
+            out.note(Note::LeaderLost { leader: peer, reason: "its process is gone" });
         }
     }
 
@@ -605,9 +568,7 @@ impl Replica {
         match &self.proposer {
             Proposer::Follower => Role::Follower,
             Proposer::PreCandidate(_) => Role::Candidate { keeps_clients: false },
-            Proposer::Candidate { keeps_clients, .. } => Role::Candidate {
-                keeps_clients: *keeps_clients,
-            },
+            Proposer::Candidate { keeps_clients, .. } => Role::Candidate { keeps_clients: *keeps_clients },
             Proposer::Leader(leader) => Role::Leader(leader.phase2.ballot),
         }
     }
@@ -703,9 +664,7 @@ impl Replica {
                 let begun = leader.rounds.confirmed_begun();
                 begun.map(|begun| self.suspends.age(now, begun))
             }
-            _ => self
-                .freshness
-                .age(self.suspends.with_suspends(now), self.learner.applied()),
+            _ => self.freshness.age(self.suspends.with_suspends(now), self.learner.applied()),
         }
     }
 
@@ -714,11 +673,7 @@ impl Replica {
         self.learner.check();
         if let Proposer::Leader(leader) = &self.proposer {
             let ballot = leader.phase2.ballot;
-            assert!(
-                ballot <= self.used,
-                "use-ballots-once: leads at {ballot}, used only {}",
-                self.used
-            );
+            assert!(ballot <= self.used, "use-ballots-once: leads at {ballot}, used only {}", self.used);
         }
         if cfg!(debug_assertions)
             && let Some(acceptor) = self.acceptor()
@@ -790,12 +745,7 @@ impl Replica {
     /// The voters, without this node.
     fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
         let own = self.config.node;
-        self.config
-            .membership
-            .voters()
-            .to_vec()
-            .into_iter()
-            .filter(move |node| *node != own)
+        self.config.membership.voters().to_vec().into_iter().filter(move |node| *node != own)
     }
 
     /// The voters and the learners, without this node.

@@ -61,10 +61,8 @@ impl Replica {
             return None;
         };
         let held = &leader.held;
-        let clock = self
-            .grants
-            .clock()
-            .filter(|clock| *clock < held.until && !held.is_released && self.may_confirm_reads())?;
+        let clock =
+            self.grants.clock().filter(|clock| *clock < held.until && !held.is_released && self.may_confirm_reads())?;
         Some(held.until.since(clock))
     }
 
@@ -77,11 +75,8 @@ impl Replica {
         if round <= leader.held.round || self.grants.length().is_zero() {
             return;
         }
-        let from = if self.config.rules.lease_from_sending {
-            leader.rounds.confirmed_clock()
-        } else {
-            self.grants.clock()
-        };
+        let from =
+            if self.config.rules.lease_from_sending { leader.rounds.confirmed_clock() } else { self.grants.clock() };
         leader.held.round = round;
         if let Some(from) = from {
             leader.held.until = from + read_lease::term(self.grants.length(), ppm);
@@ -125,9 +120,7 @@ impl Replica {
         let ballot = phase2.ballot;
         self.grants.release(ballot);
         let others: Vec<NodeId> = self.others().collect();
-        others
-            .into_iter()
-            .for_each(|node| out.send(node, Message::Release { ballot }));
+        others.into_iter().for_each(|node| out.send(node, Message::Release { ballot }));
     }
 
     /// Reports when a leader begins to read by its lease, and when the lease ends before its ballot.

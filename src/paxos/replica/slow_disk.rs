@@ -125,9 +125,7 @@ impl Replica {
     /// Whether records have waited for an election timeout, and no sync has ended in that time.
     pub fn is_stalled(&self, now: Time) -> bool {
         let timeout = self.config.timing.election_timeout;
-        self.backlog
-            .waiting
-            .is_some_and(|(_, since)| now.since(since) >= timeout)
+        self.backlog.waiting.is_some_and(|(_, since)| now.since(since) >= timeout)
     }
 
     /// `slow-leader-hands-over`: `Some` if this node leads, and should not.
@@ -135,18 +133,12 @@ impl Replica {
         let Proposer::Leader(leader) = &self.proposer else {
             return None;
         };
-        let VoteLag {
-            votes, probe, trailed, ..
-        } = &leader.lag;
+        let VoteLag { votes, probe, trailed, .. } = &leader.lag;
         let lag = now.since(probe.as_ref()?.1);
         if lag <= self.config.timing.heartbeat || *trailed + lag < TRAILING_MAX && !self.is_backlogged() {
             return None;
         }
         let (fastest, _) = votes.iter().max_by_key(|(_, (slot, at))| (*slot, Reverse(*at)))?;
-        Some(SlowLeader {
-            fastest: *fastest,
-            lag,
-            hangs: lag >= TRAILING_MAX,
-        })
+        Some(SlowLeader { fastest: *fastest, lag, hangs: lag >= TRAILING_MAX })
     }
 }

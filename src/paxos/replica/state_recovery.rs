@@ -25,10 +25,7 @@ impl Replica {
 
     /// The configuration in which the present incarnation has recovered. The record may not be durable yet.
     pub fn recovered_in(&self) -> Option<u64> {
-        let closing = self
-            .recovery
-            .as_ref()
-            .filter(|recovery| recovery.stage == Stage::Closing);
+        let closing = self.recovery.as_ref().filter(|recovery| recovery.stage == Stage::Closing);
         closing.map(|_| self.config.membership.number).or(self.recovered_in)
     }
 
@@ -54,10 +51,7 @@ impl Replica {
         self.on_state_lost(now, out);
         let resend_at = now + self.config.timing.election_timeout;
         self.recovery = Some(Recovery::new(nonce, self.learner.chosen_upto().next(), resend_at));
-        out.note(Note::Recovers {
-            incarnation: self.incarnations.own(),
-            needed: self.config.membership.witnesses(),
-        });
+        out.note(Note::Recovers { incarnation: self.incarnations.own(), needed: self.config.membership.witnesses() });
         if !self.config.rules.recover_before_votes {
             return self.close_recovery(out);
         }
@@ -118,12 +112,7 @@ impl Replica {
             return; // `recover-from-the-whole`
         }
         for promise in self.promise_parts(self.promised(), attempt, from_slot) {
-            let answer = RecoverAnswer {
-                nonce,
-                highest: self.highest_seen,
-                lives: lives.to_vec(),
-                promise,
-            };
+            let answer = RecoverAnswer { nonce, highest: self.highest_seen, lives: lives.to_vec(), promise };
             let message = Message::RecoverAnswer(answer);
             self.run_after_sync(Claim::Send { to: from, message }, out);
         }
@@ -146,35 +135,22 @@ impl Replica {
     /// has no space.
     fn apply_answers(&mut self, now: Time, out: &mut Outbox) {
         let (members, rules) = (&self.config.membership, self.config.rules);
-        let report = self
-            .recovery
-            .as_ref()
-            .and_then(|recovery| recovery.report(members, rules));
+        let report = self.recovery.as_ref().and_then(|recovery| recovery.report(members, rules));
         let Some(report) = report.filter(|report| self.acceptor().is_some() && self.has_room_for_all(report)) else {
             return;
         };
         if report.promised > self.promised() {
             let promised = self.promise(report.promised, out);
-            assert!(
-                promised,
-                "promise-survives-restart: a higher promise than {} is granted",
-                self.promised()
-            );
+            assert!(promised, "promise-survives-restart: a higher promise than {} is granted", self.promised());
         }
         for (slot, entry) in &report.chosen {
             self.learn_from_peer(*slot, entry, out);
         }
         let copied = self.copy(&report, out);
         if let Some(recovery) = &mut self.recovery {
-            recovery.stage = Stage::Learning {
-                upto: report.chosen_upto,
-            };
+            recovery.stage = Stage::Learning { upto: report.chosen_upto };
         }
-        out.note(Note::RecoveryLearns {
-            promised: self.promised(),
-            copied,
-            chosen_upto: report.chosen_upto,
-        });
+        out.note(Note::RecoveryLearns { promised: self.promised(), copied, chosen_upto: report.chosen_upto });
         self.learner.observe(report.chosen_upto);
         if let Some(node) = report.chosen_upto_at {
             self.catch_up.prefer(node);
@@ -230,9 +206,6 @@ impl Replica {
     pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
         (self.recovery, self.recovered_in) = (None, Some(self.config.membership.number));
         self.grants.restart(); // an earlier incarnation may have granted leases
-        out.note(Note::Recovered {
-            incarnation: self.incarnations.own(),
-            promised: self.promised(),
-        });
+        out.note(Note::Recovered { incarnation: self.incarnations.own(), promised: self.promised() });
     }
 }

@@ -22,10 +22,7 @@ fn replica(node: u16) -> Replica {
             backoff_base: Duration::from_millis(30),
             backoff_max: Duration::from_millis(1000),
         },
-        rules: Rules {
-            pre_vote: false,
-            ..Rules::KEPT
-        },
+        rules: Rules { pre_vote: false, ..Rules::KEPT },
         read_lease_ppm: None,
         cache_bytes: 1 << 20,
         part_bytes: PART_BYTES,
@@ -61,12 +58,7 @@ fn leader(out: &mut Outbox) -> Replica {
         chosen_upto: Slot::ZERO,
         log_time: LogTime(0),
         voter: n1.voter(),
-        accepted: vec![AcceptedEntry {
-            slot: Slot(1),
-            ballot: ballot(0, 2),
-            chosen: false,
-            entry: entry(b"a"),
-        }],
+        accepted: vec![AcceptedEntry { slot: Slot(1), ballot: ballot(0, 2), chosen: false, entry: entry(b"a") }],
     };
     n1.on_message(MS(1000), NodeId(2), Message::Promise(promise), out);
     assert_eq!(n1.role(), Role::Leader(ballot(1, 1)));
@@ -93,10 +85,7 @@ fn heartbeat(n1: &mut Replica, now: Time, out: &mut Outbox) -> Heartbeat {
     out.drain();
     n1.begin_round(now, out);
     let sent = out.drain().find_map(|output| match output {
-        Output::Send {
-            to: NodeId(2),
-            message: Message::Heartbeat(heartbeat),
-        } => Some(heartbeat),
+        Output::Send { to: NodeId(2), message: Message::Heartbeat(heartbeat) } => Some(heartbeat),
         _ => None,
     });
     sent.expect("a leader's round is a heartbeat to all")
@@ -115,17 +104,11 @@ fn votes_behind_a_gap_are_learned_once_each_and_a_late_vote_closes_the_gap() {
         };
         n2.on_message(MS(100), NodeId(1), message, &mut out);
     };
-    [2, 4, 5, 6]
-        .into_iter()
-        .for_each(|slot| accept(&mut n2, slot, slot - 1));
+    [2, 4, 5, 6].into_iter().for_each(|slot| accept(&mut n2, slot, slot - 1));
     accept(&mut n2, 3, 2);
     accept(&mut n2, 7, 6);
     let known = Vec::from_iter((1..=7).filter(|slot| n2.learner.knows(Slot(*slot))));
-    assert_eq!(
-        known,
-        [2, 4, 5, 6],
-        "no watermark looks again below a slot that is known"
-    );
+    assert_eq!(known, [2, 4, 5, 6], "no watermark looks again below a slot that is known");
     accept(&mut n2, 1, 0);
     accept(&mut n2, 8, 7);
     assert_eq!(n2.learner.chosen_upto(), Slot(7));
@@ -140,27 +123,16 @@ fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
     let last_sent = |n1: &mut Replica, out: &mut Outbox| {
         sync(n1, MS(1000), out);
         let accepts = out.drain().filter_map(|output| match output {
-            Output::Send {
-                message: Message::Accept { slot, .. },
-                ..
-            } => Some(slot),
+            Output::Send { message: Message::Accept { slot, .. }, .. } => Some(slot),
             _ => None,
         });
         accepts.max()
     };
     n1.propose(MS(1000), entry(b"b"), &mut out);
     assert_eq!(last_sent(&mut n1, &mut out), Some(Slot(1)));
-    let accepted = Message::Accepted {
-        ballot: ballot(1, 1),
-        first: Slot(1),
-        last: Slot(1),
-        voter: n1.voter(),
-    };
+    let accepted = Message::Accepted { ballot: ballot(1, 1), first: Slot(1), last: Slot(1), voter: n1.voter() };
     n1.on_message(MS(1000), NodeId(2), accepted, &mut out);
-    assert_eq!(
-        (n1.learner().chosen_upto(), last_sent(&mut n1, &mut out)),
-        (Slot(1), None)
-    );
+    assert_eq!((n1.learner().chosen_upto(), last_sent(&mut n1, &mut out)), (Slot(1), None));
     n1.next_to_apply().expect("slot 1 is chosen");
     assert_eq!(last_sent(&mut n1, &mut out), Some(Slot(2)));
 }
@@ -199,12 +171,7 @@ fn a_new_leader_confirms_no_mark_before_it_knows_all_that_phase_1_showed() {
     assert_eq!(n1.confirmed_round(), 1, "a quorum has answered");
     // The previous leader may have acknowledged slot 1. A state without it is older than this round.
     assert_eq!(heartbeat(&mut n1, MS(1020), &mut out).confirmed_ms, u32::MAX);
-    let accepted = Message::Accepted {
-        ballot: ballot(1, 1),
-        first: Slot(1),
-        last: Slot(1),
-        voter: n1.voter(),
-    };
+    let accepted = Message::Accepted { ballot: ballot(1, 1), first: Slot(1), last: Slot(1), voter: n1.voter() };
     n1.on_message(MS(1030), NodeId(2), accepted, &mut out);
     sync(&mut n1, MS(1030), &mut out);
     assert_eq!(n1.learner().chosen_upto(), Slot(1));
@@ -274,12 +241,7 @@ fn messages_of_another_configuration_change_nothing() {
         entry: entry(b"a"),
     };
     let later = ballot(Ballot::floor(2).round + 1, 1);
-    let prepare = Message::Prepare {
-        ballot: later,
-        attempt: 1,
-        config: 2,
-        from_slot: Slot(1),
-    };
+    let prepare = Message::Prepare { ballot: later, attempt: 1, config: 2, from_slot: Slot(1) };
     for message in [prepare, accept(later)] {
         n2.on_message(MS(100), NodeId(1), message, &mut out);
     }
@@ -313,10 +275,7 @@ fn a_second_entry_at_one_ballot_is_refused_and_the_first_keeps_the_vote() {
     out.drain();
     n2.on_message(MS(110), NodeId(1), accept(b"b"), &mut out);
     sync(&mut n2, MS(110), &mut out);
-    let second = PeerFault::TwoEntries {
-        ballot: ballot(1, 1),
-        slot: Slot(1),
-    };
+    let second = PeerFault::TwoEntries { ballot: ballot(1, 1), slot: Slot(1) };
     assert_eq!(faults(&mut out), [(NodeId(1), second)], "and no vote");
     let vote = n2.acceptor().and_then(|acceptor| acceptor.vote(Slot(1)));
     assert_eq!(vote.map(|vote| vote.entry.clone()), Some(entry(b"a")));
@@ -328,19 +287,10 @@ fn a_slot_near_the_end_of_all_numbers_makes_nobody_count_up_to_it() {
     let mut out = Outbox::default();
     // An acceptor does not take it, and so reports none.
     let mut n2 = replica(2);
-    let accept = Message::Accept {
-        ballot: ballot(1, 3),
-        config: 1,
-        slot: FAR,
-        chosen_upto: Slot::ZERO,
-        entry: entry(b"far"),
-    };
+    let accept =
+        Message::Accept { ballot: ballot(1, 3), config: 1, slot: FAR, chosen_upto: Slot::ZERO, entry: entry(b"far") };
     n2.on_message(MS(100), NodeId(3), accept, &mut out);
-    let chosen = Message::Chosen {
-        first: FAR,
-        entries: vec![entry(b"far")],
-        chosen_upto: Slot::ZERO,
-    };
+    let chosen = Message::Chosen { first: FAR, entries: vec![entry(b"far")], chosen_upto: Slot::ZERO };
     n2.on_message(MS(100), NodeId(3), chosen, &mut out);
     assert!(n2.acceptor().is_some_and(Acceptor::is_empty) && !n2.learner().knows(FAR));
     // A candidate refuses a promise that lists it, and is elected by the next promise without it.
@@ -357,12 +307,7 @@ fn a_slot_near_the_end_of_all_numbers_makes_nobody_count_up_to_it() {
         chosen_upto: Slot::ZERO,
         log_time: LogTime(0),
         voter: n2.voter(),
-        accepted: vec![AcceptedEntry {
-            slot,
-            ballot: ballot(0, 2),
-            chosen: false,
-            entry: entry(b"a"),
-        }],
+        accepted: vec![AcceptedEntry { slot, ballot: ballot(0, 2), chosen: false, entry: entry(b"a") }],
     };
     n1.on_message(MS(1000), NodeId(2), Message::Promise(promise(FAR)), &mut out);
     assert_eq!(faults(&mut out), [(NodeId(2), PeerFault::OutOfReach { slot: FAR })]);
@@ -386,32 +331,17 @@ fn a_new_leader_reports_no_age_before_it_has_applied_what_phase_1_reported() {
 fn a_promise_reports_chosen_entries_beyond_a_gap() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
-    let chosen = Message::Chosen {
-        first: Slot(3),
-        entries: vec![entry(b"c")],
-        chosen_upto: Slot(3),
-    };
-    let prepare = Message::Prepare {
-        ballot: ballot(1, 1),
-        attempt: 1,
-        config: 1,
-        from_slot: Slot(1),
-    };
+    let chosen = Message::Chosen { first: Slot(3), entries: vec![entry(b"c")], chosen_upto: Slot(3) };
+    let prepare = Message::Prepare { ballot: ballot(1, 1), attempt: 1, config: 1, from_slot: Slot(1) };
     n2.on_message(MS(100), NodeId(1), chosen, &mut out);
     n2.on_message(MS(100), NodeId(1), prepare, &mut out);
     sync(&mut n2, MS(100), &mut out);
     let promise = out.drain().find_map(|output| match output {
-        Output::Send {
-            message: Message::Promise(promise),
-            ..
-        } => Some(promise),
+        Output::Send { message: Message::Promise(promise), .. } => Some(promise),
         _ => None,
     });
     let accepted = promise.expect("it promises").accepted;
-    let reported: Vec<(Slot, bool)> = accepted
-        .iter()
-        .map(|reported| (reported.slot, reported.chosen))
-        .collect();
+    let reported: Vec<(Slot, bool)> = accepted.iter().map(|reported| (reported.slot, reported.chosen)).collect();
     assert_eq!(reported, [(Slot(3), true)]);
 }
 
@@ -419,13 +349,8 @@ fn a_promise_reports_chosen_entries_beyond_a_gap() {
 fn only_the_present_leader_can_hand_over() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
-    let accept = Message::Accept {
-        ballot: ballot(3, 1),
-        config: 1,
-        slot: Slot(1),
-        chosen_upto: Slot::ZERO,
-        entry: entry(b"a"),
-    };
+    let accept =
+        Message::Accept { ballot: ballot(3, 1), config: 1, slot: Slot(1), chosen_upto: Slot::ZERO, entry: entry(b"a") };
     n2.on_message(MS(100), NodeId(1), accept, &mut out);
     for (from, ballot, campaigns) in [
         (1, ballot(2, 1), false), // its earlier ballot
@@ -444,32 +369,15 @@ fn only_the_present_leader_can_hand_over() {
 fn a_second_copy_of_an_answer_starts_no_new_question() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
-    let accept = Message::Accept {
-        ballot: ballot(1, 1),
-        config: 1,
-        slot: Slot(9),
-        chosen_upto: Slot(8),
-        entry: entry(b"a"),
-    };
+    let accept =
+        Message::Accept { ballot: ballot(1, 1), config: 1, slot: Slot(9), chosen_upto: Slot(8), entry: entry(b"a") };
     n2.on_message(MS(100), NodeId(1), accept, &mut out);
     let questions = |out: &mut Outbox| {
-        let fetches = |output: &Output| {
-            matches!(
-                output,
-                Output::Send {
-                    message: Message::Fetch { .. },
-                    ..
-                }
-            )
-        };
+        let fetches = |output: &Output| matches!(output, Output::Send { message: Message::Fetch { .. }, .. });
         out.drain().filter(fetches).count()
     };
     assert_eq!(questions(&mut out), 1);
-    let answer = Message::Chosen {
-        first: Slot(1),
-        entries: vec![entry(b"b"), entry(b"c")],
-        chosen_upto: Slot(8),
-    };
+    let answer = Message::Chosen { first: Slot(1), entries: vec![entry(b"b"), entry(b"c")], chosen_upto: Slot(8) };
     n2.on_message(MS(101), NodeId(1), answer.clone(), &mut out);
     assert_eq!(questions(&mut out), 1, "for the slots from 3 on");
     n2.on_message(MS(102), NodeId(1), answer, &mut out);
@@ -480,20 +388,12 @@ fn a_second_copy_of_an_answer_starts_no_new_question() {
 fn questions_that_nobody_can_answer_go_round_with_a_pause() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
-    let accept = Message::Accept {
-        ballot: ballot(1, 1),
-        config: 1,
-        slot: Slot(9),
-        chosen_upto: Slot(8),
-        entry: entry(b"a"),
-    };
+    let accept =
+        Message::Accept { ballot: ballot(1, 1), config: 1, slot: Slot(9), chosen_upto: Slot(8), entry: entry(b"a") };
     n2.on_message(MS(100), NodeId(1), accept, &mut out);
     let asked = |out: &mut Outbox| {
         out.drain().find_map(|output| match output {
-            Output::Send {
-                to,
-                message: Message::Fetch { .. },
-            } => Some(to),
+            Output::Send { to, message: Message::Fetch { .. } } => Some(to),
             _ => None,
         })
     };
@@ -503,21 +403,14 @@ fn questions_that_nobody_can_answer_go_round_with_a_pause() {
     while now < MS(350) {
         if let Some(peer) = peer {
             rounds += 1;
-            let empty = Message::Chosen {
-                first: Slot(1),
-                entries: Vec::new(),
-                chosen_upto: Slot::ZERO,
-            };
+            let empty = Message::Chosen { first: Slot(1), entries: Vec::new(), chosen_upto: Slot::ZERO };
             n2.on_message(now, peer, empty, &mut out);
         }
         now = now + Duration::from_millis(1);
         n2.tick_catch_up(now, &mut out);
         peer = asked(&mut out);
     }
-    assert!(
-        (6..=14).contains(&rounds),
-        "{rounds} questions in a quarter of a second"
-    );
+    assert!((6..=14).contains(&rounds), "{rounds} questions in a quarter of a second");
 }
 
 #[test]
@@ -553,12 +446,7 @@ fn without_room_nothing_is_accepted_or_learned_and_nothing_that_is_chosen_is_pro
         chosen_upto: Slot::ZERO,
         log_time: LogTime(0),
         voter: n1.voter(),
-        accepted: vec![AcceptedEntry {
-            slot: Slot(2),
-            ballot: ballot(0, 2),
-            chosen: true,
-            entry: entry(b"chosen"),
-        }],
+        accepted: vec![AcceptedEntry { slot: Slot(2), ballot: ballot(0, 2), chosen: true, entry: entry(b"chosen") }],
     };
     n1.on_message(MS(1000), NodeId(2), Message::Promise(promise), &mut out);
     assert_eq!(n1.role(), Role::Follower);
@@ -567,10 +455,7 @@ fn without_room_nothing_is_accepted_or_learned_and_nothing_that_is_chosen_is_pro
 /// A cluster of one, which confirms itself.
 fn alone() -> (Replica, Outbox) {
     let mut out = Outbox::default();
-    let mut n1 = Replica::new(Config {
-        membership: Membership::founding([NodeId(1)]),
-        ..replica(1).config
-    });
+    let mut n1 = Replica::new(Config { membership: Membership::founding([NodeId(1)]), ..replica(1).config });
     n1.set_may_vote(true);
     n1.start(MS(1));
     while !matches!(n1.role(), Role::Leader(_)) {

@@ -102,44 +102,23 @@ impl Replica {
     /// The entries that a promise lists, in slot order (`promise-lists-votes`): votes, and chosen entries after a gap,
     /// marked as chosen.
     fn reported_from(&self, from: Slot) -> Vec<AcceptedEntry> {
-        let votes = self
-            .acceptor()
-            .into_iter()
-            .flat_map(|acceptor| acceptor.votes_from(from));
+        let votes = self.acceptor().into_iter().flat_map(|acceptor| acceptor.votes_from(from));
         let mut reported: std::collections::BTreeMap<Slot, AcceptedEntry> = votes
             .map(|(slot, vote)| {
                 let entry = vote.entry.clone();
-                (
-                    slot,
-                    AcceptedEntry {
-                        slot,
-                        ballot: vote.ballot,
-                        chosen: false,
-                        entry,
-                    },
-                )
+                (slot, AcceptedEntry { slot, ballot: vote.ballot, chosen: false, entry })
             })
             .collect();
         for (slot, entry) in self.learner.chosen_after_gap(from) {
             let ballot = reported.get(&slot).map_or(Ballot::ZERO, |vote| vote.ballot);
-            reported.insert(
-                slot,
-                AcceptedEntry {
-                    slot,
-                    ballot,
-                    chosen: true,
-                    entry: entry.clone(),
-                },
-            );
+            reported.insert(slot, AcceptedEntry { slot, ballot, chosen: true, entry: entry.clone() });
         }
         reported.into_values().collect()
     }
 
     /// The highest log time of any entry that this node has applied or accepted.
     fn known_log_time(&self) -> LogTime {
-        self.learner
-            .log_time()
-            .max(self.acceptor().map_or(LogTime(0), Acceptor::log_time))
+        self.learner.log_time().max(self.acceptor().map_or(LogTime(0), Acceptor::log_time))
     }
 
     /// Phase 2b, and the watermark that every ACCEPT carries.
@@ -192,20 +171,14 @@ impl Replica {
         if !self.is_in_reach(slot) || self.acceptor().is_some_and(|acceptor| !acceptor.has_room_for(slot)) {
             return false;
         }
-        let is_held = self
-            .acceptor()
-            .and_then(|acceptor| acceptor.vote(slot))
-            .is_some_and(|vote| vote.ballot == ballot);
+        let is_held =
+            self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.ballot == ballot);
         if !is_held && !self.take_room(entry) {
             return false; // like a lost message
         }
         match self.acceptor_mut().map(|acceptor| acceptor.accept(ballot, slot, entry)) {
             Some(Ok(Change::New)) => {
-                out.write(Write::Accepted {
-                    slot,
-                    ballot,
-                    entry: entry.clone(),
-                });
+                out.write(Write::Accepted { slot, ballot, entry: entry.clone() });
                 self.wrote_acceptance = true;
                 true
             }
@@ -217,12 +190,7 @@ impl Replica {
     /// Sends ACCEPTED after the sync.
     fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
         let voter = self.voter();
-        let message = Message::Accepted {
-            ballot,
-            first: slot,
-            last: slot,
-            voter,
-        };
+        let message = Message::Accepted { ballot, first: slot, last: slot, voter };
         self.run_after_sync(Claim::Send { to, message }, out);
     }
 
@@ -233,8 +201,7 @@ impl Replica {
         }
         self.acceptor = AcceptorState::Down;
         // The claims of the failed acceptor are never sent. Used ballots belong to the proposer.
-        self.claims
-            .retain(|claim| matches!(claim, Claim::BallotUsed { .. } | Claim::Recovered));
+        self.claims.retain(|claim| matches!(claim, Claim::BallotUsed { .. } | Claim::Recovered));
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.lag = VoteLag::default();
         }
@@ -282,10 +249,7 @@ impl Replica {
         let AcceptorState::Rereading(acceptor) = std::mem::replace(&mut self.acceptor, AcceptorState::Down) else {
             return;
         };
-        out.note(Note::AcceptorRestarted {
-            promised: acceptor.promised(),
-            accepted: acceptor.len() as u64,
-        });
+        out.note(Note::AcceptorRestarted { promised: acceptor.promised(), accepted: acceptor.len() as u64 });
         self.acceptor = AcceptorState::Up(acceptor);
         self.grants.restart();
         self.forget_chosen();

@@ -7,10 +7,7 @@ use std::time::Duration;
 impl Txn {
     /// A transaction that depends on these conditions. All must hold.
     pub fn when(conditions: impl IntoIterator<Item = Condition>) -> Txn {
-        Txn {
-            conditions: conditions.into_iter().collect(),
-            ..Txn::default()
-        }
+        Txn { conditions: conditions.into_iter().collect(), ..Txn::default() }
     }
 
     /// Adds actions that run if the conditions hold.
@@ -77,11 +74,7 @@ impl Action {
 
     /// Sets a key that expires.
     pub fn put_with_ttl(key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: impl Into<Ttl>) -> Action {
-        Action::Put {
-            key: key.into(),
-            value: value.into(),
-            ttl: ttl.into(),
-        }
+        Action::Put { key: key.into(), value: value.into(), ttl: ttl.into() }
     }
 
     /// Removes a key.
@@ -91,10 +84,7 @@ impl Action {
 
     /// Sets when an existing key expires.
     pub fn expire(key: impl Into<Bytes>, ttl: impl Into<Ttl>) -> Action {
-        Action::Expire {
-            key: key.into(),
-            ttl: ttl.into(),
-        }
+        Action::Expire { key: key.into(), ttl: ttl.into() }
     }
 
     /// Adds to a whole number. An absent key counts as 0.
@@ -104,35 +94,22 @@ impl Action {
 
     /// Adds to a decimal number, such as `0.5`. An absent key counts as 0.
     pub fn incr_decimal(key: impl Into<Bytes>, by: impl Into<Bytes>) -> Action {
-        Action::AddDecimal {
-            key: key.into(),
-            by: by.into(),
-        }
+        Action::AddDecimal { key: key.into(), by: by.into() }
     }
 
     /// Appends to a value. An absent key counts as empty.
     pub fn append(key: impl Into<Bytes>, suffix: impl Into<Bytes>) -> Action {
-        Action::Append {
-            key: key.into(),
-            suffix: suffix.into(),
-        }
+        Action::Append { key: key.into(), suffix: suffix.into() }
     }
 
     /// Overwrites a part of a value, from this byte on. Zeros fill a gap.
     pub fn set_range(key: impl Into<Bytes>, offset: u32, part: impl Into<Bytes>) -> Action {
-        Action::SetRange {
-            key: key.into(),
-            offset,
-            part: part.into(),
-        }
+        Action::SetRange { key: key.into(), offset, part: part.into() }
     }
 
     /// Creates a lease. Its TTL is rounded up to whole milliseconds.
     pub fn grant(lease: impl Into<Bytes>, ttl: Duration) -> Action {
-        Action::Grant {
-            lease: lease.into(),
-            ttl_ms: whole_ms(ttl),
-        }
+        Action::Grant { lease: lease.into(), ttl_ms: whole_ms(ttl) }
     }
 
     /// Starts a lease's TTL again.
@@ -147,19 +124,12 @@ impl Action {
 
     /// Sets a key that expires with a lease.
     pub fn put_with_lease(key: impl Into<Bytes>, value: impl Into<Bytes>, lease: impl Into<Bytes>) -> Action {
-        Action::PutWithLease {
-            key: key.into(),
-            value: value.into(),
-            lease: lease.into(),
-        }
+        Action::PutWithLease { key: key.into(), value: value.into(), lease: lease.into() }
     }
 
     /// Makes an existing key expire with a lease.
     pub fn attach(key: impl Into<Bytes>, lease: impl Into<Bytes>) -> Action {
-        Action::Attach {
-            key: key.into(),
-            lease: lease.into(),
-        }
+        Action::Attach { key: key.into(), lease: lease.into() }
     }
 }
 

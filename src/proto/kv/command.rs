@@ -72,10 +72,7 @@ pub struct Stamp {
 impl From<LogTime> for Stamp {
     /// The stamp of an entry in a format before version 3.
     fn from(time: LogTime) -> Stamp {
-        Stamp {
-            time,
-            ..Stamp::default()
-        }
+        Stamp { time, ..Stamp::default() }
     }
 }
 
@@ -107,10 +104,7 @@ impl<B> Command<B> {
 impl<B> Default for EntryContent<B> {
     /// The content of a no-op.
     fn default() -> EntryContent<B> {
-        EntryContent::Commands {
-            unix_ms: None,
-            commands: Vec::new(),
-        }
+        EntryContent::Commands { unix_ms: None, commands: Vec::new() }
     }
 }
 
@@ -318,22 +312,14 @@ impl Writer {
 impl Versioned {
     /// Borrows the value with its revisions.
     pub fn view(&self) -> ValueRef<'_> {
-        ValueRef {
-            value: &self.value,
-            created: self.created,
-            version: self.version,
-        }
+        ValueRef { value: &self.value, created: self.created, version: self.version }
     }
 }
 
 impl ValueRef<'_> {
     /// A copy for an answer.
     pub fn to_versioned(self) -> Versioned {
-        Versioned {
-            value: Bytes::copy_from_slice(self.value),
-            created: self.created,
-            version: self.version,
-        }
+        Versioned { value: Bytes::copy_from_slice(self.value), created: self.created, version: self.version }
     }
 }
 
@@ -342,12 +328,7 @@ impl Op {
     /// [`Answer::Exists`] in place of [`Answer::CasFailed`].
     pub fn translate_version_zero(&mut self) -> bool {
         match self {
-            Op::Cas {
-                key,
-                expect: Expect::Version(0),
-                value,
-                want_previous,
-            } => {
+            Op::Cas { key, expect: Expect::Version(0), value, want_previous } => {
                 *self = Op::Put {
                     key: std::mem::take(key),
                     value: std::mem::take(value),
@@ -397,10 +378,7 @@ impl<B> Op<B> {
             op => (op.key(), None),
         };
         let of_txn = txn.into_iter().flat_map(|txn| {
-            let tested = txn
-                .conditions
-                .iter()
-                .filter(|condition| !matches!(condition.test, Test::Lease));
+            let tested = txn.conditions.iter().filter(|condition| !matches!(condition.test, Test::Lease));
             let used = txn.actions().filter(|action| action.has_key()).map(Action::key);
             tested.map(|condition| &condition.key).chain(used)
         });
@@ -428,9 +406,7 @@ impl Answer {
     /// The value in an answer to a single operation, if any.
     pub fn carried(&self) -> Option<&Versioned> {
         match self {
-            Answer::Written {
-                previous: Previous::Was(value),
-            } => Some(value),
+            Answer::Written { previous: Previous::Was(value) } => Some(value),
             Answer::Exists { current } => Some(current),
             Answer::CasFailed { current } => current.as_ref(),
             Answer::Found(found) => Some(found),

@@ -37,11 +37,7 @@ pub enum Deadline {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Effect<'a> {
     /// Makes the key a string, whatever it was.
-    Put {
-        key: &'a [u8],
-        value: &'a [u8],
-        deadline: Deadline,
-    },
+    Put { key: &'a [u8], value: &'a [u8], deadline: Deadline },
     /// Overwrites a part of a string, which is created if the key is absent. Zeros fill the space between its end and
     /// `offset`. The deadline stays.
     Write { key: &'a [u8], offset: u32, part: &'a [u8] },
@@ -54,11 +50,7 @@ pub enum Effect<'a> {
     /// Makes the key an empty collection without a deadline, whatever it was. `kind` is the program's type tag.
     Create { key: &'a [u8], kind: u8 },
     /// Adds an element to a collection, or replaces its value.
-    Insert {
-        key: &'a [u8],
-        subkey: &'a [u8],
-        value: &'a [u8],
-    },
+    Insert { key: &'a [u8], subkey: &'a [u8], value: &'a [u8] },
     /// Removes `count` elements from `rank` on. A collection that becomes empty stays.
     Cut { key: &'a [u8], rank: u64, count: u64 },
     /// Delivers a message to the subscribers at every node. The channel's name may be as long as a value.

@@ -48,8 +48,6 @@ pub struct ElementPage {
 
 /// Bytes of the subkeys and values.
 pub fn elements_bytes<B: AsRef<[u8]>>(elements: &[(B, B)]) -> usize {
-    let lengths = elements
-        .iter()
-        .map(|(subkey, value)| subkey.as_ref().len() + value.as_ref().len());
+    let lengths = elements.iter().map(|(subkey, value)| subkey.as_ref().len() + value.as_ref().len());
     lengths.sum()
 }

@@ -49,12 +49,7 @@ pub struct LeaseInfo {
 impl LeaseInfo {
     /// A lease with these fields.
     pub fn new(id: Bytes, ttl_ms: u64, remaining_ms: u64, keys: u64) -> LeaseInfo {
-        LeaseInfo {
-            id,
-            ttl_ms,
-            remaining_ms,
-            keys,
-        }
+        LeaseInfo { id, ttl_ms, remaining_ms, keys }
     }
 
     /// Reads an entry of the answer to [`LeaseQuery::Range`]; `None` if it is none.
@@ -85,20 +80,14 @@ impl LeaseInfo {
 impl LeaseQuery {
     /// All keys of a lease.
     pub fn keys(lease: impl Into<Bytes>) -> LeaseQuery {
-        LeaseQuery::Keys {
-            lease: lease.into(),
-            start: Bytes::new(),
-        }
+        LeaseQuery::Keys { lease: lease.into(), start: Bytes::new() }
     }
 
     /// The query for the page that begins at `next`, after `page`.
     pub(super) fn resume(&self, next: Bytes, page: &Page) -> Option<LeaseQuery> {
         Some(match self {
             LeaseQuery::Range(range) => LeaseQuery::Range(range.resume(next, page)?),
-            LeaseQuery::Keys { lease, .. } => LeaseQuery::Keys {
-                lease: lease.clone(),
-                start: next,
-            },
+            LeaseQuery::Keys { lease, .. } => LeaseQuery::Keys { lease: lease.clone(), start: next },
             LeaseQuery::OfKeys(keys) => LeaseQuery::OfKeys(super::query::keys_from(keys, &next, page)?),
         })
     }

@@ -118,13 +118,7 @@ pub struct KeyChanges {
 
 impl Default for Range {
     fn default() -> Range {
-        Range {
-            start: Bytes::new(),
-            end: Bytes::new(),
-            limit: 0,
-            content: RangeContent::Values,
-            reverse: false,
-        }
+        Range { start: Bytes::new(), end: Bytes::new(), limit: 0, content: RangeContent::Values, reverse: false }
     }
 }
 
@@ -132,21 +126,13 @@ impl Range {
     /// All keys that begin with `prefix`.
     pub fn of_prefix(prefix: impl Into<Bytes>) -> Range {
         let start = prefix.into();
-        Range {
-            end: end_of_prefix(&start),
-            start,
-            ..Range::default()
-        }
+        Range { end: end_of_prefix(&start), start, ..Range::default() }
     }
 
     /// The range of one key.
     pub fn of_key(key: impl Into<Bytes>) -> Range {
         let start = key.into();
-        Range {
-            end: next_key(&start),
-            start,
-            ..Range::default()
-        }
+        Range { end: next_key(&start), start, ..Range::default() }
     }
 
     /// What is left of the range for the page that begins at `next`, after `page`.
@@ -181,9 +167,7 @@ impl Page {
     /// About how much memory the page takes.
     pub fn memory_bytes(&self) -> usize {
         let entries = self.entries.iter();
-        entries
-            .map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.value.len())
-            .sum()
+        entries.map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.value.len()).sum()
     }
 }
 
@@ -199,11 +183,7 @@ pub fn end_of_prefix(prefix: &[u8]) -> Bytes {
 
 /// The next possible key; empty if there is none.
 pub fn next_key(key: &[u8]) -> Bytes {
-    if key.len() < KEY_BYTES_MAX {
-        [key, b"\0"].concat().into()
-    } else {
-        end_of_prefix(key)
-    }
+    if key.len() < KEY_BYTES_MAX { [key, b"\0"].concat().into() } else { end_of_prefix(key) }
 }
 
 /// The keys from `next` on, never all of them. A key may be named twice, so the search begins after the last entry of `page`.
@@ -225,13 +205,9 @@ impl Query {
             Query::Keys(keys) => keys_from(keys, &next, page).map(Query::Keys),
             Query::Range(range) => range.resume(next, page).map(Query::Range),
             Query::Leases(query) => query.resume(next, page).map(Query::Leases),
-            Query::Changes { range, after } => Some(Query::Changes {
-                range: Range {
-                    start: next,
-                    ..range.clone()
-                },
-                after: *after,
-            }),
+            Query::Changes { range, after } => {
+                Some(Query::Changes { range: Range { start: next, ..range.clone() }, after: *after })
+            }
         }
     }
 }
@@ -242,13 +218,9 @@ mod tests {
 
     #[test]
     fn a_prefix_ends_before_the_next_one() {
-        for (prefix, end) in [
-            (&b"a"[..], &b"b"[..]),
-            (b"a\xff", b"b"),
-            (b"ab\xff\xff", b"ac"),
-            (b"\xff\xff", b""),
-            (b"", b""),
-        ] {
+        for (prefix, end) in
+            [(&b"a"[..], &b"b"[..]), (b"a\xff", b"b"), (b"ab\xff\xff", b"ac"), (b"\xff\xff", b""), (b"", b"")]
+        {
             assert_eq!(end_of_prefix(prefix), end, "{prefix:?}");
         }
     }

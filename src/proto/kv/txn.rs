@@ -192,21 +192,14 @@ impl<B> Test<B> {
 
 impl<B> Default for Txn<B> {
     fn default() -> Txn<B> {
-        Txn {
-            conditions: Vec::new(),
-            then: Vec::new(),
-            otherwise: Vec::new(),
-        }
+        Txn { conditions: Vec::new(), then: Vec::new(), otherwise: Vec::new() }
     }
 }
 
 impl<B> Txn<B> {
     /// A transaction with one action and no condition.
     pub fn of(action: Action<B>) -> Txn<B> {
-        Txn {
-            then: vec![action],
-            ..Txn::default()
-        }
+        Txn { then: vec![action], ..Txn::default() }
     }
 
     /// All actions, whichever of them run.
@@ -246,10 +239,7 @@ impl<B> Txn<B> {
 
     /// The ids of the leases that it tests or uses. An id may occur more than once.
     pub fn leases(&self) -> impl Iterator<Item = &B> {
-        let tested = self
-            .conditions
-            .iter()
-            .filter(|condition| matches!(condition.test, Test::Lease));
+        let tested = self.conditions.iter().filter(|condition| matches!(condition.test, Test::Lease));
         let tested = tested.map(|condition| &condition.key);
         tested.chain(self.actions().filter_map(Action::lease))
     }
@@ -257,11 +247,7 @@ impl<B> Txn<B> {
     /// The lowest version of the protocol that has all of its conditions and actions.
     pub fn version(&self) -> u16 {
         let compares = |condition: &Condition<B>| matches!(condition.test, Test::Number { .. });
-        if self.leases().next().is_some() || self.conditions.iter().any(compares) {
-            3
-        } else {
-            2
-        }
+        if self.leases().next().is_some() || self.conditions.iter().any(compares) { 3 } else { 2 }
     }
 }
 
@@ -285,10 +271,7 @@ impl<B> Action<B> {
 
     /// Whether it names a key, and not only a lease.
     pub fn has_key(&self) -> bool {
-        !matches!(
-            self,
-            Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. }
-        )
+        !matches!(self, Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. })
     }
 
     /// The id of the lease that it names, if any.
@@ -405,9 +388,7 @@ impl TxnAnswer {
     /// About how much memory the answer takes.
     pub fn memory_bytes(&self) -> usize {
         let answers = self.answers.iter();
-        answers
-            .map(|answer| size_of::<ActionAnswer>() + answer.carried().map_or(0, |value| value.value.len()))
-            .sum()
+        answers.map(|answer| size_of::<ActionAnswer>() + answer.carried().map_or(0, |value| value.value.len())).sum()
     }
 }
 

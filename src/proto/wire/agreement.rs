@@ -23,37 +23,21 @@ const INCARNATION_ENTRY_BYTES: usize = 2 + 12 + 16;
 
 pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
     match message {
-        Message::Prepare {
-            ballot,
-            attempt,
-            config,
-            from_slot,
-        } => {
+        Message::Prepare { ballot, attempt, config, from_slot } => {
             ballot.put(out);
             out.u32(*attempt);
             out.u64(*config);
             from_slot.put(out);
         }
         Message::Promise(promise) => put_promise(promise, out),
-        Message::Accept {
-            ballot,
-            config,
-            slot,
-            chosen_upto,
-            entry,
-        } => {
+        Message::Accept { ballot, config, slot, chosen_upto, entry } => {
             ballot.put(out);
             out.u64(*config);
             slot.put(out);
             chosen_upto.put(out);
             entry.put(out);
         }
-        Message::Accepted {
-            ballot,
-            first,
-            last,
-            voter,
-        } => {
+        Message::Accepted { ballot, first, last, voter } => {
             ballot.put(out);
             first.put(out);
             last.put(out);
@@ -67,12 +51,7 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             out.u32(*attempt);
             highest.put(out);
         }
-        Message::PreVoteAnswer {
-            attempt,
-            granted,
-            highest,
-            voter,
-        } => {
+        Message::PreVoteAnswer { attempt, granted, highest, voter } => {
             out.u32(*attempt);
             out.flag(*granted);
             highest.put(out);
@@ -84,11 +63,7 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             from.put(out);
             to.put(out);
         }
-        Message::Chosen {
-            first,
-            entries,
-            chosen_upto,
-        } => {
+        Message::Chosen { first, entries, chosen_upto } => {
             first.put(out);
             chosen_upto.put(out);
             out.length32(entries.len());
@@ -102,24 +77,13 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
                 voter.put(out);
             }
         }
-        Message::ReadPositionAnswer {
-            ask,
-            ballot,
-            chosen_upto,
-            log_time,
-        } => {
+        Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time } => {
             ask.put(out);
             ballot.put(out);
             chosen_upto.put(out);
             log_time.iter().for_each(|log_time| log_time.put(out));
         }
-        Message::Recover {
-            incarnation,
-            nonce,
-            attempt,
-            from_slot,
-            config,
-        } => {
+        Message::Recover { incarnation, nonce, attempt, from_slot, config } => {
             incarnation.put(out);
             out.u64(*nonce);
             out.u32(*attempt);
@@ -127,11 +91,7 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             put_optional_number(*config, out);
         }
         Message::RecoverAnswer(answer) => put_recover_answer(answer, out),
-        Message::Forgotten {
-            incarnation,
-            ballot,
-            slot,
-        } => {
+        Message::Forgotten { incarnation, ballot, slot } => {
             incarnation.put(out);
             ballot.put(out);
             slot.put(out);
@@ -157,14 +117,12 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
             entry: Entry::take(from, "entry")?,
         },
         FrameType::Accepted => take_accepted(from)?,
-        FrameType::Nack => Message::Nack {
-            ballot: Ballot::take(from, "ballot")?,
-            promised: Ballot::take(from, "promised")?,
-        },
-        FrameType::PreVote => Message::PreVote {
-            attempt: from.u32("attempt")?,
-            highest: Ballot::take(from, "highest")?,
-        },
+        FrameType::Nack => {
+            Message::Nack { ballot: Ballot::take(from, "ballot")?, promised: Ballot::take(from, "promised")? }
+        }
+        FrameType::PreVote => {
+            Message::PreVote { attempt: from.u32("attempt")?, highest: Ballot::take(from, "highest")? }
+        }
         FrameType::PreVoteAnswer => Message::PreVoteAnswer {
             attempt: from.u32("attempt")?,
             granted: from.flag("granted")?,
@@ -178,12 +136,8 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
             Message::Fetch { from, to }
         }
         FrameType::Chosen => take_chosen(from)?,
-        FrameType::HandOver => Message::HandOver {
-            ballot: Ballot::take(from, "ballot")?,
-        },
-        FrameType::Release => Message::Release {
-            ballot: Ballot::take(from, "ballot")?,
-        },
+        FrameType::HandOver => Message::HandOver { ballot: Ballot::take(from, "ballot")? },
+        FrameType::Release => Message::Release { ballot: Ballot::take(from, "ballot")? },
         FrameType::ReadPosition => Message::ReadPosition {
             ask: ReadPositionId::take(from, "ask")?,
             confirmation: take_optional(from, |from| {
@@ -226,10 +180,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         | FrameType::SnapshotChunk
         | FrameType::Request
         | FrameType::Reply => {
-            return Err(DecodeError::Unknown {
-                field: "message type",
-                byte: frame_type.byte(),
-            });
+            return Err(DecodeError::Unknown { field: "message type", byte: frame_type.byte() });
         }
     })
 }
@@ -270,24 +221,11 @@ fn take_promise(from: &mut Reader<'_>) -> Result<Promise, DecodeError> {
             return Err(DecodeError::NotAscending { field: "accepted" });
         }
         if next.slot < first || next.slot > last {
-            return Err(DecodeError::OutOfRange {
-                field: "accepted slot",
-                value: next.slot.0,
-            });
+            return Err(DecodeError::OutOfRange { field: "accepted slot", value: next.slot.0 });
         }
         accepted.push(next);
     }
-    Ok(Promise {
-        ballot,
-        attempt,
-        first,
-        last,
-        is_last,
-        chosen_upto,
-        log_time,
-        voter,
-        accepted,
-    })
+    Ok(Promise { ballot, attempt, first, last, is_last, chosen_upto, log_time, voter, accepted })
 }
 
 fn take_accepted_entry(from: &mut Reader<'_>) -> Result<AcceptedEntry, DecodeError> {
@@ -325,29 +263,16 @@ fn take_recover_answer(from: &mut Reader<'_>) -> Result<RecoverAnswer, DecodeErr
         let start = Start::take(from, "life start")?;
         lives.push((node, PeerIdentity { incarnation, start }));
     }
-    Ok(RecoverAnswer {
-        nonce,
-        highest,
-        lives,
-        promise: take_promise(from)?,
-    })
+    Ok(RecoverAnswer { nonce, highest, lives, promise: take_promise(from)? })
 }
 
 fn take_accepted(from: &mut Reader<'_>) -> Result<Message, DecodeError> {
     let ballot = Ballot::take(from, "ballot")?;
     let (first, last) = take_range(from, "first", "last")?;
     if last.0 - first.0 >= ACCEPTED_SLOTS_MAX {
-        return Err(DecodeError::OutOfRange {
-            field: "last",
-            value: last.0,
-        });
+        return Err(DecodeError::OutOfRange { field: "last", value: last.0 });
     }
-    Ok(Message::Accepted {
-        ballot,
-        first,
-        last,
-        voter: Voter::take(from, "voter")?,
-    })
+    Ok(Message::Accepted { ballot, first, last, voter: Voter::take(from, "voter")? })
 }
 
 fn take_chosen(from: &mut Reader<'_>) -> Result<Message, DecodeError> {
@@ -359,11 +284,7 @@ fn take_chosen(from: &mut Reader<'_>) -> Result<Message, DecodeError> {
     for _ in 0..count {
         entries.push(Entry::take(from, "entry")?);
     }
-    Ok(Message::Chosen {
-        first,
-        entries,
-        chosen_upto,
-    })
+    Ok(Message::Chosen { first, entries, chosen_upto })
 }
 
 fn put_heartbeat(heartbeat: &Heartbeat, out: &mut Writer<'_>) {
@@ -449,10 +370,7 @@ fn take_range(
     let first = take_open_slot(from, first_field)?;
     let last = Slot::take(from, last_field)?;
     if last < first {
-        return Err(DecodeError::OutOfRange {
-            field: last_field,
-            value: last.0,
-        });
+        return Err(DecodeError::OutOfRange { field: last_field, value: last.0 });
     }
     Ok((first, last))
 }
@@ -506,9 +424,6 @@ impl Field for Voter {
             }
             generations.push((node, generation));
         }
-        Ok(Voter {
-            incarnation,
-            generations: generations.into(),
-        })
+        Ok(Voter { incarnation, generations: generations.into() })
     }
 }

@@ -72,11 +72,7 @@ pub(super) fn put_reply(reply: &Reply, out: &mut Writer<'_>) {
             out.u8(CLASS_DONE);
             put_served(served, out);
         }
-        Outcome::NotDone {
-            code,
-            retry_after_ms,
-            detail,
-        } => {
+        Outcome::NotDone { code, retry_after_ms, detail } => {
             out.u8(CLASS_NOT_DONE);
             out.u8(code.byte());
             out.u32(*retry_after_ms);
@@ -98,9 +94,7 @@ pub(super) fn take_reply(from: &mut Reader<'_>) -> Result<Reply, DecodeError> {
             retry_after_ms: from.u32("retry_after_ms")?,
             detail: from.text16(WORDS_BYTES_MAX, "detail")?,
         },
-        CLASS_UNKNOWN => Outcome::Unknown {
-            code: take_code(from, true)?,
-        },
+        CLASS_UNKNOWN => Outcome::Unknown { code: take_code(from, true)? },
         byte => return Err(DecodeError::Unknown { field: "class", byte }),
     };
     Ok(Reply { outcome, leader })
@@ -113,10 +107,7 @@ fn take_leader(from: &mut Reader<'_>) -> Result<Option<(NodeId, Arc<str>)>, Deco
         return Ok(Some((leader, address.into())));
     }
     if !address.is_empty() {
-        return Err(DecodeError::OutOfRange {
-            field: "leader address",
-            value: address.len() as u64,
-        });
+        return Err(DecodeError::OutOfRange { field: "leader address", value: address.len() as u64 });
     }
     Ok(None)
 }
@@ -128,10 +119,7 @@ fn take_code(from: &mut Reader<'_>, unknown: bool) -> Result<Code, DecodeError> 
         Err(_) if !unknown && byte > Code::ALL.len() as u8 => Ok(Code::Other),
         Err(error) => Err(error),
         Ok(code) if code.is_unknown() == unknown => Ok(code),
-        Ok(_) => Err(DecodeError::OutOfRange {
-            field: "code",
-            value: u64::from(byte),
-        }),
+        Ok(_) => Err(DecodeError::OutOfRange { field: "code", value: u64::from(byte) }),
     }
 }
 
@@ -146,12 +134,7 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
             put_done(done, out);
             out.u32(*age_ms);
         }
-        Served::Stale {
-            slot,
-            revision,
-            age_ms,
-            found,
-        } => {
+        Served::Stale { slot, revision, age_ms, found } => {
             out.u8(SERVED_STALE);
             slot.put(out);
             out.u64(*revision);
@@ -191,10 +174,7 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
 fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
     Ok(match from.u8("served")? {
         SERVED_DONE => Served::Done(take_done(from)?),
-        SERVED_STALE_DONE => Served::StaleDone {
-            done: take_done(from)?,
-            age_ms: from.u32("age_ms")?,
-        },
+        SERVED_STALE_DONE => Served::StaleDone { done: take_done(from)?, age_ms: from.u32("age_ms")? },
         SERVED_STALE => Served::Stale {
             slot: Slot::take(from, "slot")?,
             revision: from.count("revision")?,
@@ -207,14 +187,9 @@ fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
         }
         SERVED_NODES => Served::Nodes(take_nodes(from)?),
         SERVED_CHANGES => Served::Changes(take_changes(from)?),
-        SERVED_COMPACTED => Served::Compacted {
-            after: from.count("after")?,
-        },
+        SERVED_COMPACTED => Served::Compacted { after: from.count("after")? },
         SERVED_UNWATCHED => Served::Unwatched,
-        SERVED_REPLY_PART => Served::ReplyPart {
-            offset: from.u32("offset")?,
-            part: take_value(from, "part")?,
-        },
+        SERVED_REPLY_PART => Served::ReplyPart { offset: from.u32("offset")?, part: take_value(from, "part")? },
         SERVED_MEMBERS => Served::Members(Box::new(Field::take(from, "members")?)),
         byte => return Err(DecodeError::Unknown { field: "served", byte }),
     })
@@ -250,11 +225,7 @@ fn take_changes(from: &mut Reader<'_>) -> Result<KeyChanges, DecodeError> {
             },
         });
     }
-    Ok(KeyChanges {
-        revision,
-        age_ms,
-        changes,
-    })
+    Ok(KeyChanges { revision, age_ms, changes })
 }
 
 fn put_done(done: &Done, out: &mut Writer<'_>) {
@@ -264,11 +235,7 @@ fn put_done(done: &Done, out: &mut Writer<'_>) {
 }
 
 fn take_done(from: &mut Reader<'_>) -> Result<Done, DecodeError> {
-    Ok(Done {
-        slot: Slot::take(from, "slot")?,
-        revision: from.count("revision")?,
-        answer: take_answer(from)?,
-    })
+    Ok(Done { slot: Slot::take(from, "slot")?, revision: from.count("revision")?, answer: take_answer(from)? })
 }
 
 /// Encodes an answer. Snapshots store kept replies in the same form.
@@ -324,20 +291,12 @@ pub fn put_answer(answer: &Answer, out: &mut Writer<'_>) {
 /// Decodes what [`put_answer`] wrote.
 pub fn take_answer(from: &mut Reader<'_>) -> Result<Answer, DecodeError> {
     Ok(match from.u8("answer")? {
-        ANSWER_OPENED => Answer::Opened {
-            opened: Slot::take(from, "opened")?,
-        },
+        ANSWER_OPENED => Answer::Opened { opened: Slot::take(from, "opened")? },
         ANSWER_CLOSED => Answer::Closed,
-        ANSWER_WRITTEN => Answer::Written {
-            previous: take_previous(from)?,
-        },
-        ANSWER_EXISTS => Answer::Exists {
-            current: take_versioned(from)?,
-        },
+        ANSWER_WRITTEN => Answer::Written { previous: take_previous(from)? },
+        ANSWER_EXISTS => Answer::Exists { current: take_versioned(from)? },
         ANSWER_NOT_FOUND => Answer::NotFound,
-        ANSWER_CAS_FAILED => Answer::CasFailed {
-            current: take_optional(from)?,
-        },
+        ANSWER_CAS_FAILED => Answer::CasFailed { current: take_optional(from)? },
         ANSWER_FOUND => Answer::Found(take_versioned(from)?),
         ANSWER_TXN => Answer::Txn(take_txn_answer(from)?),
         ANSWER_PAGE => Answer::Page(take_page(from)?.into()),
@@ -372,11 +331,7 @@ fn take_page(from: &mut Reader<'_>) -> Result<Page, DecodeError> {
     let count = from.items(count, ENTRY_BYTES_MIN, "entry count")?;
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
-        entries.push(Entry {
-            key: take_key(from)?,
-            value: take_versioned(from)?,
-            ttl_ms: take_ttl_ms(from)?,
-        });
+        entries.push(Entry { key: take_key(from)?, value: take_versioned(from)?, ttl_ms: take_ttl_ms(from)? });
     }
     let count = from.u32("removed count")? as usize;
     let count = from.items(count, 2, "removed count")?;
@@ -409,10 +364,7 @@ fn take_previous(from: &mut Reader<'_>) -> Result<Previous, DecodeError> {
         PREVIOUS_NOT_ASKED => Ok(Previous::NotAsked),
         PREVIOUS_ABSENT => Ok(Previous::Absent),
         PREVIOUS_WAS => take_versioned(from).map(Previous::Was),
-        byte => Err(DecodeError::Unknown {
-            field: "previous",
-            byte,
-        }),
+        byte => Err(DecodeError::Unknown { field: "previous", byte }),
     }
 }
 
@@ -442,9 +394,5 @@ pub fn take_versioned(from: &mut Reader<'_>) -> Result<Versioned, DecodeError> {
     let created = from.count("created")?;
     let version = from.count("version")?;
     let value = take_value(from, "value")?;
-    Ok(Versioned {
-        value,
-        created,
-        version,
-    })
+    Ok(Versioned { value, created, version })
 }

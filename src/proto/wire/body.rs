@@ -35,10 +35,8 @@ const _: () = assert!(
     command::COMMAND_BYTES_MIN + TXN_BYTES_MAX <= COMMAND_BYTES_MAX,
     "a transaction is no larger than the largest cas"
 );
-const _: () = assert!(
-    BATCH_HEAD_BYTES + ORIGIN_BYTES + COMMAND_BYTES_MAX <= BODY_BYTES_MAX,
-    "any legal command fits one body"
-);
+const _: () =
+    assert!(BATCH_HEAD_BYTES + ORIGIN_BYTES + COMMAND_BYTES_MAX <= BODY_BYTES_MAX, "any legal command fits one body");
 
 const KIND_BATCH: u8 = 1;
 const KIND_NOOP: u8 = 2;
@@ -82,12 +80,7 @@ impl Batch {
         }
         let count_at = body.len();
         Writer::new(&mut body).u32(0); // filled in by `seal`
-        Batch {
-            stamp: stamp.time,
-            count: 0,
-            count_at,
-            body,
-        }
+        Batch { stamp: stamp.time, count: 0, count_at, body }
     }
 
     /// Appends a command.
@@ -157,10 +150,7 @@ pub fn version(stamp: LogTime, version: u16) -> Entry {
 
 /// The entry by which the leader of `ballot` proposes the next configuration. It has no stamp.
 pub fn config(ballot: Ballot, next: &Configuration) -> Entry {
-    let stamp = Stamp {
-        ballot,
-        ..Stamp::default()
-    };
+    let stamp = Stamp { ballot, ..Stamp::default() };
     let mut body = Vec::new();
     put_head_with_ballot(&mut body, KIND_CONFIG, stamp, 0);
     next.put(&mut Writer::new(&mut body));
@@ -239,14 +229,10 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
         _ => None,
     };
     let found = match (kind, format) {
-        (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => EntryContent::Commands {
-            unix_ms,
-            commands: take_commands(&mut reader)?,
-        },
-        (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands {
-            unix_ms,
-            commands: Vec::new(),
-        },
+        (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => {
+            EntryContent::Commands { unix_ms, commands: take_commands(&mut reader)? }
+        }
+        (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands { unix_ms, commands: Vec::new() },
         (EntryKind::Version, FORMAT) => EntryContent::Version(reader.u16("version")?),
         (EntryKind::Config, FORMAT_WITH_BALLOT) => {
             EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
@@ -322,12 +308,7 @@ fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), Decode
 
 fn seal(kind: EntryKind, stamp: LogTime, body: Vec<u8>) -> Entry {
     let crc = crc32fast::hash(&body);
-    Entry {
-        kind,
-        stamp,
-        body: Bytes::from(body),
-        crc,
-    }
+    Entry { kind, stamp, body: Bytes::from(body), crc }
 }
 
 impl Field for Entry {
@@ -352,10 +333,7 @@ impl Field for Entry {
 pub(super) fn checked_length(length: u32) -> Result<usize, DecodeError> {
     match length as usize {
         length if length <= BODY_BYTES_MAX => Ok(length),
-        length => Err(DecodeError::OutOfRange {
-            field: "body length",
-            value: length as u64,
-        }),
+        length => Err(DecodeError::OutOfRange { field: "body length", value: length as u64 }),
     }
 }
 
@@ -366,12 +344,7 @@ mod tests {
     use synod_paxos::Slot;
 
     fn command(op: Op) -> Command {
-        Command {
-            writer: SessionRef { id: 7, opened: Slot(1) }.into(),
-            number: 2,
-            low: 1,
-            op,
-        }
+        Command { writer: SessionRef { id: 7, opened: Slot(1) }.into(), number: 2, low: 1, op }
     }
 
     #[test]
@@ -385,10 +358,7 @@ mod tests {
                 if_absent: true,
                 want_previous: false,
             }),
-            command(Op::Del {
-                key: Bytes::from_static(b"key"),
-                want_previous: true,
-            }),
+            command(Op::Del { key: Bytes::from_static(b"key"), want_previous: true }),
             command(Op::Cas {
                 key: Bytes::from_static(b"k"),
                 expect: Expect::Version(9),
@@ -425,26 +395,14 @@ mod tests {
         let entry = parse(body.into(), crc).expect("it can be carried");
         assert_eq!(entry.kind, EntryKind::Unknown(200));
         assert_eq!(entry.stamp, LogTime(8));
-        assert_eq!(
-            commands(&entry),
-            Err(DecodeError::Unknown {
-                field: "entry kind",
-                byte: 200
-            })
-        );
+        assert_eq!(commands(&entry), Err(DecodeError::Unknown { field: "entry kind", byte: 200 }));
     }
 
     #[test]
     fn a_body_with_a_wrong_checksum_is_refused() {
         let entry = noop(LogTime(1));
-        assert!(matches!(
-            parse(entry.body.clone(), entry.crc ^ 1),
-            Err(DecodeError::BodyChecksum { .. })
-        ));
-        assert!(
-            parse(Bytes::from_static(&[0; 10]), crc32fast::hash(&[0; 10])).is_err(),
-            "zeros are no entry"
-        );
+        assert!(matches!(parse(entry.body.clone(), entry.crc ^ 1), Err(DecodeError::BodyChecksum { .. })));
+        assert!(parse(Bytes::from_static(&[0; 10]), crc32fast::hash(&[0; 10])).is_err(), "zeros are no entry");
     }
 
     #[test]
@@ -453,12 +411,6 @@ mod tests {
         body[BODY_HEAD_BYTES..].copy_from_slice(&[0xff; 4]);
         let crc = crc32fast::hash(&body);
         let entry = parse(body.into(), crc).expect("the head is whole");
-        assert!(matches!(
-            commands(&entry),
-            Err(DecodeError::OutOfRange {
-                field: "command count",
-                ..
-            })
-        ));
+        assert!(matches!(commands(&entry), Err(DecodeError::OutOfRange { field: "command count", .. })));
     }
 }

@@ -24,11 +24,7 @@ pub const GENERATION_MAX: u32 = 1 << 30;
 #[expect(missing_docs, reason = "the names say it")]
 pub enum DecodeError {
     /// The bytes end within a field.
-    Truncated {
-        field: &'static str,
-        needed: usize,
-        left: usize,
-    },
+    Truncated { field: &'static str, needed: usize, left: usize },
     /// Bytes remain after the last field.
     TrailingBytes { count: usize },
     /// A number that is outside the range of the field, or contradicts another field.
@@ -97,18 +93,12 @@ impl<'a> ByteString<'a> for &'a [u8] {
 impl<'a> Reader<'a> {
     /// Reads `bytes`. Byte strings will be slices that share its memory and keep all of it alive.
     pub fn new(bytes: &'a Bytes) -> Reader<'a> {
-        Reader {
-            rest: bytes,
-            shared: Some(bytes),
-        }
+        Reader { rest: bytes, shared: Some(bytes) }
     }
 
     /// Reads a slice. Byte strings will be copies.
     pub fn copying(slice: &'a [u8]) -> Reader<'a> {
-        Reader {
-            rest: slice,
-            shared: None,
-        }
+        Reader { rest: slice, shared: None }
     }
 
     /// The number of remaining bytes.
@@ -133,11 +123,7 @@ impl<'a> Reader<'a> {
     /// [`DecodeError::Truncated`] if fewer are left.
     pub fn slice(&mut self, count: usize, field: &'static str) -> Result<&'a [u8], DecodeError> {
         let Some((head, rest)) = self.rest.split_at_checked(count) else {
-            return Err(DecodeError::Truncated {
-                field,
-                needed: count,
-                left: self.rest.len(),
-            });
+            return Err(DecodeError::Truncated { field, needed: count, left: self.rest.len() });
         };
         self.rest = rest;
         Ok(head)
@@ -214,10 +200,7 @@ impl<'a> Reader<'a> {
         match self.u8(field)? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(DecodeError::OutOfRange {
-                field,
-                value: u64::from(other),
-            }),
+            other => Err(DecodeError::OutOfRange { field, value: u64::from(other) }),
         }
     }
 
@@ -257,10 +240,7 @@ impl<'a> Reader<'a> {
 
     fn str(&mut self, length: usize, max: usize, field: &'static str) -> Result<&'a str, DecodeError> {
         if length > max {
-            return Err(DecodeError::OutOfRange {
-                field,
-                value: length as u64,
-            });
+            return Err(DecodeError::OutOfRange { field, value: length as u64 });
         }
         std::str::from_utf8(self.slice(length, field)?).map_err(|_| DecodeError::NotUtf8 { field })
     }
@@ -272,10 +252,7 @@ impl<'a> Reader<'a> {
     /// [`DecodeError::OutOfRange`] if too few bytes remain.
     pub fn items(&self, count: usize, item_bytes_min: usize, field: &'static str) -> Result<usize, DecodeError> {
         if count > self.rest.len() / item_bytes_min.max(1) {
-            return Err(DecodeError::OutOfRange {
-                field,
-                value: count as u64,
-            });
+            return Err(DecodeError::OutOfRange { field, value: count as u64 });
         }
         Ok(count)
     }
@@ -448,10 +425,7 @@ impl Field for Start {
 pub(super) fn take_generation(from: &mut Reader<'_>, field: &'static str) -> Result<u32, DecodeError> {
     match from.u32(field)? {
         generation if generation <= GENERATION_MAX => Ok(generation),
-        generation => Err(DecodeError::OutOfRange {
-            field,
-            value: u64::from(generation),
-        }),
+        generation => Err(DecodeError::OutOfRange { field, value: u64::from(generation) }),
     }
 }
 
@@ -525,39 +499,11 @@ mod tests {
     #[test]
     fn an_invalid_field_is_refused_by_name() {
         let read = |bytes: &'static [u8]| Reader::copying(bytes);
-        assert_eq!(
-            read(&[0, 1]).u32("field"),
-            Err(DecodeError::Truncated {
-                field: "field",
-                needed: 4,
-                left: 2
-            })
-        );
-        assert_eq!(
-            read(&[2]).flag("field"),
-            Err(DecodeError::OutOfRange {
-                field: "field",
-                value: 2
-            })
-        );
-        assert_eq!(
-            read(&[5, b'a']).text8(4, "field"),
-            Err(DecodeError::OutOfRange {
-                field: "field",
-                value: 5
-            })
-        );
-        assert_eq!(
-            read(&[1, 0xff]).text8(4, "field"),
-            Err(DecodeError::NotUtf8 { field: "field" })
-        );
-        assert_eq!(
-            read(&[0xff; 8]).count("field"),
-            Err(DecodeError::OutOfRange {
-                field: "field",
-                value: u64::MAX
-            })
-        );
+        assert_eq!(read(&[0, 1]).u32("field"), Err(DecodeError::Truncated { field: "field", needed: 4, left: 2 }));
+        assert_eq!(read(&[2]).flag("field"), Err(DecodeError::OutOfRange { field: "field", value: 2 }));
+        assert_eq!(read(&[5, b'a']).text8(4, "field"), Err(DecodeError::OutOfRange { field: "field", value: 5 }));
+        assert_eq!(read(&[1, 0xff]).text8(4, "field"), Err(DecodeError::NotUtf8 { field: "field" }));
+        assert_eq!(read(&[0xff; 8]).count("field"), Err(DecodeError::OutOfRange { field: "field", value: u64::MAX }));
         assert_eq!(read(&[0; 3]).finish(), Err(DecodeError::TrailingBytes { count: 3 }));
         assert!(read(&[0; 9]).items(4, 3, "field").is_err());
         assert_eq!(read(&[0; 9]).items(3, 3, "field"), Ok(3));

@@ -104,9 +104,7 @@ pub(super) fn put_decodable(command: &Command, body: &mut Vec<u8>) -> Result<(),
     put_command(command, &mut Writer::new(body));
     let mut from = Reader::copying(&body[start..]);
     let decoded = Head::take(&mut from).and_then(|head| take_after::<&[u8]>(&head, &mut from).map(drop));
-    decoded
-        .and_then(|()| from.finish())
-        .inspect_err(|_| body.truncate(start))
+    decoded.and_then(|()| from.finish()).inspect_err(|_| body.truncate(start))
 }
 
 pub(super) fn take_command<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
@@ -158,10 +156,7 @@ impl Head {
     }
 
     fn session(&self) -> SessionRef {
-        SessionRef {
-            id: self.id,
-            opened: Slot(self.word),
-        }
+        SessionRef { id: self.id, opened: Slot(self.word) }
     }
 
     /// The writer, by the op that follows the head.
@@ -214,12 +209,7 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
             out.u8(bit | OP_TXN);
             put_txn(txn, out);
         }
-        Op::Put {
-            key,
-            value,
-            if_absent,
-            want_previous,
-        } => {
+        Op::Put { key, value, if_absent, want_previous } => {
             out.u8(bit | OP_PUT);
             out.u8(flags(*want_previous) | if *if_absent { FLAG_IF_ABSENT } else { 0 });
             put_key(key, out);
@@ -230,12 +220,7 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
             out.u8(flags(*want_previous));
             put_key(key, out);
         }
-        Op::Cas {
-            key,
-            expect,
-            value,
-            want_previous,
-        } => {
+        Op::Cas { key, expect, value, want_previous } => {
             out.u8(bit | OP_CAS);
             out.u8(flags(*want_previous));
             put_key(key, out);
@@ -266,10 +251,7 @@ fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<
         }
         OP_DEL => {
             let flags = take_flags(from, FLAG_WANT_PREVIOUS)?;
-            Op::Del {
-                key: take_key(from)?,
-                want_previous: flags & FLAG_WANT_PREVIOUS != 0,
-            }
+            Op::Del { key: take_key(from)?, want_previous: flags & FLAG_WANT_PREVIOUS != 0 }
         }
         OP_CAS => {
             let flags = take_flags(from, FLAG_WANT_PREVIOUS)?;
@@ -334,10 +316,7 @@ fn flags(want_previous: bool) -> u8 {
 fn take_flags(from: &mut Reader<'_>, known: u8) -> Result<u8, DecodeError> {
     match from.u8("op flags")? {
         flags if flags & !known == 0 => Ok(flags),
-        byte => Err(DecodeError::Unknown {
-            field: "op flags",
-            byte,
-        }),
+        byte => Err(DecodeError::Unknown { field: "op flags", byte }),
     }
 }
 
@@ -409,36 +388,21 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
     let mut session = head.session();
     let op = match from.u8("op")? {
         OP_GET => RequestOp::Get { key: take_key(from)? },
-        OP_GET_STALE => RequestOp::GetStale {
-            at_least: Slot::take(from, "at_least")?,
-            key: take_key(from)?,
-        },
+        OP_GET_STALE => RequestOp::GetStale { at_least: Slot::take(from, "at_least")?, key: take_key(from)? },
         OP_STATUS => RequestOp::Status,
         OP_QUERY => RequestOp::Query(take_query(from)?),
-        OP_QUERY_STALE => RequestOp::QueryStale {
-            at_least: Slot::take(from, "at_least")?,
-            query: take_query(from)?,
-        },
+        OP_QUERY_STALE => RequestOp::QueryStale { at_least: Slot::take(from, "at_least")?, query: take_query(from)? },
         OP_FINISH_UPGRADE => RequestOp::FinishUpgrade,
         OP_NODES => RequestOp::Nodes,
         OP_MEMBERS => RequestOp::Members(Box::new(Field::take(from, "members op")?)),
         OP_INIT => RequestOp::Init(Box::new(Field::take(from, "trial")?)),
-        OP_WATCH => RequestOp::Watch {
-            range: take_range(from)?,
-            after: from.count("after")?,
-        },
-        OP_UNWATCH => RequestOp::Unwatch {
-            request_id: from.u64("request id")?,
-        },
-        OP_ELEMENTS => RequestOp::Elements {
-            key: take_key(from)?,
-            version: from.u64("version")?,
-            rank: from.u64("rank")?,
-        },
+        OP_WATCH => RequestOp::Watch { range: take_range(from)?, after: from.count("after")? },
+        OP_UNWATCH => RequestOp::Unwatch { request_id: from.u64("request id")? },
+        OP_ELEMENTS => {
+            RequestOp::Elements { key: take_key(from)?, version: from.u64("version")?, rank: from.u64("rank")? }
+        }
         OP_READ_PROGRAM if is_forwarded => RequestOp::ReadProgram(take_value(from, "program")?),
-        OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart {
-            offset: from.u32("offset")?,
-        },
+        OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart { offset: from.u32("offset")? },
         byte if byte & OP_OF_CLIENT != 0 => {
             session.opened = Slot::ZERO;
             RequestOp::WriteOnce {
@@ -451,13 +415,7 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         }
         byte => RequestOp::Write(take_op(byte, from)?),
     };
-    Ok(Request {
-        deadline_ms,
-        session,
-        number: head.number,
-        low: head.low,
-        op,
-    })
+    Ok(Request { deadline_ms, session, number: head.number, low: head.low, op })
 }
 
 fn put_query(query: &Query, out: &mut Writer<'_>) {
@@ -519,15 +477,9 @@ fn take_query(from: &mut Reader<'_>) -> Result<Query, DecodeError> {
     Ok(match from.u8("query")? {
         QUERY_KEYS => Query::Keys(take_keys(from)?),
         QUERY_RANGE => Query::Range(take_range(from)?),
-        QUERY_CHANGES => Query::Changes {
-            range: take_range(from)?,
-            after: from.count("after")?,
-        },
+        QUERY_CHANGES => Query::Changes { range: take_range(from)?, after: from.count("after")? },
         QUERY_LEASES => Query::Leases(LeaseQuery::Range(take_range(from)?)),
-        QUERY_LEASE_KEYS => Query::Leases(LeaseQuery::Keys {
-            lease: take_key(from)?,
-            start: take_key(from)?,
-        }),
+        QUERY_LEASE_KEYS => Query::Leases(LeaseQuery::Keys { lease: take_key(from)?, start: take_key(from)? }),
         QUERY_LEASES_OF_KEYS => Query::Leases(LeaseQuery::OfKeys(take_keys(from)?)),
         byte => return Err(DecodeError::Unknown { field: "query", byte }),
     })

@@ -50,9 +50,7 @@ impl Field for Member {
         self.target.put(out);
         out.u8(u8::from(self.is_new) * FLAG_NEW + u8::from(self.is_preferred) * FLAG_PREFERRED);
         if self.is_voter() {
-            self.incarnation
-                .expect("a configuration names each voter's incarnation")
-                .put(out);
+            self.incarnation.expect("a configuration names each voter's incarnation").put(out);
         }
     }
 

@@ -118,10 +118,7 @@ impl EffectWriter {
 impl<'a> EffectReader<'a> {
     /// Reads what an [`EffectWriter`] wrote.
     pub fn new(encoded: &'a [u8]) -> EffectReader<'a> {
-        EffectReader {
-            from: Reader::copying(encoded),
-            last_key: b"",
-        }
+        EffectReader { from: Reader::copying(encoded), last_key: b"" }
     }
 
     #[inline]
@@ -135,53 +132,23 @@ impl<'a> EffectReader<'a> {
         }
         let key = self.last_key;
         let effect = match tag {
-            TAG_PUT => Effect::Put {
-                key,
-                value: take_value(from, "value")?,
-                deadline: take_deadline(from)?,
-            },
-            TAG_WRITE => Effect::Write {
-                key,
-                offset: from.u32("offset")?,
-                part: take_value(from, "part")?,
-            },
-            TAG_SET_DEADLINE => Effect::SetDeadline {
-                key,
-                deadline: take_deadline(from)?,
-            },
+            TAG_PUT => Effect::Put { key, value: take_value(from, "value")?, deadline: take_deadline(from)? },
+            TAG_WRITE => Effect::Write { key, offset: from.u32("offset")?, part: take_value(from, "part")? },
+            TAG_SET_DEADLINE => Effect::SetDeadline { key, deadline: take_deadline(from)? },
             TAG_REMOVE => Effect::Remove { key },
-            TAG_COPY => Effect::Copy {
-                from: take_key(from)?,
-                to: key,
-            },
-            TAG_CREATE => Effect::Create {
-                key,
-                kind: from.u8("kind")?,
-            },
-            TAG_INSERT => Effect::Insert {
-                key,
-                subkey: take_value(from, "subkey")?,
-                value: take_value(from, "value")?,
-            },
-            TAG_CUT => Effect::Cut {
-                key,
-                rank: from.u64("rank")?,
-                count: from.u64("count")?,
-            },
-            TAG_PUBLISH => Effect::Publish {
-                channel: take_value(from, "channel")?,
-                message: take_value(from, "message")?,
-            },
-            TAG_EVENT => Effect::Event {
-                key,
-                code: from.u8("event")?,
-            },
+            TAG_COPY => Effect::Copy { from: take_key(from)?, to: key },
+            TAG_CREATE => Effect::Create { key, kind: from.u8("kind")? },
+            TAG_INSERT => {
+                Effect::Insert { key, subkey: take_value(from, "subkey")?, value: take_value(from, "value")? }
+            }
+            TAG_CUT => Effect::Cut { key, rank: from.u64("rank")?, count: from.u64("count")? },
+            TAG_PUBLISH => {
+                Effect::Publish { channel: take_value(from, "channel")?, message: take_value(from, "message")? }
+            }
+            TAG_EVENT => Effect::Event { key, code: from.u8("event")? },
             byte => return Err(DecodeError::Unknown { field: "effect", byte }),
         };
-        effect.check().map(|()| effect).map_err(|_| DecodeError::OutOfRange {
-            field: "effect",
-            value: tag.into(),
-        })
+        effect.check().map(|()| effect).map_err(|_| DecodeError::OutOfRange { field: "effect", value: tag.into() })
     }
 }
 
@@ -226,12 +193,7 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
         true => Some(take_at_most(from, ANSWER_BYTES_MAX, "reply")?),
         false => None,
     };
-    Ok(Effects {
-        base,
-        is_conditional,
-        encoded,
-        reply,
-    })
+    Ok(Effects { base, is_conditional, encoded, reply })
 }
 
 fn take_at_most<'a, B: ByteString<'a>>(
@@ -241,10 +203,7 @@ fn take_at_most<'a, B: ByteString<'a>>(
 ) -> Result<B, DecodeError> {
     match from.u32(field)? {
         length if length as usize <= bytes_max => B::take(from, length as usize, field),
-        length => Err(DecodeError::OutOfRange {
-            field,
-            value: length.into(),
-        }),
+        length => Err(DecodeError::OutOfRange { field, value: length.into() }),
     }
 }
 

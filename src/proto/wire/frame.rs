@@ -73,10 +73,7 @@ const FLAG_MORE: u8 = 1;
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-#[expect(
-    missing_docs,
-    reason = "each is described where its content is: `Frame` and `paxos::Message`"
-)]
+#[expect(missing_docs, reason = "each is described where its content is: `Frame` and `paxos::Message`")]
 pub enum FrameType {
     Hello = 0x01,
     Ping = 0x02,
@@ -271,10 +268,7 @@ impl FrameType {
     /// question (`protocol.md`, *How nodes connect*). READ_POSITION_ANSWER is excluded: its watermark must not overtake
     /// the ACCEPTs of earlier slots.
     pub fn is_short_answer(self) -> bool {
-        matches!(
-            self,
-            FrameType::Accepted | FrameType::Nack | FrameType::PreVoteAnswer | FrameType::HeartbeatAck
-        )
+        matches!(self, FrameType::Accepted | FrameType::Nack | FrameType::PreVoteAnswer | FrameType::HeartbeatAck)
     }
 
     /// The feature bits of nodes that know this type; others would close the connection.
@@ -304,9 +298,7 @@ pub fn needs(frame: &Frame) -> u64 {
         Frame::Paxos(Message::HeartbeatAck(ack)) if ack.unix_ms.is_some() => hello::FEATURE_CLOCKS,
         Frame::Paxos(Message::ReadPositionAnswer { log_time: Some(_), .. })
         | Frame::Forward { heartbeat: Some(_), .. } => hello::FEATURE_CLOCKS,
-        Frame::Paxos(Message::ReadPosition {
-            confirmation: Some(_), ..
-        }) => hello::FEATURE_READ_CONFIRMATION,
+        Frame::Paxos(Message::ReadPosition { confirmation: Some(_), .. }) => hello::FEATURE_READ_CONFIRMATION,
         _ => 0,
     };
     FrameType::of(frame).needs() | fields
@@ -338,11 +330,7 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&header);
     put_body(frame, &mut Writer::new(out));
     let length = out.len() - start - PREFIX_BYTES;
-    assert!(
-        length <= FRAME_BYTES_MAX,
-        "{} of {length} bytes, at most {FRAME_BYTES_MAX} can be sent",
-        frame.name()
-    );
+    assert!(length <= FRAME_BYTES_MAX, "{} of {length} bytes, at most {FRAME_BYTES_MAX} can be sent", frame.name());
     let bytes = &mut out[start..];
     BigEndian::write_u32(bytes, length as u32);
     let crc = checksum(bytes);
@@ -369,9 +357,7 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
         }
         _ => return [encode_to_bytes(frame, request_id), Bytes::new()],
     };
-    let Message::Accept { entry, .. } = &mut head else {
-        unreachable!("it was matched above")
-    };
+    let Message::Accept { entry, .. } = &mut head else { unreachable!("it was matched above") };
     let (body, body_crc) = (std::mem::take(&mut entry.body), entry.crc);
     let mut out = Vec::with_capacity(SMALL_FRAME_BYTES);
     encode(&Frame::Paxos(head), request_id, &mut out);
@@ -435,10 +421,7 @@ pub fn bytes_missing(buffer: &[u8]) -> usize {
 pub fn decode(header: Header, body: Bytes) -> Result<Frame, DecodeError> {
     if header.more {
         // No request of this version has a second reply.
-        return Err(DecodeError::Unknown {
-            field: "flags",
-            byte: FLAG_MORE,
-        });
+        return Err(DecodeError::Unknown { field: "flags", byte: FLAG_MORE });
     }
     let mut from = Reader::new(&body);
     let frame = take_body(header.frame_type, &mut from)?;
@@ -451,9 +434,7 @@ pub fn decode(header: Header, body: Bytes) -> Result<Frame, DecodeError> {
 pub fn looks_like_text(first: &[u8]) -> bool {
     let first = &first[..first.len().min(4)];
     !first.is_empty()
-        && first
-            .iter()
-            .all(|&byte| byte.is_ascii_graphic() || matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
+        && first.iter().all(|&byte| byte.is_ascii_graphic() || matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
 }
 
 /// Bytes of an entry in a PROMISE.
@@ -476,11 +457,7 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
         }
         Frame::Progress(report) => progress::put_progress(report, out),
         Frame::Transfer(transfer) => transfer::put_transfer(transfer, out),
-        Frame::Forward {
-            principal,
-            request,
-            heartbeat,
-        } => {
+        Frame::Forward { principal, request, heartbeat } => {
             out.length16(principal.len());
             out.slice(principal);
             command::put_request(request, out);
@@ -507,21 +484,14 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
 fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, DecodeError> {
     Ok(match frame_type {
         FrameType::Hello => Frame::Hello(take_hello(from)?),
-        FrameType::Ping => Frame::Ping {
-            nonce: from.u64("nonce")?,
-        },
-        FrameType::Pong => Frame::Pong {
-            nonce: from.u64("nonce")?,
-        },
+        FrameType::Ping => Frame::Ping { nonce: from.u64("nonce")? },
+        FrameType::Pong => Frame::Pong { nonce: from.u64("nonce")? },
         FrameType::Error => Frame::Error {
             code: ErrorCode::from_byte(from.u8("code")?)?,
             detail: from.text16(WORDS_BYTES_MAX, "detail")?,
         },
         FrameType::Progress => Frame::Progress(progress::take_progress(from)?),
-        FrameType::Roster => Frame::Roster {
-            founded: from.flag("founded")?,
-            roster: take_roster(from)?,
-        },
+        FrameType::Roster => Frame::Roster { founded: from.flag("founded")?, roster: take_roster(from)? },
         FrameType::SnapshotOffer => Frame::Transfer(transfer::take_offer(from)?),
         FrameType::SnapshotAsk => Frame::Transfer(transfer::take_ask(from)?),
         FrameType::SnapshotChunk => Frame::Transfer(transfer::take_chunk(from)?),
@@ -568,20 +538,14 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
 fn take_text(length: usize, max: usize, field: &'static str, from: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     match length {
         length if length <= max => from.bytes(length, field),
-        length => Err(DecodeError::OutOfRange {
-            field,
-            value: length as u64,
-        }),
+        length => Err(DecodeError::OutOfRange { field, value: length as u64 }),
     }
 }
 
 fn take_principal(from: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
     match usize::from(from.u16("principal length")?) {
         length if length <= PRINCIPAL_BYTES_MAX => Ok(from.slice(length, "principal")?.to_vec()),
-        length => Err(DecodeError::OutOfRange {
-            field: "principal length",
-            value: length as u64,
-        }),
+        length => Err(DecodeError::OutOfRange { field: "principal length", value: length as u64 }),
     }
 }
 
@@ -596,11 +560,7 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
     if group != 0 {
         return Err(FrameError::UnknownGroup { group });
     }
-    Ok(Header {
-        frame_type,
-        more: flags & FLAG_MORE != 0,
-        request_id: BigEndian::read_u64(&content[4..]),
-    })
+    Ok(Header { frame_type, more: flags & FLAG_MORE != 0, request_id: BigEndian::read_u64(&content[4..]) })
 }
 
 /// The CRC of a frame's length and content. Overwrites the crc field with the length, so that one pass covers both.
@@ -689,9 +649,8 @@ mod tests {
             buffer.extend_from_slice(&[*byte]);
         }
         buffer.extend_from_slice(&bytes[..5]);
-        let (header, body) = next_frame(&mut buffer, HELLO_BYTES_MAX)
-            .expect("the frame is good")
-            .expect("the frame is whole");
+        let (header, body) =
+            next_frame(&mut buffer, HELLO_BYTES_MAX).expect("the frame is good").expect("the frame is whole");
         assert_eq!(decode(header, body), Ok(Frame::Ping { nonce: 7 }));
         assert_eq!(&buffer[..], &bytes[..5], "what follows stays");
     }
@@ -707,13 +666,7 @@ mod tests {
             (12, Ok(None)),
             (max, Ok(None)),
             (max + 1, Err(FrameError::TooLong { length: max + 1, limit })),
-            (
-                u32::MAX,
-                Err(FrameError::TooLong {
-                    length: u32::MAX,
-                    limit,
-                }),
-            ),
+            (u32::MAX, Err(FrameError::TooLong { length: u32::MAX, limit })),
         ];
         for (length, expected) in table {
             assert_eq!(split(&length.to_be_bytes(), limit), expected, "length {length}");

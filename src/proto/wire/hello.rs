@@ -208,10 +208,7 @@ pub(super) fn take_member_count(
 ) -> Result<usize, DecodeError> {
     match from.u8(field)? {
         count if usize::from(count) <= MEMBERS_MAX => from.items(usize::from(count), item_bytes, field),
-        count => Err(DecodeError::OutOfRange {
-            field,
-            value: u64::from(count),
-        }),
+        count => Err(DecodeError::OutOfRange { field, value: u64::from(count) }),
     }
 }
 
@@ -277,31 +274,20 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     }
     let version_min = from.u16("version_min")?;
     let version_max = from.u16("version_max")?;
-    common_version(version_min, version_max).map_err(|_| DecodeError::Version {
-        min: version_min,
-        max: version_max,
-    })?;
+    common_version(version_min, version_max)
+        .map_err(|_| DecodeError::Version { min: version_min, max: version_max })?;
     let features = from.u64("features")?;
     let cluster_name = from.text8(CLUSTER_NAME_BYTES_MAX, "cluster name")?;
     let cluster_id = from.u64("cluster id")?;
     let kind = match from.u8("kind")? {
-        KIND_CLIENT => HelloKind::Client {
-            secret: take_secret(version_max, from)?,
-        },
+        KIND_CLIENT => HelloKind::Client { secret: take_secret(version_max, from)? },
         KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
     if version_max >= VERSION_WITH_MORE {
         from.slice(from.left(), "later fields")?;
     }
-    Ok(Hello {
-        version_min,
-        version_max,
-        features,
-        kind,
-        cluster_name,
-        cluster_id,
-    })
+    Ok(Hello { version_min, version_max, features, kind, cluster_name, cluster_id })
 }
 
 /// The secret of a client's user. A client without one ends its HELLO here, or sends an empty text.
@@ -311,10 +297,7 @@ fn take_secret(version_max: u16, from: &mut Reader<'_>) -> Result<Option<Secret>
     }
     match from.str8(SECRET_BYTES, "secret")? {
         "" => Ok(None),
-        text => text
-            .parse()
-            .map(Some)
-            .map_err(|_| DecodeError::Malformed { field: "secret" }),
+        text => text.parse().map(Some).map_err(|_| DecodeError::Malformed { field: "secret" }),
     }
 }
 
@@ -352,10 +335,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
 fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
     let node = NodeId::take(from, "node")?;
     if node == NodeId(0) {
-        return Err(DecodeError::OutOfRange {
-            field: "node",
-            value: 0,
-        });
+        return Err(DecodeError::OutOfRange { field: "node", value: 0 });
     }
     let has_more = version_max >= VERSION_WITH_MORE;
     Ok(NodeHello {
@@ -363,10 +343,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         incarnation: Incarnation::take(from, "incarnation")?,
         start: Start::take(from, "start")?,
         remembered: match from.flag("remembered")? {
-            true => Some((
-                Incarnation::take(from, "remembered incarnation")?,
-                Start::take(from, "remembered start")?,
-            )),
+            true => Some((Incarnation::take(from, "remembered incarnation")?, Start::take(from, "remembered start")?)),
             false => None,
         },
         founded: from.flag("founded")?,
@@ -405,10 +382,7 @@ fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeErro
     }
     match from.u32("lease_ms")? {
         ms if (1..=LEASE_MS_MAX).contains(&ms) => Ok(ms),
-        ms => Err(DecodeError::OutOfRange {
-            field: "lease_ms",
-            value: ms.into(),
-        }),
+        ms => Err(DecodeError::OutOfRange { field: "lease_ms", value: ms.into() }),
     }
 }
 
@@ -473,9 +447,7 @@ pub fn cluster_id(name: &str, roster: &[RosterEntry]) -> u64 {
     let mut out = Writer::new(&mut bytes);
     out.text8(name);
     put_roster(roster, &mut out);
-    let hash = bytes
-        .iter()
-        .fold(OFFSET_BASIS, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME));
+    let hash = bytes.iter().fold(OFFSET_BASIS, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME));
     hash.max(1)
 }
 
@@ -509,17 +481,9 @@ mod tests {
 
     #[test]
     fn a_hello_of_a_later_version_decodes_or_is_refused_by_its_version() {
-        let header = frame::Header {
-            frame_type: frame::FrameType::Hello,
-            more: false,
-            request_id: 0,
-        };
+        let header = frame::Header { frame_type: frame::FrameType::Hello, more: false, request_id: 0 };
         let hello_with = |min: u16, max: u16| {
-            let frame = Frame::Hello(Hello {
-                version_min: min,
-                version_max: max,
-                ..client("a", 0)
-            });
+            let frame = Frame::Hello(Hello { version_min: min, version_max: max, ..client("a", 0) });
             let mut body = frame::encode_to_bytes(&frame, 0)[frame::HEADER_BYTES..].to_vec();
             body.extend_from_slice(b"\0what a later version adds");
             frame::decode(header, body.into())
@@ -533,11 +497,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_sent_from_version_2_on_and_has_its_form() {
-        let header = frame::Header {
-            frame_type: frame::FrameType::Hello,
-            more: false,
-            request_id: 0,
-        };
+        let header = frame::Header { frame_type: frame::FrameType::Hello, more: false, request_id: 0 };
         let body =
             |hello: &Hello| frame::encode_to_bytes(&Frame::Hello(hello.clone()), 0).split_off(frame::HEADER_BYTES);
         let secret = Secret::of_bits([7; 20]);
@@ -548,17 +508,8 @@ mod tests {
         let malformed = DecodeError::Malformed { field: "secret" };
         assert_eq!(frame::decode(header, bytes.into()), Err(malformed));
 
-        let old = Hello {
-            version_max: 1,
-            ..hello
-        };
-        assert_eq!(
-            body(&old),
-            body(&Hello {
-                version_max: 1,
-                ..client("a", 0)
-            })
-        );
+        let old = Hello { version_max: 1, ..hello };
+        assert_eq!(body(&old), body(&Hello { version_max: 1, ..client("a", 0) }));
     }
 
     #[test]

@@ -109,10 +109,7 @@ pub struct MemberView {
 
 impl MembersRequest {
     /// The request for the list.
-    pub const LIST: MembersRequest = MembersRequest {
-        config: 0,
-        op: MembersOp::List,
-    };
+    pub const LIST: MembersRequest = MembersRequest { config: 0, op: MembersOp::List };
 
     /// Checks counts, ids and addresses. Returns the reason if one is invalid.
     pub(super) fn check(&self) -> Result<(), String> {
@@ -206,10 +203,7 @@ impl Field for MembersRequest {
         let config = from.u64("configuration")?;
         let op = match from.u8(field)? {
             OP_LIST => MembersOp::List,
-            OP_CHANGE => MembersOp::Change {
-                add: take_list(from, "add")?,
-                remove: take_list(from, "remove")?,
-            },
+            OP_CHANGE => MembersOp::Change { add: take_list(from, "add")?, remove: take_list(from, "remove")? },
             OP_CANCEL => MembersOp::Cancel,
             OP_PREFER => MembersOp::Prefer(take_list(from, "prefer")?),
             OP_LEADER => MembersOp::Leader(NodeId::take(from, "leader")?),

@@ -137,10 +137,7 @@ impl ErrorCode {
     /// [`DecodeError::Unknown`].
     pub fn from_byte(byte: u8) -> Result<ErrorCode, DecodeError> {
         let known = ErrorCode::ALL.into_iter().find(|code| code.byte() == byte);
-        known.ok_or(DecodeError::Unknown {
-            field: "error code",
-            byte,
-        })
+        known.ok_or(DecodeError::Unknown { field: "error code", byte })
     }
 
     /// The code's name in logs, counters and `protocol.md`.

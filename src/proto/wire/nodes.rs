@@ -60,12 +60,7 @@ pub enum NodeRole {
 }
 
 impl NodeRole {
-    const ALL: [NodeRole; 4] = [
-        NodeRole::Unknown,
-        NodeRole::Leader,
-        NodeRole::Follower,
-        NodeRole::Learner,
-    ];
+    const ALL: [NodeRole; 4] = [NodeRole::Unknown, NodeRole::Leader, NodeRole::Follower, NodeRole::Learner];
 
     /// The role's name in output.
     pub fn name(self) -> &'static str {
@@ -118,12 +113,7 @@ pub(super) fn take_nodes(from: &mut Reader<'_>) -> Result<NodeList, DecodeError>
         }
         nodes.push(record);
     }
-    Ok(NodeList {
-        version,
-        log_time,
-        config,
-        nodes,
-    })
+    Ok(NodeList { version, log_time, config, nodes })
 }
 
 fn take_record(from: &mut Reader<'_>) -> Result<NodeRecord, DecodeError> {

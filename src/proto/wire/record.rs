@@ -36,11 +36,7 @@ pub enum Record {
     Founded,
     /// The newest incarnation and start of a peer that this node has met. Durable before any vote of that incarnation
     /// is counted.
-    Peer {
-        node: NodeId,
-        incarnation: Incarnation,
-        start: Start,
-    },
+    Peer { node: NodeId, incarnation: Incarnation, start: Start },
     /// A new incarnation of this node, which lost its durable state. It replaces the one in `IDENTITY`. The node does
     /// not vote until RECOVERED. Durable before a HELLO names the incarnation.
     Life(Incarnation),
@@ -159,10 +155,7 @@ impl RecordKind {
     /// [`DecodeError::Unknown`].
     pub fn from_byte(byte: u8) -> Result<RecordKind, DecodeError> {
         let known = RecordKind::ALL.into_iter().find(|kind| kind.byte() == byte);
-        known.ok_or(DecodeError::Unknown {
-            field: "record kind",
-            byte,
-        })
+        known.ok_or(DecodeError::Unknown { field: "record kind", byte })
     }
 }
 
@@ -216,22 +209,12 @@ impl Record {
             Record::Founded => {}
             Record::Recovered { config } => put_optional_number(*config, &mut out),
             Record::Life(incarnation) => incarnation.put(&mut out),
-            Record::Peer {
-                node,
-                incarnation,
-                start,
-            } => {
+            Record::Peer { node, incarnation, start } => {
                 node.put(&mut out);
                 incarnation.put(&mut out);
                 start.put(&mut out);
             }
-            Record::Checkpoint {
-                segment,
-                slot,
-                promised,
-                used,
-                chosen_upto,
-            } => {
+            Record::Checkpoint { segment, slot, promised, used, chosen_upto } => {
                 out.u32(*segment);
                 slot.put(&mut out);
                 promised.put(&mut out);
@@ -258,10 +241,9 @@ impl Record {
                 ballot: Ballot::take(&mut from, "ballot")?,
                 entry: take_entry(&mut from, body.take())?,
             },
-            RecordKind::Learned => Record::Learned {
-                slot: Slot::take(&mut from, "slot")?,
-                entry: take_entry(&mut from, body.take())?,
-            },
+            RecordKind::Learned => {
+                Record::Learned { slot: Slot::take(&mut from, "slot")?, entry: take_entry(&mut from, body.take())? }
+            }
             RecordKind::ChosenUpto => Record::ChosenUpto(Slot::take(&mut from, "chosen_upto")?),
             RecordKind::Roster => Record::Roster(take_roster(&mut from)?),
             RecordKind::Founded => Record::Founded,
@@ -276,9 +258,7 @@ impl Record {
                 ballot: Ballot::take(&mut from, "ballot")?,
                 entry: take_entry(&mut from, body.take())?,
             },
-            RecordKind::Recovered => Record::Recovered {
-                config: take_optional_number(&mut from)?,
-            },
+            RecordKind::Recovered => Record::Recovered { config: take_optional_number(&mut from)? },
             RecordKind::Checkpoint => Record::Checkpoint {
                 segment: from.u32("segment")?,
                 slot: Slot::take(&mut from, "slot")?,
@@ -286,9 +266,7 @@ impl Record {
                 used: Ballot::take(&mut from, "used")?,
                 chosen_upto: Slot::take(&mut from, "chosen_upto")?,
             },
-            RecordKind::Installed => Record::Installed {
-                slot: Slot::take(&mut from, "slot")?,
-            },
+            RecordKind::Installed => Record::Installed { slot: Slot::take(&mut from, "slot")? },
             RecordKind::Lease => Record::Lease(from.u32("lease_ms")?),
         };
         from.finish()?;
@@ -351,16 +329,10 @@ fn take_entry(from: &mut Reader<'_>, body: Option<Bytes>) -> Result<Entry, Decod
     let stated = take_body_ref(from)?;
     let body = body.unwrap_or_default();
     if body.len() < stated.length {
-        return Err(DecodeError::Truncated {
-            field: "body",
-            needed: stated.length,
-            left: body.len(),
-        });
+        return Err(DecodeError::Truncated { field: "body", needed: stated.length, left: body.len() });
     }
     if body.len() > stated.length {
-        return Err(DecodeError::TrailingBytes {
-            count: body.len() - stated.length,
-        });
+        return Err(DecodeError::TrailingBytes { count: body.len() - stated.length });
     }
     body::parse(body, stated.crc)
 }
@@ -372,55 +344,24 @@ mod tests {
     use synod_paxos::LogTime;
 
     fn ballot() -> Ballot {
-        Ballot {
-            round: 3,
-            node: NodeId(2),
-        }
+        Ballot { round: 3, node: NodeId(2) }
     }
 
     fn one_of_each_kind() -> Vec<Record> {
-        let incarnation = Incarnation {
-            generation: 1,
-            token: 99,
-        };
+        let incarnation = Incarnation { generation: 1, token: 99 };
         vec![
             Record::Promised(ballot()),
             Record::Used(ballot()),
-            Record::Accepted {
-                slot: Slot(5),
-                ballot: ballot(),
-                entry: body::batch(LogTime(1), &[]),
-            },
-            Record::Learned {
-                slot: Slot(6),
-                entry: body::noop(LogTime(2)),
-            },
+            Record::Accepted { slot: Slot(5), ballot: ballot(), entry: body::batch(LogTime(1), &[]) },
+            Record::Learned { slot: Slot(6), entry: body::noop(LogTime(2)) },
             Record::ChosenUpto(Slot(6)),
-            Record::Roster(vec![RosterEntry {
-                node: NodeId(1),
-                incarnation,
-                base: Base::default(),
-            }]),
+            Record::Roster(vec![RosterEntry { node: NodeId(1), incarnation, base: Base::default() }]),
             Record::Founded,
-            Record::Peer {
-                node: NodeId(1),
-                incarnation,
-                start: Start { counter: 4, token: 8 },
-            },
+            Record::Peer { node: NodeId(1), incarnation, start: Start { counter: 4, token: 8 } },
             Record::Life(incarnation),
-            Record::Copied {
-                slot: Slot(7),
-                ballot: ballot(),
-                entry: body::noop(LogTime(3)),
-            },
+            Record::Copied { slot: Slot(7), ballot: ballot(), entry: body::noop(LogTime(3)) },
             Record::Recovered { config: 1 },
-            Record::Checkpoint {
-                segment: 3,
-                slot: Slot(5),
-                promised: ballot(),
-                used: ballot(),
-                chosen_upto: Slot(6),
-            },
+            Record::Checkpoint { segment: 3, slot: Slot(5), promised: ballot(), used: ballot(), chosen_upto: Slot(6) },
             Record::Installed { slot: Slot(9) },
             Record::Lease(500),
         ]
@@ -457,17 +398,10 @@ mod tests {
 
     #[test]
     fn a_new_head_before_an_old_body_of_equal_length_is_refused() {
-        let record = Record::Accepted {
-            slot: Slot(1),
-            ballot: ballot(),
-            entry: body::noop(LogTime(1)),
-        };
+        let record = Record::Accepted { slot: Slot(1), ballot: ballot(), entry: body::noop(LogTime(1)) };
         let mut head = Vec::new();
         record.encode_head(&mut head);
         let old = body::noop(LogTime(2)).body;
-        assert!(matches!(
-            Record::decode(record.kind(), &head, Some(old)),
-            Err(DecodeError::BodyChecksum { .. })
-        ));
+        assert!(matches!(Record::decode(record.kind(), &head, Some(old)), Err(DecodeError::BodyChecksum { .. })));
     }
 }

@@ -306,16 +306,9 @@ impl RequestOp {
         match self {
             _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
             RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
-            RequestOp::Query(Query::Leases(_))
-            | RequestOp::QueryStale {
-                query: Query::Leases(_),
-                ..
-            } => 3,
+            RequestOp::Query(Query::Leases(_)) | RequestOp::QueryStale { query: Query::Leases(_), .. } => 3,
             RequestOp::Query(Query::Range(range) | Query::Changes { range, .. })
-            | RequestOp::QueryStale {
-                query: Query::Range(range) | Query::Changes { range, .. },
-                ..
-            }
+            | RequestOp::QueryStale { query: Query::Range(range) | Query::Changes { range, .. }, .. }
             | RequestOp::Watch { range, .. }
                 if range.content == RangeContent::Tagged =>
             {
@@ -446,23 +439,14 @@ impl Code {
 impl Request {
     /// A request that no session concerns, with the default deadline of the node.
     pub fn without_session(op: RequestOp) -> Request {
-        Request {
-            deadline_ms: 0,
-            session: SessionRef::default(),
-            number: 0,
-            low: 0,
-            op,
-        }
+        Request { deadline_ms: 0, session: SessionRef::default(), number: 0, low: 0, op }
     }
 
     /// Who writes, and what makes the write run at most once; `None` for other requests.
     pub fn writer(&self) -> Option<Writer> {
         match self.op {
             RequestOp::Write(_) => Some(self.session.into()),
-            RequestOp::WriteOnce { valid_until, .. } => Some(Writer::Client {
-                id: self.session.id,
-                valid_until,
-            }),
+            RequestOp::WriteOnce { valid_until, .. } => Some(Writer::Client { id: self.session.id, valid_until }),
             _ => None,
         }
     }
@@ -520,11 +504,7 @@ impl Request {
         }
         let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
         if !low_range.contains(&self.low) {
-            return bad(if is_numbered {
-                "the low mark is not between 1 and the number"
-            } else {
-                "has a low mark"
-            });
+            return bad(if is_numbered { "the low mark is not between 1 and the number" } else { "has a low mark" });
         }
         Ok(())
     }
@@ -646,10 +626,7 @@ fn check_ttl(ttl: Ttl) -> Result<(), (Code, String)> {
         Ttl::After(0) => Err((Code::BadRequest, "a time to live of zero: use del".into())),
         Ttl::After(ms) if ms > TTL_MS_MAX => {
             let days = TTL_MS_MAX / (24 * 60 * 60 * 1000);
-            Err((
-                Code::BadRequest,
-                format!("a time to live of {ms} ms, at most {days} days"),
-            ))
+            Err((Code::BadRequest, format!("a time to live of {ms} ms, at most {days} days")))
         }
         _ => Ok(()),
     }
@@ -686,20 +663,18 @@ fn check_program(program: &[u8]) -> Result<(), (Code, String)> {
 fn check_key(key: &Bytes) -> Result<(), (Code, String)> {
     match key.len() {
         0 => Err((Code::BadRequest, "the key is empty".into())),
-        length if length > KEY_BYTES_MAX => Err((
-            Code::TooLarge,
-            format!("a key of {length} bytes, at most {KEY_BYTES_MAX}"),
-        )),
+        length if length > KEY_BYTES_MAX => {
+            Err((Code::TooLarge, format!("a key of {length} bytes, at most {KEY_BYTES_MAX}")))
+        }
         _ => Ok(()),
     }
 }
 
 fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
     match value.len() {
-        length if length > VALUE_BYTES_MAX => Err((
-            Code::TooLarge,
-            format!("a value of {length} bytes, at most {VALUE_BYTES_MAX}"),
-        )),
+        length if length > VALUE_BYTES_MAX => {
+            Err((Code::TooLarge, format!("a value of {length} bytes, at most {VALUE_BYTES_MAX}")))
+        }
         _ => Ok(()),
     }
 }
@@ -718,10 +693,7 @@ mod tests {
     #[test]
     fn an_invalid_request_is_refused_before_it_is_proposed() {
         let session = SessionRef { id: 1, opened: Slot(1) };
-        let unopened = SessionRef {
-            id: 1,
-            opened: Slot::ZERO,
-        };
+        let unopened = SessionRef { id: 1, opened: Slot::ZERO };
         let put = |key: usize, value: usize| Op::Put {
             key: vec![b'k'; key].into(),
             value: vec![b'v'; value].into(),
@@ -748,20 +720,9 @@ mod tests {
             (unopened, 0, 0, Op::Close, Some(Code::BadRequest)),
         ];
         for (session, number, low, op, refused) in table {
-            let request = Request {
-                deadline_ms: 1,
-                session,
-                number,
-                low,
-                op: RequestOp::Write(op),
-            };
+            let request = Request { deadline_ms: 1, session, number, low, op: RequestOp::Write(op) };
             let got = request.check().err().map(|(code, _)| code);
-            assert_eq!(
-                got,
-                refused,
-                "{:?} number {number} low {low}",
-                (session.id, session.opened)
-            );
+            assert_eq!(got, refused, "{:?} number {number} low {low}", (session.id, session.opened));
         }
     }
 }

@@ -44,10 +44,9 @@ fn encodes_again(decoded: &Frame, header: Header, body: &[u8]) -> bool {
         Frame::Hello(hello) => hello.version_max > 1,
         // A later date is clamped.
         Frame::Request(_) | Frame::Forward { .. } => again.windows(8).any(|word| word == COUNT_MAX.to_be_bytes()),
-        Frame::Reply(reply) | Frame::ForwardReply(reply) => matches!(
-            reply.outcome,
-            Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. }
-        ),
+        Frame::Reply(reply) | Frame::ForwardReply(reply) => {
+            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })
+        }
         _ => false,
     };
     may_have_more
@@ -182,62 +181,25 @@ fn largest_voter() -> Voter {
 #[test]
 fn the_largest_legal_command_fits_every_message() {
     let session = SessionRef { id: 1, opened: Slot(1) };
-    let request = Request {
-        deadline_ms: 1,
-        session,
-        number: 1,
-        low: 1,
-        op: RequestOp::Write(largest_cas()),
-    };
+    let request = Request { deadline_ms: 1, session, number: 1, low: 1, op: RequestOp::Write(largest_cas()) };
     assert_eq!(request.check(), Ok(()));
-    let entry = body::batch(
-        LogTime(1),
-        &[Command {
-            writer: session.into(),
-            number: 1,
-            low: 1,
-            op: largest_cas(),
-        }],
-    );
-    let ballot = Ballot {
-        round: 1,
-        node: NodeId(1),
-    };
+    let entry = body::batch(LogTime(1), &[Command { writer: session.into(), number: 1, low: 1, op: largest_cas() }]);
+    let ballot = Ballot { round: 1, node: NodeId(1) };
     let value = Bytes::from(vec![b'v'; VALUE_BYTES_MAX]);
-    let previous = Versioned {
-        value,
-        created: 1,
-        version: 1,
-    };
+    let previous = Versioned { value, created: 1, version: 1 };
     let frames = [
         Frame::Request(request.clone()),
-        Frame::Forward {
-            principal: vec![0; frame::PRINCIPAL_BYTES_MAX],
-            request,
-            heartbeat: Some(Default::default()),
-        },
+        Frame::Forward { principal: vec![0; frame::PRINCIPAL_BYTES_MAX], request, heartbeat: Some(Default::default()) },
         Frame::Reply(Reply {
             outcome: Outcome::Done(Served::Done(Done {
                 slot: Slot(1),
                 revision: 1,
-                answer: Answer::Written {
-                    previous: Previous::Was(previous),
-                },
+                answer: Answer::Written { previous: Previous::Was(previous) },
             })),
             leader: Some((NodeId(1), "a".repeat(hello::ADDRESS_BYTES_MAX).into())),
         }),
-        Frame::Paxos(Message::Accept {
-            ballot,
-            config: 1,
-            slot: Slot(1),
-            chosen_upto: Slot(0),
-            entry: entry.clone(),
-        }),
-        Frame::Paxos(Message::Chosen {
-            first: Slot(1),
-            entries: vec![entry.clone()],
-            chosen_upto: Slot(1),
-        }),
+        Frame::Paxos(Message::Accept { ballot, config: 1, slot: Slot(1), chosen_upto: Slot(0), entry: entry.clone() }),
+        Frame::Paxos(Message::Chosen { first: Slot(1), entries: vec![entry.clone()], chosen_upto: Slot(1) }),
         Frame::Paxos(Message::Promise(Promise {
             ballot,
             attempt: 1,
@@ -247,12 +209,7 @@ fn the_largest_legal_command_fits_every_message() {
             chosen_upto: Slot(0),
             log_time: LogTime(1),
             voter: largest_voter(),
-            accepted: vec![AcceptedEntry {
-                slot: Slot(1),
-                ballot,
-                chosen: false,
-                entry,
-            }],
+            accepted: vec![AcceptedEntry { slot: Slot(1), ballot, chosen: false, entry }],
         })),
     ];
     for sent in frames {
@@ -263,15 +220,8 @@ fn the_largest_legal_command_fits_every_message() {
 
 fn largest_hello() -> Hello {
     let nodes = 1..=MEMBERS_MAX as u16;
-    let incarnation = Incarnation {
-        generation: 1,
-        token: u64::MAX,
-    };
-    let entry = |node| RosterEntry {
-        node: NodeId(node),
-        incarnation,
-        base: Base::default(),
-    };
+    let incarnation = Incarnation { generation: 1, token: u64::MAX };
+    let entry = |node| RosterEntry { node: NodeId(node), incarnation, base: Base::default() };
     Hello {
         version_min: 1,
         version_max: 3,
@@ -309,18 +259,14 @@ fn largest_hello() -> Hello {
 fn the_hello_of_the_largest_cluster_fits_the_initial_limit() {
     let sent = Frame::Hello(largest_hello());
     let mut buffer = BytesMut::from(&frame::encode_to_bytes(&sent, 0)[..]);
-    let (header, body) = frame::next_frame(&mut buffer, HELLO_BYTES_MAX)
-        .expect("it is within the limit")
-        .expect("it is whole");
+    let (header, body) =
+        frame::next_frame(&mut buffer, HELLO_BYTES_MAX).expect("it is within the limit").expect("it is whole");
     assert_eq!(frame::decode(header, body), Ok(sent));
 }
 
 #[test]
 fn long_explanations_are_shortened_and_never_refused() {
-    let sent = Frame::Error {
-        code: ErrorCode::TooSlow,
-        detail: "ä".repeat(4000),
-    };
+    let sent = Frame::Error { code: ErrorCode::TooSlow, detail: "ä".repeat(4000) };
     let Some(Frame::Error { detail, .. }) = read(&frame::encode_to_bytes(&sent, 0)) else {
         panic!("an ERROR comes back");
     };

@@ -49,12 +49,7 @@ pub enum Transfer {
 impl Transfer {
     /// A piece of a file, with its checksum.
     pub fn chunk(slot: Slot, offset: u64, bytes: Bytes) -> Transfer {
-        Transfer::Chunk {
-            slot,
-            offset,
-            crc: crc32fast::hash(&bytes),
-            bytes,
-        }
+        Transfer::Chunk { slot, offset, crc: crc32fast::hash(&bytes), bytes }
     }
 
     /// The message's name in scripts, logs, events and `protocol.md`.
@@ -103,11 +98,7 @@ pub(super) fn put_transfer(transfer: &Transfer, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_offer(from: &mut Reader<'_>) -> Result<Transfer, DecodeError> {
-    Ok(Transfer::Offer {
-        slot: Slot::take(from, "slot")?,
-        bytes: from.count("bytes")?,
-        content: from.u64("content")?,
-    })
+    Ok(Transfer::Offer { slot: Slot::take(from, "slot")?, bytes: from.count("bytes")?, content: from.u64("content")? })
 }
 
 pub(super) fn take_ask(from: &mut Reader<'_>) -> Result<Transfer, DecodeError> {
@@ -124,21 +115,13 @@ pub(super) fn take_chunk(from: &mut Reader<'_>) -> Result<Transfer, DecodeError>
     let crc = from.u32("crc")?;
     let length = take_length(from)?;
     let bytes = from.bytes(length, "piece")?;
-    Ok(Transfer::Chunk {
-        slot,
-        offset,
-        crc,
-        bytes,
-    })
+    Ok(Transfer::Chunk { slot, offset, crc, bytes })
 }
 
 fn take_length(from: &mut Reader<'_>) -> Result<usize, DecodeError> {
     match from.u32("length")? as usize {
         length if (1..=CHUNK_BYTES).contains(&length) => Ok(length),
-        length => Err(DecodeError::OutOfRange {
-            field: "length",
-            value: length as u64,
-        }),
+        length => Err(DecodeError::OutOfRange { field: "length", value: length as u64 }),
     }
 }
 

@@ -76,9 +76,7 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
 
 pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {
     out.length16(txn.conditions.len());
-    txn.conditions
-        .iter()
-        .for_each(|condition| put_condition(condition, out));
+    txn.conditions.iter().for_each(|condition| put_condition(condition, out));
     for actions in [&txn.then, &txn.otherwise] {
         out.length16(actions.len());
         actions.iter().for_each(|action| put_action(action, out));
@@ -143,10 +141,7 @@ fn take_condition<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Condit
         TEST_EXISTS => Test::Exists,
         TEST_VALUE => Test::Value(take_value(from, "expected value")?),
         TEST_VERSION => Test::Version(from.u64("expected version")?),
-        TEST_NUMBER => Test::Number {
-            comparison: take_comparison(from)?,
-            value: from.u64("number")?.cast_signed(),
-        },
+        TEST_NUMBER => Test::Number { comparison: take_comparison(from)?, value: from.u64("number")?.cast_signed() },
         TEST_LEASE => Test::Lease,
         byte => {
             let field = "condition";
@@ -201,48 +196,20 @@ fn take_action<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Action<B>
     let key = take_key(from)?;
     Ok(match tag {
         ACTION_GET => Action::Get { key },
-        ACTION_PUT => Action::Put {
-            key,
-            value: take_value(from, "value")?,
-            ttl: take_ttl(from)?,
-        },
+        ACTION_PUT => Action::Put { key, value: take_value(from, "value")?, ttl: take_ttl(from)? },
         ACTION_DEL => Action::Del { key },
-        ACTION_EXPIRE => Action::Expire {
-            key,
-            ttl: take_ttl(from)?,
-        },
-        ACTION_ADD => Action::Add {
-            key,
-            by: from.u64("by")?.cast_signed(),
-        },
-        ACTION_ADD_DECIMAL => Action::AddDecimal {
-            key,
-            by: take_value(from, "by")?,
-        },
-        ACTION_APPEND => Action::Append {
-            key,
-            suffix: take_value(from, "suffix")?,
-        },
-        ACTION_SET_RANGE => Action::SetRange {
-            key,
-            offset: from.u32("offset")?,
-            part: take_value(from, "part")?,
-        },
-        ACTION_GRANT => Action::Grant {
-            lease: key,
-            ttl_ms: from.count("ttl")?,
-        },
+        ACTION_EXPIRE => Action::Expire { key, ttl: take_ttl(from)? },
+        ACTION_ADD => Action::Add { key, by: from.u64("by")?.cast_signed() },
+        ACTION_ADD_DECIMAL => Action::AddDecimal { key, by: take_value(from, "by")? },
+        ACTION_APPEND => Action::Append { key, suffix: take_value(from, "suffix")? },
+        ACTION_SET_RANGE => Action::SetRange { key, offset: from.u32("offset")?, part: take_value(from, "part")? },
+        ACTION_GRANT => Action::Grant { lease: key, ttl_ms: from.count("ttl")? },
         ACTION_KEEP_ALIVE => Action::KeepAlive { lease: key },
         ACTION_REVOKE => Action::Revoke { lease: key },
-        ACTION_PUT_WITH_LEASE => Action::PutWithLease {
-            key,
-            value: take_value(from, "value")?,
-            lease: take_key(from)?,
-        },
-        ACTION_ATTACH => Action::Attach {
-            key,
-            lease: take_key(from)?,
-        },
+        ACTION_PUT_WITH_LEASE => {
+            Action::PutWithLease { key, value: take_value(from, "value")?, lease: take_key(from)? }
+        }
+        ACTION_ATTACH => Action::Attach { key, lease: take_key(from)? },
         byte => return Err(DecodeError::Unknown { field: "action", byte }),
     })
 }
@@ -311,20 +278,14 @@ pub(super) fn put_txn_answer(answer: &TxnAnswer, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_txn_answer(from: &mut Reader<'_>) -> Result<TxnAnswer, DecodeError> {
-    Ok(TxnAnswer {
-        held: from.flag("held")?,
-        answers: take_list(from, "answer count", take_action_answer)?,
-    })
+    Ok(TxnAnswer { held: from.flag("held")?, answers: take_list(from, "answer count", take_action_answer)? })
 }
 
 fn take_action_answer(from: &mut Reader<'_>) -> Result<ActionAnswer, DecodeError> {
     Ok(match from.u8("action answer")? {
         ANSWER_DONE => ActionAnswer::Done,
         ANSWER_ABSENT => ActionAnswer::Absent,
-        ANSWER_FOUND => ActionAnswer::Found {
-            value: take_versioned(from)?,
-            ttl_ms: take_ttl_ms(from)?,
-        },
+        ANSWER_FOUND => ActionAnswer::Found { value: take_versioned(from)?, ttl_ms: take_ttl_ms(from)? },
         ANSWER_NUMBER => ActionAnswer::Number(from.u64("number")?.cast_signed()),
         ANSWER_DECIMAL => ActionAnswer::Decimal(take_value(from, "decimal")?),
         ANSWER_LENGTH => ActionAnswer::Length(from.count("length")?),

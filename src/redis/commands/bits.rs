@@ -33,10 +33,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 fn getbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (offset, key) = (bit_offset(&args[1], None)?, cx.key(&args[0])?);
-    Ok(Reply::yes(operations::get(
-        cx.string(&key)?.unwrap_or_default(),
-        offset,
-    )))
+    Ok(Reply::yes(operations::get(cx.string(&key)?.unwrap_or_default(), offset)))
 }
 
 fn setbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -61,11 +58,7 @@ fn setbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn bitcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let value = cx.string(&key)?.unwrap_or_default();
-    let part = if args.len() == 2 {
-        Err(error::SYNTAX)
-    } else {
-        part(&args[1..], false)
-    };
+    let part = if args.len() == 2 { Err(error::SYNTAX) } else { part(&args[1..], false) };
     let (count, length) = (operations::count(value, part?), value.len());
     cx.spend((length / BYTES_PER_STEP) as u64)?;
     Ok(Reply::count(count))
@@ -89,16 +82,9 @@ fn bitpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn bitop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let operations = [
-        ("AND", BitOperation::And),
-        ("OR", BitOperation::Or),
-        ("XOR", BitOperation::Xor),
-        ("NOT", BitOperation::Not),
-    ];
-    let (_, operation) = operations
-        .into_iter()
-        .find(|(name, _)| is(&args[0], name))
-        .ok_or(error::SYNTAX)?;
+    let operations =
+        [("AND", BitOperation::And), ("OR", BitOperation::Or), ("XOR", BitOperation::Xor), ("NOT", BitOperation::Not)];
+    let (_, operation) = operations.into_iter().find(|(name, _)| is(&args[0], name)).ok_or(error::SYNTAX)?;
     if operation == BitOperation::Not && args.len() != 3 {
         return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
     }
@@ -195,11 +181,7 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
             }
             [name, kind, offset, rest @ ..] if is(name, "GET") => {
                 let (field, change) = (field(kind, offset)?, FieldChange::Get);
-                steps.push(FieldStep {
-                    field,
-                    change,
-                    overflow,
-                });
+                steps.push(FieldStep { field, change, overflow });
                 rest
             }
             [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
@@ -208,11 +190,7 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
                     true => FieldChange::Set(number),
                     false => FieldChange::Add(number),
                 };
-                steps.push(FieldStep {
-                    field,
-                    change,
-                    overflow,
-                });
+                steps.push(FieldStep { field, change, overflow });
                 rest
             }
             _ => return Err(error::SYNTAX),
@@ -222,15 +200,9 @@ fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
 }
 
 fn overflow_of(word: &Bytes) -> Result<Overflow, Error> {
-    let table = [
-        ("WRAP", Overflow::Wrap),
-        ("SAT", Overflow::Saturate),
-        ("FAIL", Overflow::Fail),
-    ];
+    let table = [("WRAP", Overflow::Wrap), ("SAT", Overflow::Saturate), ("FAIL", Overflow::Fail)];
     let found = table.into_iter().find(|(name, _)| is(word, name));
-    found
-        .map(|(_, overflow)| overflow)
-        .ok_or(Error::new("ERR Invalid OVERFLOW type specified"))
+    found.map(|(_, overflow)| overflow).ok_or(Error::new("ERR Invalid OVERFLOW type specified"))
 }
 
 /// A type such as `u8` or `i16`, and a position.
@@ -244,9 +216,5 @@ fn field(kind: &[u8], offset: &[u8]) -> Result<Field, Error> {
     let bits = width.filter(|width| (1..=if is_signed { 64 } else { 63 }).contains(width));
     let bits = bits.ok_or(Error::new(FIELD_TYPE))?;
     let offset = bit_offset(offset, Some(bits))?;
-    Ok(Field {
-        offset,
-        bits,
-        is_signed,
-    })
+    Ok(Field { offset, bits, is_signed })
 }

@@ -52,13 +52,7 @@ impl End {
     /// The elements with these ranks, beginning at this end.
     pub(super) fn walk(self, elements: &Tree, ranks: Range<usize>) -> impl Iterator<Item = (&[u8], &[u8])> {
         let mut range = elements.ranks(ranks);
-        std::iter::from_fn(move || {
-            if self == End::First {
-                range.next()
-            } else {
-                range.next_back()
-            }
-        })
+        std::iter::from_fn(move || if self == End::First { range.next() } else { range.next_back() })
     }
 }
 
@@ -108,11 +102,7 @@ pub(super) fn cut_each(cx: &mut Context<'_>, key: &Key, mut ranks: Vec<usize>) -
 /// Reports that elements were removed, and deletes the key if none is left.
 pub(super) fn finish_removal(cx: &mut Context<'_>, key: &Key, kind: Kind, event: Event) -> Result<(), Error> {
     cx.notify(key, event)?;
-    if cx.elements(key, kind)?.is_empty() {
-        cx.delete(key)
-    } else {
-        Ok(())
-    }
+    if cx.elements(key, kind)?.is_empty() { cx.delete(key) } else { Ok(()) }
 }
 
 /// HDEL and SREM.
@@ -151,35 +141,27 @@ pub(super) fn store(
 pub(super) fn index_range(start: i64, stop: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let absolute = |index: i64| if index < 0 { index + length } else { index };
-    let (start, end) = (
-        absolute(start).clamp(0, length),
-        absolute(stop).saturating_add(1).clamp(0, length),
-    );
+    let (start, end) = (absolute(start).clamp(0, length), absolute(stop).saturating_add(1).clamp(0, length));
     start as usize..end.max(start) as usize
 }
 
 /// An integer that is at least `minimum`. Anything else is the error `ERR message`.
 pub(super) fn at_least(word: &[u8], minimum: i64, message: &str) -> Result<usize, Error> {
     let number = number::parse(word).filter(|number| *number >= minimum);
-    number
-        .map(|number| number as usize)
-        .ok_or_else(|| Error::new(format!("ERR {message}")))
+    number.map(|number| number as usize).ok_or_else(|| Error::new(format!("ERR {message}")))
 }
 
 /// The optional count of LPOP, SPOP and ZPOPMIN.
 pub(super) fn pop_count(word: Option<&Bytes>) -> Result<Option<usize>, Error> {
-    word.map(|word| at_least(word, 0, "value is out of range, must be positive"))
-        .transpose()
+    word.map(|word| at_least(word, 0, "value is out of range, must be positive")).transpose()
 }
 
 /// An integer that can be negated.
 pub(super) fn symmetric_integer(word: &[u8]) -> Result<i64, Error> {
     match number::integer(word)? {
-        i64::MIN => Err(Error::new(format!(
-            "ERR value is out of range, value must between {} and {}",
-            -i64::MAX,
-            i64::MAX
-        ))),
+        i64::MIN => {
+            Err(Error::new(format!("ERR value is out of range, value must between {} and {}", -i64::MAX, i64::MAX)))
+        }
         number => Ok(number),
     }
 }
@@ -203,11 +185,7 @@ pub(super) fn sample(cx: &mut Context<'_>, length: usize, count: i64) -> Result<
     if length == 0 {
         return Ok(Vec::new());
     }
-    let wanted = if count < 0 {
-        count.unsigned_abs() as usize
-    } else {
-        length.min(count as usize)
-    };
+    let wanted = if count < 0 { count.unsigned_abs() as usize } else { length.min(count as usize) };
     cx.spend(LOOKUP_STEPS.saturating_mul(wanted as u64))?;
     let mut rng = fastrand::Rng::with_seed(cx.random());
     if count < 0 {
@@ -295,9 +273,6 @@ pub(super) fn help(container: &str) -> Reply {
         let subcommand = spec.name.strip_prefix(container)?.strip_prefix('|')?;
         Some([subcommand.to_uppercase(), format!("    {}.", spec.summary)])
     });
-    let title = format!(
-        "{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        container.to_uppercase()
-    );
+    let title = format!("{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", container.to_uppercase());
     Reply::Array(std::iter::once(title).chain(lines.flatten()).map(Reply::Line).collect())
 }

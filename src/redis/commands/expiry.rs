@@ -47,9 +47,7 @@ pub enum TimeUnit {
 impl TimeUnit {
     pub(super) fn of_option(word: &[u8]) -> Option<TimeUnit> {
         let units = [("EX", Ex), ("PX", Px), ("EXAT", Exat), ("PXAT", Pxat)];
-        units
-            .into_iter()
-            .find_map(|(name, unit)| is(word, name).then_some(unit))
+        units.into_iter().find_map(|(name, unit)| is(word, name).then_some(unit))
     }
 
     /// The time among the options of GETEX. The same option may be repeated, and the last one counts.
@@ -116,10 +114,7 @@ pub(super) fn set_ttl(cx: &mut Context<'_>, key: &Key, ttl: Ttl) -> Result<(), E
 pub(super) fn remove_ttl(cx: &mut Context<'_>, key: &Key) -> Result<bool, Error> {
     let expires = cx.get(key)?.is_some_and(|found| found.deadline.is_some());
     if expires {
-        cx.emit(Effect::SetDeadline {
-            key,
-            deadline: Deadline::Never,
-        })?;
+        cx.emit(Effect::SetDeadline { key, deadline: Deadline::Never })?;
         cx.notify(key, Event::Persist)?;
     }
     Ok(expires)
@@ -151,17 +146,14 @@ fn conditions(options: &[Bytes]) -> Result<[bool; 4], Error> {
     let mut given = [false; 4];
     for option in options {
         let Some(place) = ["NX", "XX", "GT", "LT"].iter().position(|name| is(option, name)) else {
-            return Err(Error::new(format!(
-                "ERR Unsupported option {}",
-                String::from_utf8_lossy(option)
-            )));
+            return Err(Error::new(format!("ERR Unsupported option {}", String::from_utf8_lossy(option))));
         };
         given[place] = true;
     }
     match given {
-        [true, xx, gt, lt] if xx || gt || lt => Err(Error::new(
-            "ERR NX and XX, GT or LT options at the same time are not compatible",
-        )),
+        [true, xx, gt, lt] if xx || gt || lt => {
+            Err(Error::new("ERR NX and XX, GT or LT options at the same time are not compatible"))
+        }
         [_, _, true, true] => Err(Error::new("ERR GT and LT options at the same time are not compatible")),
         _ => Ok(given),
     }

@@ -47,11 +47,7 @@ fn set(cx: &mut Context<'_>, args: &[Bytes], name: &str) -> Result<usize, Error>
 
 fn hsetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let exists = open(cx, &args[0], Hash)?.1.contains(&args[1]);
-    if exists {
-        Ok(Reply::Number(0))
-    } else {
-        set(cx, args, "hsetnx").map(Reply::count)
-    }
+    if exists { Ok(Reply::Number(0)) } else { set(cx, args, "hsetnx").map(Reply::count) }
 }
 
 fn hget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -46,11 +46,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 pub(super) fn del(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut deleted = 0;
-    for key in args
-        .iter()
-        .map(|name| cx.key(name))
-        .collect::<Result<Vec<Key>, Error>>()?
-    {
+    for key in args.iter().map(|name| cx.key(name)).collect::<Result<Vec<Key>, Error>>()? {
         if cx.get(&key)?.is_some() {
             cx.delete(&key)?;
             deleted += 1;
@@ -68,10 +64,7 @@ fn exists(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn type_of(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    Ok(Reply::Status(
-        cx.get(&cx.key(&args[0])?)?
-            .map_or("none", |found| type_name(found.value)),
-    ))
+    Ok(Reply::Status(cx.get(&cx.key(&args[0])?)?.map_or("none", |found| type_name(found.value))))
 }
 
 fn relocate(cx: &mut Context<'_>, from: &Key, to: &Key, events: [Event; 2]) -> Result<(), Error> {

@@ -46,17 +46,10 @@ pub struct ScanOptions {
 impl ScanOptions {
     /// Parses the words after SCAN, of which there is at least one.
     pub fn parse(args: &[Bytes]) -> Result<ScanOptions, Error> {
-        let cursor = str::from_utf8(&args[0])
-            .ok()
-            .and_then(|cursor| cursor.parse::<u64>().ok());
+        let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
         // Version 0.2.0 gives cursors with more bits of the same hash.
         let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))? & CURSOR_MASK;
-        let mut parsed = ScanOptions {
-            cursor,
-            pattern: None,
-            count: SCAN_COUNT,
-            kind: None,
-        };
+        let mut parsed = ScanOptions { cursor, pattern: None, count: SCAN_COUNT, kind: None };
         for option in args[1..].chunks(2) {
             match option {
                 [name, count] if is(name, "COUNT") && integer(count)? > 0 => {
@@ -73,9 +66,9 @@ impl ScanOptions {
 
 /// The cursor that continues after a key of a database. It is a hash (FNV-1a), so it is the same at every node.
 pub fn cursor_after(name: &[u8]) -> u64 {
-    let hash = name.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = name
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3));
     ((hash >> 1) & CURSOR_MASK).max(1)
 }
 
@@ -119,11 +112,7 @@ fn chunk(cx: &mut Context<'_>, db: u8, prefix: &[u8], from: &mut Vec<u8>) -> Res
     let mut keys = Vec::new();
     cx.scan(db, prefix, from, &mut |name, found| {
         keys.push((Bytes::copy_from_slice(name), type_name(found.value)));
-        if keys.len() < CHUNK_KEYS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        if keys.len() < CHUNK_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     cx.spend_bytes(keys.iter().map(|(name, _)| name.len()).sum())?;
     if let Some((last, _)) = keys.last() {
@@ -150,12 +139,7 @@ fn matches(cx: &mut Context<'_>, options: &ScanOptions, mut from: Vec<u8>) -> Re
 }
 
 fn keys(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let options = ScanOptions {
-        cursor: 0,
-        pattern: Some(args[0].clone()),
-        count: u32::MAX,
-        kind: None,
-    };
+    let options = ScanOptions { cursor: 0, pattern: Some(args[0].clone()), count: u32::MAX, kind: None };
     matches(cx, &options, Vec::new()).map(|(_, keys)| Reply::Array(keys))
 }
 
@@ -188,9 +172,7 @@ fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -
         let mut from = Vec::new();
         while let names @ [_, ..] = &chunk(cx, db, b"", &mut from)?[..] {
             for (name, _) in names {
-                cx.emit(Effect::Remove {
-                    key: &database::stored_key(db, name),
-                })?;
+                cx.emit(Effect::Remove { key: &database::stored_key(db, name) })?;
             }
         }
     }

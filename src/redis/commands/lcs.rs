@@ -61,10 +61,7 @@ fn parse(options: &[Bytes]) -> Result<LcsAnswer, Error> {
             return Err(Error::new(text));
         }
         (true, false) => LcsAnswer::Length,
-        (false, true) => LcsAnswer::Places {
-            length_min,
-            with_length,
-        },
+        (false, true) => LcsAnswer::Places { length_min, with_length },
         (false, false) => LcsAnswer::Text,
     })
 }
@@ -92,17 +89,11 @@ pub(super) fn lcs(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> 
             let text = parts.iter().rev().flat_map(|part| &one[part.at.0..][..part.length]);
             Reply::Bulk(text.copied().collect())
         }
-        LcsAnswer::Places {
-            length_min,
-            with_length,
-        } => {
+        LcsAnswer::Places { length_min, with_length } => {
             let parts = table.parts(one, other).into_iter();
             let shown = parts.filter(|part| part.length as u64 >= length_min);
             let shown = shown.map(|part| part.describe(with_length)).collect();
-            Reply::Map(vec![
-                (Reply::text("matches"), Reply::Array(shown)),
-                (Reply::text("len"), length),
-            ])
+            Reply::Map(vec![(Reply::text("matches"), Reply::Array(shown)), (Reply::text("len"), length)])
         }
     })
 }
@@ -110,10 +101,7 @@ pub(super) fn lcs(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 impl Table {
     fn new(one: &[u8], other: &[u8]) -> Table {
         let width = other.len() + 1;
-        let mut table = Table {
-            width,
-            lengths: vec![0; (one.len() + 1) * width],
-        };
+        let mut table = Table { width, lengths: vec![0; (one.len() + 1) * width] };
         for (row, byte) in (1..).zip(one) {
             for (column, other) in (1..).zip(other) {
                 table.lengths[row * width + column] = match byte == other {
@@ -144,16 +132,8 @@ impl Table {
             let before = parts.last_mut().filter(|part| part.at == (row, column));
             (row, column) = (row - 1, column - 1);
             match before {
-                Some(part) => {
-                    *part = Part {
-                        at: (row, column),
-                        length: part.length + 1,
-                    }
-                }
-                None => parts.push(Part {
-                    at: (row, column),
-                    length: 1,
-                }),
+                Some(part) => *part = Part { at: (row, column), length: part.length + 1 },
+                None => parts.push(Part { at: (row, column), length: 1 }),
             }
         }
         parts

@@ -48,26 +48,15 @@ fn push(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> 
 
 fn push_if_present(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let is_absent = open(cx, &args[0], List)?.1.is_empty();
-    if is_absent {
-        Ok(Reply::Number(0))
-    } else {
-        push(cx, args, end)
-    }
+    if is_absent { Ok(Reply::Number(0)) } else { push(cx, args, end) }
 }
 
 /// Returns the new length.
 fn push_all(cx: &mut Context<'_>, key: &Key, values: &[Bytes], end: End) -> Result<usize, Error> {
-    let beyond = if end == First {
-        position::before
-    } else {
-        position::after
-    };
+    let beyond = if end == First { position::before } else { position::after };
     let list = cx.elements(key, List)?;
     let outermost = if end == First { list.first() } else { list.last() };
-    let (length, mut next) = (
-        list.len(),
-        outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)),
-    );
+    let (length, mut next) = (list.len(), outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)));
     drop(list);
     if length == 0 {
         cx.create(key, List)?;
@@ -109,11 +98,7 @@ fn drop_end(cx: &mut Context<'_>, key: &Key, end: End, count: usize, length: usi
         return Ok(());
     }
     cx.notify(key, if end == First { Event::Lpop } else { Event::Rpop })?;
-    if count == length {
-        cx.delete(key)
-    } else {
-        cx.cut(key, end.take(0..length, count))
-    }
+    if count == length { cx.delete(key) } else { cx.cut(key, end.take(0..length, count)) }
 }
 
 fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
@@ -232,11 +217,7 @@ fn occurrences(
     for (distance, (_, other)) in from.walk(list, 0..list.len()).take(searched).enumerate() {
         cx.spend_bytes(if other.len() == value.len() { value.len() } else { 0 })?;
         if other == value {
-            ranks.push(if from == First {
-                distance
-            } else {
-                list.len() - 1 - distance
-            });
+            ranks.push(if from == First { distance } else { list.len() - 1 - distance });
             if ranks.len() == count {
                 break;
             }
@@ -266,14 +247,8 @@ fn linsert(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn lrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let count = number::integer(&args[1])?;
     let (key, list) = open(cx, &args[0], List)?;
-    let ranks = occurrences(
-        cx,
-        &list,
-        &args[2],
-        if count < 0 { Last } else { First },
-        count.unsigned_abs() as usize,
-        0,
-    )?;
+    let ranks =
+        occurrences(cx, &list, &args[2], if count < 0 { Last } else { First }, count.unsigned_abs() as usize, 0)?;
     drop(list);
     let removed = ranks.len();
     if removed > 0 {
@@ -301,24 +276,9 @@ fn lpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     }
     let (_, list) = open(cx, &args[0], List)?;
     let skipped = nth.unsigned_abs() as usize - 1;
-    let wanted = if count == Some(0) {
-        0
-    } else {
-        skipped + count.unwrap_or(1)
-    };
-    let ranks = occurrences(
-        cx,
-        &list,
-        &args[1],
-        if nth < 0 { Last } else { First },
-        wanted,
-        searched,
-    )?;
+    let wanted = if count == Some(0) { 0 } else { skipped + count.unwrap_or(1) };
+    let ranks = occurrences(cx, &list, &args[1], if nth < 0 { Last } else { First }, wanted, searched)?;
     cx.spend(4 * ranks.len() as u64)?;
     let mut found = ranks.into_iter().skip(skipped).map(Reply::count);
-    Ok(if count.is_some() {
-        Reply::Array(found.collect())
-    } else {
-        found.next().unwrap_or(Reply::Null)
-    })
+    Ok(if count.is_some() { Reply::Array(found.collect()) } else { found.next().unwrap_or(Reply::Null) })
 }

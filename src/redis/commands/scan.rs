@@ -46,16 +46,8 @@ pub(super) fn collection(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Re
     };
     let (mut items, mut bytes, mut next) = (Vec::new(), 0, ranks.start);
     for (subkey, value) in elements.ranks(ranks) {
-        let (name, score) = if kind == Kind::SortedSet {
-            sorted_set::decode((subkey, value))
-        } else {
-            (subkey, 0.0)
-        };
-        if options
-            .pattern
-            .as_ref()
-            .map_or(Ok(true), |pattern| cx.matches(pattern, name))?
-        {
+        let (name, score) = if kind == Kind::SortedSet { sorted_set::decode((subkey, value)) } else { (subkey, 0.0) };
+        if options.pattern.as_ref().map_or(Ok(true), |pattern| cx.matches(pattern, name))? {
             items.push(cx.bulk(name)?);
             match kind {
                 Kind::Hash => items.push(cx.bulk(value)?),
@@ -71,10 +63,7 @@ pub(super) fn collection(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Re
             break;
         }
     }
-    let cursor = if next < length {
-        cx.caches.cursors.issue(&key, next, common::element(&elements, next).0)
-    } else {
-        0
-    };
+    let cursor =
+        if next < length { cx.caches.cursors.issue(&key, next, common::element(&elements, next).0) } else { 0 };
     Ok(page(cursor, items))
 }

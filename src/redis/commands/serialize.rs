@@ -97,8 +97,6 @@ fn write(cx: &mut Context<'_>, key: &Key, content: &Content, deadline: Deadline)
         Content::Collection(kind, elements) => (*kind, elements),
     };
     cx.create(key, kind)?;
-    elements
-        .iter()
-        .try_for_each(|(subkey, value)| cx.insert(key, subkey, value))?;
+    elements.iter().try_for_each(|(subkey, value)| cx.insert(key, subkey, value))?;
     cx.emit(Effect::SetDeadline { key, deadline })
 }

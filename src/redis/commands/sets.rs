@@ -12,11 +12,7 @@ use crate::table::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRIT
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
-const INTO_FIRST: Keys = Keys::Into {
-    target: 1,
-    first: 2,
-    last: -1,
-};
+const INTO_FIRST: Keys = Keys::Into { target: 1, first: 2, last: -1 };
 
 /// Redis returns a set of up to this many integers in numeric order, and applications have come to rely on that.
 const INTEGER_SET_MAX: usize = 512;
@@ -89,9 +85,7 @@ fn sismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn smismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, set) = open(cx, &args[0], Set)?;
-    let answers = args[1..]
-        .iter()
-        .map(|member| Ok(Reply::yes(lookup(cx, &set, member)?.is_some())));
+    let answers = args[1..].iter().map(|member| Ok(Reply::yes(lookup(cx, &set, member)?.is_some())));
     answers.collect::<Result<_, _>>().map(Reply::Array)
 }
 
@@ -132,11 +126,7 @@ fn spop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         common::cut_each(cx, &key, ranks)?;
         common::finish_removal(cx, &key, Set, Event::Spop)?;
     }
-    Ok(if count.is_some() {
-        Reply::Set(popped)
-    } else {
-        popped.pop().unwrap_or(Reply::Null)
-    })
+    Ok(if count.is_some() { Reply::Set(popped) } else { popped.pop().unwrap_or(Reply::Null) })
 }
 
 fn srandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -147,11 +137,7 @@ fn srandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, set) = open(cx, &args[0], Set)?;
     let ranks = common::sample(cx, set.len(), count.unwrap_or(1))?;
     let mut chosen = cx.bulks(&mut ranks.iter().map(|rank| element(&set, *rank).0))?;
-    Ok(if count.is_some() {
-        Reply::Array(chosen)
-    } else {
-        chosen.pop().unwrap_or(Reply::Null)
-    })
+    Ok(if count.is_some() { Reply::Array(chosen) } else { chosen.pop().unwrap_or(Reply::Null) })
 }
 
 fn open_all(cx: &mut Context<'_>, names: &[Bytes]) -> Result<Vec<Tree>, Error> {

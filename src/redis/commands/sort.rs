@@ -75,11 +75,7 @@ fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, 
         Some(kind @ (Kind::List | Kind::Set | Kind::SortedSet)) => page(cx, kind, &elements, &options)?,
         _ => return Err(error::WRONG_TYPE),
     };
-    let patterns = if options.get.is_empty() {
-        &[&b"#"[..]][..]
-    } else {
-        &options.get
-    };
+    let patterns = if options.get.is_empty() { &[&b"#"[..]][..] } else { &options.get };
     let mut values = Vec::new();
     for item in items {
         for pattern in patterns {
@@ -89,17 +85,10 @@ fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, 
     let Some(target) = options.target else {
         return Ok(Reply::Array(values.into_iter().map(Reply::optional).collect()));
     };
-    common::store(
-        cx,
-        target,
-        (Kind::List, Event::Sortstore),
-        values.len(),
-        &mut |cx, key| {
-            let mut values = (0..).zip(&values);
-            values
-                .try_for_each(|(index, value)| cx.insert(key, &list::nth(index), value.as_deref().unwrap_or_default()))
-        },
-    )
+    common::store(cx, target, (Kind::List, Event::Sortstore), values.len(), &mut |cx, key| {
+        let mut values = (0..).zip(&values);
+        values.try_for_each(|(index, value)| cx.insert(key, &list::nth(index), value.as_deref().unwrap_or_default()))
+    })
 }
 
 /// The items within LIMIT, in order.
@@ -153,13 +142,8 @@ fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>)
     // Items with equal alphabetic weights keep their order. All other ties are decided by the items.
     let keeps_ties = options.is_alphabetic && options.by.is_some();
     weighted.sort_by(|one, other| {
-        let order = one.0.total_cmp(&other.0).then_with(|| {
-            if keeps_ties {
-                one.1.cmp(&other.1)
-            } else {
-                one.2.cmp(other.2)
-            }
-        });
+        let order =
+            one.0.total_cmp(&other.0).then_with(|| if keeps_ties { one.1.cmp(&other.1) } else { one.2.cmp(other.2) });
         if options.is_descending { order.reverse() } else { order }
     });
     Ok(weighted.into_iter().map(|(_, _, item)| item).collect())

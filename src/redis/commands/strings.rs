@@ -65,11 +65,7 @@ pub enum SetCondition {
 
 impl SetOptions {
     /// A SET without options.
-    pub const PLAIN: SetOptions = SetOptions {
-        condition: None,
-        ttl: Ttl::Never,
-        returns_previous: false,
-    };
+    pub const PLAIN: SetOptions = SetOptions { condition: None, ttl: Ttl::Never, returns_previous: false };
 
     /// Parses the words after the value. An option may be repeated, but must not contradict another.
     pub fn parse(words: &[Bytes]) -> Result<SetOptions, Error> {
@@ -165,31 +161,17 @@ fn set(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn getset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    set_with(
-        cx,
-        &args[0],
-        &args[1],
-        &SetOptions {
-            returns_previous: true,
-            ..SetOptions::PLAIN
-        },
-    )
+    set_with(cx, &args[0], &args[1], &SetOptions { returns_previous: true, ..SetOptions::PLAIN })
 }
 
 fn setnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let options = SetOptions {
-        condition: Some(SetCondition::Absent),
-        ..SetOptions::PLAIN
-    };
+    let options = SetOptions { condition: Some(SetCondition::Absent), ..SetOptions::PLAIN };
     store(cx, &cx.key(&args[0])?, &args[1], &options).map(Reply::yes)
 }
 
 /// SETEX and PSETEX.
 fn set_expiring(cx: &mut Context<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
-    let options = SetOptions {
-        ttl: unit.positive(&args[1], command)?,
-        ..SetOptions::PLAIN
-    };
+    let options = SetOptions { ttl: unit.positive(&args[1], command)?, ..SetOptions::PLAIN };
     set_with(cx, &args[0], &args[2], &options)
 }
 
@@ -228,9 +210,7 @@ fn getdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn getex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = &args[1..];
     let persists = options.iter().all(|option| is(option, "PERSIST"));
-    let time = (!persists)
-        .then(|| TimeUnit::of_options(options).ok_or(error::SYNTAX))
-        .transpose()?;
+    let time = (!persists).then(|| TimeUnit::of_options(options).ok_or(error::SYNTAX)).transpose()?;
     let key = cx.key(&args[0])?;
     let current = value(cx, &key)?;
     match time {
@@ -263,11 +243,7 @@ pub(super) fn write_at(cx: &mut Context<'_>, key: &Key, offset: usize, part: &[u
     if offset.saturating_add(part.len()) > VALUE_BYTES_MAX {
         return Err(error::TOO_LONG);
     }
-    cx.emit(Effect::Write {
-        key,
-        offset: offset as u32,
-        part,
-    })
+    cx.emit(Effect::Write { key, offset: offset as u32, part })
 }
 
 fn append(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -299,11 +275,7 @@ fn getrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let position = |at: i64| if at < 0 { (length + at).max(0) } else { at };
     let is_reversed = start < 0 && end < 0 && start > end;
     let (start, end) = (position(start), position(end).min(length - 1));
-    let reply = Reply::copy(if is_reversed || start > end {
-        &[]
-    } else {
-        &value[start as usize..=end as usize]
-    });
+    let reply = Reply::copy(if is_reversed || start > end { &[] } else { &value[start as usize..=end as usize] });
     cx.spend_reply(reply.bytes())?;
     Ok(reply)
 }

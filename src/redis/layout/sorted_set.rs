@@ -44,15 +44,7 @@ mod tests {
 
     #[test]
     fn encoded_scores_sort_like_numbers() {
-        let scores = [
-            f64::NEG_INFINITY,
-            -1.5,
-            -f64::MIN_POSITIVE,
-            0.0,
-            5e-324,
-            2.0,
-            f64::INFINITY,
-        ];
+        let scores = [f64::NEG_INFINITY, -1.5, -f64::MIN_POSITIVE, 0.0, 5e-324, 2.0, f64::INFINITY];
         assert!(scores.map(encode_score).is_sorted_by(|one, next| one < next));
         assert_eq!(scores.map(|score| decode_score(&encode_score(score))), scores);
         assert_eq!(encode_score(-0.0), encode_score(0.0));

@@ -110,42 +110,26 @@ impl Counters {
 
     /// Reads a stored value.
     pub fn decode(bytes: &[u8]) -> Counters {
-        Counters {
-            last_id: Id::at(bytes, 0),
-            max_deleted_id: Id::at(bytes, 16),
-            entries_added: u64_at(bytes, 32),
-        }
+        Counters { last_id: Id::at(bytes, 0), max_deleted_id: Id::at(bytes, 16), entries_added: u64_at(bytes, 32) }
     }
 }
 
 impl Group {
     /// The stored value.
     pub fn encode(&self) -> Vec<u8> {
-        [
-            &self.last_id.0.to_be_bytes()[..],
-            &self.entries_read.unwrap_or(u64::MAX).to_be_bytes(),
-        ]
-        .concat()
+        [&self.last_id.0.to_be_bytes()[..], &self.entries_read.unwrap_or(u64::MAX).to_be_bytes()].concat()
     }
 
     /// Reads a stored value.
     pub fn decode(bytes: &[u8]) -> Group {
-        Group {
-            last_id: Id::at(bytes, 0),
-            entries_read: Some(u64_at(bytes, 16)).filter(|read| *read != u64::MAX),
-        }
+        Group { last_id: Id::at(bytes, 0), entries_read: Some(u64_at(bytes, 16)).filter(|read| *read != u64::MAX) }
     }
 }
 
 impl<'a> Pending<'a> {
     /// The stored value.
     pub fn encode(&self) -> Vec<u8> {
-        [
-            &self.delivered_ms.to_be_bytes()[..],
-            &self.deliveries.to_be_bytes(),
-            self.owner,
-        ]
-        .concat()
+        [&self.delivered_ms.to_be_bytes()[..], &self.deliveries.to_be_bytes(), self.owner].concat()
     }
 
     /// Reads a stored value.

@@ -100,12 +100,7 @@ pub(super) fn to_lua(env: Env<'_>, reply: &Reply, protocol: Protocol) -> Result<
 
 /// The reply for the result of a script. `protocol` is the script's.
 pub(super) fn to_reply(env: Env<'_>, value: &Value, protocol: Protocol) -> Result<Reply, Failure> {
-    Replier {
-        env,
-        protocol,
-        bytes: 0,
-    }
-    .value(value, 0)
+    Replier { env, protocol, bytes: 0 }.value(value, 0)
 }
 
 /// Text for a reply that ends at the first line end.
@@ -190,9 +185,7 @@ impl Replier<'_> {
         let Value::Table(verbatim) = table.raw_get("verbatim_string")? else {
             return Ok(None);
         };
-        let parts = self
-            .bytes(&verbatim.raw_get("format")?)?
-            .zip(self.bytes(&verbatim.raw_get("string")?)?);
+        let parts = self.bytes(&verbatim.raw_get("format")?)?.zip(self.bytes(&verbatim.raw_get("string")?)?);
         let padded = |format: &[u8]| [0, 1, 2].map(|index| format.get(index).copied().unwrap_or(b' '));
         Ok(parts.map(|(format, text)| Reply::Verbatim(padded(&format), text)))
     }

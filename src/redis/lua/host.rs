@@ -126,9 +126,7 @@ impl Host<'_, '_> {
         }
         if spec.block_option(words).is_some() {
             let name = String::from_utf8_lossy(&words[0]);
-            return Err(Error::new(format!(
-                "ERR {name} command is not allowed with BLOCK option from scripts"
-            )));
+            return Err(Error::new(format!("ERR {name} command is not allowed with BLOCK option from scripts")));
         }
         if self.is_read_only && spec.is_write() {
             return Err(Error::new("ERR Write commands are not allowed from read-only scripts."));
@@ -145,11 +143,7 @@ impl Host<'_, '_> {
         if log::log_enabled!(level)
             && let Some(left) = self.cx.caches.scripts.log.take(unix_ms)
         {
-            log::log!(
-                level,
-                "script: {}",
-                line[..line.len().min(LOG_BYTES_MAX)].escape_ascii()
-            );
+            log::log!(level, "script: {}", line[..line.len().min(LOG_BYTES_MAX)].escape_ascii());
             if left == 0 {
                 log::warn!("scripts have logged {LOG_LINES_MAX} lines: the rest of this minute's lines are dropped");
             }
@@ -163,12 +157,7 @@ impl Host<'_, '_> {
         let may = self.cx.program().user.as_ref().is_none_or(|user| {
             spec.keys(words).iter().all(|named| {
                 let key = database::stored_key(self.cx.db, named.key);
-                if named.is_written {
-                    user.may_write(&key)
-                } else {
-                    user.may_read(&key)
-                }
-                .is_ok()
+                if named.is_written { user.may_write(&key) } else { user.may_read(&key) }.is_ok()
             })
         });
         Ok(vec![Value::Boolean(may)])
@@ -190,12 +179,10 @@ fn is_connection_command(name: &[u8]) -> bool {
 
 fn command(env: Env<'_>, values: &[Value]) -> Result<Result<Vec<Bytes>, Error>, Failure> {
     Ok(match convert::words(env, values)? {
-        None => Err(Error::new(
-            "ERR Lua redis lib command arguments must be strings or integers",
-        )),
-        Some(words) if words.is_empty() => Err(Error::new(
-            "ERR Please specify at least one argument for this redis lib call",
-        )),
+        None => Err(Error::new("ERR Lua redis lib command arguments must be strings or integers")),
+        Some(words) if words.is_empty() => {
+            Err(Error::new("ERR Please specify at least one argument for this redis lib call"))
+        }
         Some(words) => Ok(words),
     })
 }

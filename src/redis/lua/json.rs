@@ -91,9 +91,7 @@ impl Encoder<'_> {
         match self.sparse_ratio > 0 && last > items.saturating_mul(self.sparse_ratio) && last > self.sparse_safe {
             false => Ok(last),
             true if self.converts_sparse => Ok(0),
-            true => Err(Failure::Raise(
-                "Cannot serialise table: excessively sparse array".into(),
-            )),
+            true => Err(Failure::Raise("Cannot serialise table: excessively sparse array".into())),
         }
     }
 
@@ -161,14 +159,7 @@ pub(super) fn decode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
     }
     env.meter.spend_value(8 * text.len())?;
     let (depth_max, is_lenient) = (count(arguments, 1), arguments[2] == Value::Boolean(true));
-    let mut decoder = Decoder {
-        env,
-        text: &text,
-        at: 0,
-        token_start: 0,
-        depth_max,
-        is_lenient,
-    };
+    let mut decoder = Decoder { env, text: &text, at: 0, token_start: 0, depth_max, is_lenient };
     let first = decoder.token()?;
     let value = env.build(text.len(), || decoder.value(first, 1))?;
     match decoder.token()? {
@@ -209,10 +200,7 @@ impl Decoder<'_> {
             Token::End => "T_END",
             Token::Invalid(why) => why,
         };
-        Failure::Raise(format!(
-            "Expected {what} but found {found} at character {}",
-            self.token_start + 1
-        ))
+        Failure::Raise(format!("Expected {what} but found {found} at character {}", self.token_start + 1))
     }
 
     fn value(&mut self, first: Token, depth: usize) -> Result<Value, Failure> {
@@ -232,10 +220,7 @@ impl Decoder<'_> {
 
     fn table(&self, depth: usize) -> Result<Table, Failure> {
         if depth > self.depth_max {
-            let message = format!(
-                "Found too many nested data structures ({depth}) at character {}",
-                self.at
-            );
+            let message = format!("Found too many nested data structures ({depth}) at character {}", self.at);
             return Err(Failure::Raise(message));
         }
         self.env.table(0)
@@ -323,9 +308,7 @@ impl Decoder<'_> {
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
     let units = text.chunks_exact(6).take(2).map_while(|escape| {
         let mut digits = escape.strip_prefix(b"\\u")?.iter();
-        digits.try_fold(0, |unit, digit| {
-            Some(unit * 16 + char::from(*digit).to_digit(16)? as u16)
-        })
+        digits.try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)? as u16))
     });
     let character = char::decode_utf16(units).next()?.ok()?;
     Some((character, 6 * character.len_utf16()))
@@ -333,20 +316,12 @@ fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
 
 /// The number at the start of `text`, and its length.
 fn parse_number(text: &[u8], is_lenient: bool) -> Option<(f64, usize)> {
-    let len = text
-        .iter()
-        .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
-        .count();
-    let word = str::from_utf8(&text[..len])
-        .ok()
-        .filter(|word| !word.starts_with('.'))?;
+    let len = text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
+    let word = str::from_utf8(&text[..len]).ok().filter(|word| !word.starts_with('.'))?;
     let is_strict = match word.strip_prefix('-').unwrap_or(word).as_bytes() {
         [b'0', b'x' | b'X' | b'0'..=b'9', ..] => false,
         digits => digits.first().is_some_and(u8::is_ascii_digit),
     };
-    let number = word
-        .parse()
-        .ok()
-        .or_else(|| crate::number::double(word.as_bytes()).ok());
+    let number = word.parse().ok().or_else(|| crate::number::double(word.as_bytes()).ok());
     number.filter(|_| is_strict || is_lenient).map(|number| (number, len))
 }

@@ -57,15 +57,7 @@ const QUOTED_BYTES_MAX: usize = 80;
 impl<'a> Lexer<'a> {
     /// A lexer before the first token.
     pub(super) fn new(text: &'a [u8]) -> Lexer<'a> {
-        Lexer {
-            text,
-            kind: Kind::End,
-            start: 0,
-            end: 0,
-            line: 1,
-            previous: (0, 1),
-            edits: Vec::new(),
-        }
+        Lexer { text, kind: Kind::End, start: 0, end: 0, line: 1, previous: (0, 1), edits: Vec::new() }
     }
 
     /// The text of the current token.
@@ -84,10 +76,7 @@ impl<'a> Lexer<'a> {
 
     /// The kind of the token after the current one.
     pub(super) fn peek(&self) -> Result<Kind, String> {
-        let mut ahead = Lexer {
-            edits: Vec::new(),
-            ..*self
-        };
+        let mut ahead = Lexer { edits: Vec::new(), ..*self };
         ahead.advance().map(|()| ahead.kind)
     }
 
@@ -111,9 +100,7 @@ impl<'a> Lexer<'a> {
             Kind::Literal { is_string: true }
         } else {
             let rest = &self.text[self.end..];
-            let found = OPERATORS
-                .iter()
-                .find(|text| text.as_bytes()[0] == first && rest.starts_with(text.as_bytes()));
+            let found = OPERATORS.iter().find(|text| text.as_bytes()[0] == first && rest.starts_with(text.as_bytes()));
             self.end += found.map_or(1, |text| text.len());
             found.map_or(Kind::Stray, |text| Kind::Fixed(text))
         };
@@ -188,11 +175,7 @@ impl<'a> Lexer<'a> {
             [b'0', b'x' | b'X', digits @ ..] => !digits.is_empty() && digits.iter().all(u8::is_ascii_hexdigit),
             decimal => str::from_utf8(decimal).is_ok_and(|text| text.parse::<f64>().is_ok()),
         };
-        if is_valid {
-            Ok(self.kind)
-        } else {
-            Err(self.error("malformed number"))
-        }
+        if is_valid { Ok(self.kind) } else { Err(self.error("malformed number")) }
     }
 
     fn quoted(&mut self, quote: u8) -> Result<Kind, String> {

@@ -151,8 +151,7 @@ const NATIVES: [(&str, Native); 7] = [
 fn find(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
     let (subject, wanted, from) = (text(arguments, 0), text(arguments, 1), count(arguments, 2));
     let found = memchr::memmem::find(&subject[from..], &wanted);
-    env.meter
-        .spend_value(found.unwrap_or(subject.len() - from) + wanted.len())?;
+    env.meter.spend_value(found.unwrap_or(subject.len() - from) + wanted.len())?;
     let ends = found.map(|at| [from + at + 1, from + at + wanted.len()].map(|end| Value::Number(end as f64)));
     Ok(ends.map_or_else(|| vec![Value::Nil], Vec::from))
 }

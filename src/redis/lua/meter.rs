@@ -55,10 +55,7 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn new(clocks: Option<Clocks>) -> Meter {
-        Meter {
-            clocks,
-            ..Meter::default()
-        }
+        Meter { clocks, ..Meter::default() }
     }
 
     pub(super) fn start(&self, budget: u64) {
@@ -128,12 +125,10 @@ impl Meter {
     /// The steps that the script has cost.
     pub(super) fn total(&self) -> u64 {
         let (wall, cpu) = self.started.get();
-        let time = self
-            .clocks
-            .map_or(Duration::ZERO, |clocks| match (clocks.wall)().saturating_sub(wall) {
-                short if short < SHORT => short,
-                _ => (clocks.cpu)().saturating_sub(cpu),
-            });
+        let time = self.clocks.map_or(Duration::ZERO, |clocks| match (clocks.wall)().saturating_sub(wall) {
+            short if short < SHORT => short,
+            _ => (clocks.cpu)().saturating_sub(cpu),
+        });
         self.counted().max(time.as_nanos() as u64 / STEP_NANOS_MAX)
     }
 }

@@ -63,11 +63,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 /// The name of a script: its SHA-1, in lower case.
 pub fn sha1_hex(text: &[u8]) -> String {
     let digits = |byte: &u8| [byte / 16, byte % 16].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, text)
-        .as_ref()
-        .iter()
-        .flat_map(digits)
-        .collect()
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref().iter().flat_map(digits).collect()
 }
 
 /// Checks that a script compiles.
@@ -128,16 +124,11 @@ struct Compiled {
 
 fn compile(text: &[u8]) -> Result<Compiled, Error> {
     if text.len() > SCRIPT_BYTES_MAX {
-        return Err(Error::new(format!(
-            "ERR the script exceeds the limit of {SCRIPT_BYTES_MAX} bytes"
-        )));
+        return Err(Error::new(format!("ERR the script exceeds the limit of {SCRIPT_BYTES_MAX} bytes")));
     }
     let (flags, body) = shebang(text)?;
     let failed = |why: String| {
-        Error::new(format!(
-            "ERR Error compiling script (new function): {}",
-            convert::line(why.as_bytes())
-        ))
+        Error::new(format!("ERR Error compiling script (new function): {}", convert::line(why.as_bytes())))
     };
     let (bytecode, steps) = vm::compile(body).map_err(failed)?;
     Ok(Compiled { bytecode, steps, flags })
@@ -195,13 +186,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     if let Some(script) = cx.caches.scripts.by_hash.get(hash) {
         return Ok(script.clone());
     }
-    let carried = || {
-        cx.program()
-            .scripts
-            .iter()
-            .find(|(name, _)| name == hash)
-            .map(|(_, text)| text)
-    };
+    let carried = || cx.program().scripts.iter().find(|(name, _)| name == hash).map(|(_, text)| text);
     let Some(text) = text.or_else(carried) else {
         return Err(cx.halt(context::Halt::NeedsScript(Bytes::copy_from_slice(hash.as_bytes()))));
     };
@@ -210,10 +195,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     vm.meter.start(u64::MAX);
     let compiled = compile(text).inspect_err(|_| cx.charge(estimate.max(vm.meter.total())))?;
     let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
-    let script = Script {
-        function,
-        flags: compiled.flags,
-    };
+    let script = Script { function, flags: compiled.flags };
     cx.caches.scripts.keep(hash, &script, compiled.bytecode.len());
     cx.charge(compiled.steps.max(vm.meter.total()));
     Ok(script)
@@ -242,9 +224,7 @@ fn run(
         at_quota: script.flags.at_quota,
         charged: 0,
     };
-    let ended = vm.run(&script.function, input, seed, memory_bytes, &mut |env, request| {
-        host.serve(env, request)
-    });
+    let ended = vm.run(&script.function, input, seed, memory_bytes, &mut |env, request| host.serve(env, request));
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);
@@ -281,7 +261,5 @@ fn halt(cx: &mut Context<'_>, failure: Failure) -> Error {
         Failure::Halt(Halt::Recursion) => "the script exceeds the limit of nested calls or tables".into(),
         Failure::Raise(why) => format!("the interpreter failed: {}", convert::line(why.as_bytes())),
     };
-    cx.halt(context::Halt::Failed(Error::new(format!(
-        "ERR nothing was done: {why}"
-    ))))
+    cx.halt(context::Halt::Failed(Error::new(format!("ERR nothing was done: {why}"))))
 }

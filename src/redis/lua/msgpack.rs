@@ -100,10 +100,7 @@ fn pack_float(number: f64, out: &mut Vec<u8>) {
 /// rest, or -1 if there is none, and the values.
 pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
     let (bytes, limit) = (text(arguments, 0), count(arguments, 1));
-    let mut reader = Reader {
-        env,
-        rest: &bytes[count(arguments, 2)..],
-    };
+    let mut reader = Reader { env, rest: &bytes[count(arguments, 2)..] };
     let mut values = vec![Value::Nil];
     while !reader.rest.is_empty() && values.len() <= limit {
         if values.len() >= RESULTS_MAX {
@@ -112,11 +109,7 @@ pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         }
         values.push(env.build(reader.rest.len(), || reader.value(0))?);
     }
-    values[0] = Value::Number(if reader.rest.is_empty() {
-        -1.0
-    } else {
-        (bytes.len() - reader.rest.len()) as f64
-    });
+    values[0] = Value::Number(if reader.rest.is_empty() { -1.0 } else { (bytes.len() - reader.rest.len()) as f64 });
     Ok(values)
 }
 
@@ -139,11 +132,7 @@ impl<'a> Reader<'a> {
         };
         let table = self.env.table(if is_map { 0 } else { len.min(1024) as usize })?;
         for index in 1..=len {
-            let key = if is_map {
-                self.value(depth + 1)?
-            } else {
-                Value::Number(index as f64)
-            };
+            let key = if is_map { self.value(depth + 1)? } else { Value::Number(index as f64) };
             set(&table, key, self.value(depth + 1)?)?;
         }
         Ok(Value::Table(table))
@@ -155,10 +144,7 @@ impl<'a> Reader<'a> {
     }
 
     fn unsigned(&mut self, bytes: u64) -> Result<u64, Failure> {
-        Ok(self
-            .take(bytes)?
-            .iter()
-            .fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+        Ok(self.take(bytes)?.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
     }
 
     fn string(&mut self, len: u64) -> Result<Head, Failure> {
@@ -172,10 +158,7 @@ impl<'a> Reader<'a> {
         let number = match tag {
             0..0x80 | 0xe0.. => f64::from(tag as i8),
             0x80..0xa0 => {
-                return Ok(Head::Table {
-                    len: (tag & 15).into(),
-                    is_map: tag < 0x90,
-                });
+                return Ok(Head::Table { len: (tag & 15).into(), is_map: tag < 0x90 });
             }
             0xa0..0xc0 => return self.string((tag & 31).into()),
             0xc0 => return Ok(Head::Scalar(Value::Nil)),
@@ -190,10 +173,7 @@ impl<'a> Reader<'a> {
             }
             0xd9..=0xdb => return self.unsigned(1 << (tag - 0xd9)).and_then(|len| self.string(len)),
             0xdc..=0xdf => {
-                return Ok(Head::Table {
-                    len: self.unsigned(2 << (tag & 1))?,
-                    is_map: tag >= 0xde,
-                });
+                return Ok(Head::Table { len: self.unsigned(2 << (tag & 1))?, is_map: tag >= 0xde });
             }
             _ => return Err(Failure::Raise("Bad data format in input.".into())),
         };

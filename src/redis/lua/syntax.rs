@@ -36,19 +36,9 @@ type Parsed<T = ()> = Result<T, String>;
 
 /// The error is a syntax error in the words of Lua 5.1.
 pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
-    let function = Function {
-        has_varargs: true,
-        loops: 0,
-    };
-    let mut parser = Parser {
-        lexer: Lexer::new(script),
-        tokens: 0,
-        functions: 0,
-        depth: 0,
-        height: 0,
-        operations: 0,
-        function,
-    };
+    let function = Function { has_varargs: true, loops: 0 };
+    let mut parser =
+        Parser { lexer: Lexer::new(script), tokens: 0, functions: 0, depth: 0, height: 0, operations: 0, function };
     parser.advance()?;
     parser.block()?;
     if parser.lexer.kind != Kind::End {
@@ -70,10 +60,7 @@ pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
     }
     source.extend_from_slice(&script[copied..]);
     source.extend_from_slice(b"\nend");
-    Ok(Rewritten {
-        source,
-        tokens: parser.tokens,
-    })
+    Ok(Rewritten { source, tokens: parser.tokens })
 }
 
 struct Parser<'a> {
@@ -122,20 +109,14 @@ impl Parser<'_> {
     fn advance(&mut self) -> Parsed {
         self.tokens += 1;
         if self.tokens > TOKENS_MAX {
-            return Err(self
-                .lexer
-                .error(&format!("the script exceeds the limit of {TOKENS_MAX} tokens")));
+            return Err(self.lexer.error(&format!("the script exceeds the limit of {TOKENS_MAX} tokens")));
         }
         self.lexer.advance()
     }
 
     /// The current keyword or operator; empty for any other token.
     fn fixed(&self) -> &'static str {
-        if let Kind::Fixed(text) = self.lexer.kind {
-            text
-        } else {
-            ""
-        }
+        if let Kind::Fixed(text) = self.lexer.kind { text } else { "" }
     }
 
     fn accept(&mut self, text: &str) -> Parsed<bool> {
@@ -146,20 +127,14 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, text: &str) -> Parsed {
-        if self.accept(text)? {
-            Ok(())
-        } else {
-            Err(self.lexer.error(&format!("'{text}' expected")))
-        }
+        if self.accept(text)? { Ok(()) } else { Err(self.lexer.error(&format!("'{text}' expected"))) }
     }
 
     fn close(&mut self, text: &str, opener: &str, line: usize) -> Parsed {
         if self.fixed() == text || line == self.lexer.line {
             return self.expect(text);
         }
-        Err(self
-            .lexer
-            .error(&format!("'{text}' expected (to close '{opener}' at line {line})")))
+        Err(self.lexer.error(&format!("'{text}' expected (to close '{opener}' at line {line})")))
     }
 
     fn name(&mut self) -> Parsed {
@@ -203,9 +178,7 @@ impl Parser<'_> {
     /// Wraps the expression from `start` to here if a checkpoint is due.
     fn checkpoint(&mut self, start: usize) {
         if self.operations >= OPERATIONS_MAX {
-            self.lexer
-                .edits
-                .extend([(start, Edit::Open), (self.lexer.previous.0, Edit::Close)]);
+            self.lexer.edits.extend([(start, Edit::Open), (self.lexer.previous.0, Edit::Close)]);
             self.operations = 0;
         }
     }
@@ -237,10 +210,7 @@ impl Parser<'_> {
 
     fn statement(&mut self) -> Parsed {
         let (keyword, line) = (self.fixed(), self.lexer.line);
-        if !matches!(
-            keyword,
-            "if" | "while" | "do" | "for" | "repeat" | "function" | "local" | "return" | "break"
-        ) {
+        if !matches!(keyword, "if" | "while" | "do" | "for" | "repeat" | "function" | "local" | "return" | "break") {
             return self.call_or_assignment();
         }
         self.advance()?;
@@ -333,11 +303,7 @@ impl Parser<'_> {
             return self.function_body(self.lexer.line);
         }
         self.list(Self::name)?;
-        if self.accept("=")? {
-            self.list(Self::expression)
-        } else {
-            Ok(())
-        }
+        if self.accept("=")? { self.list(Self::expression) } else { Ok(()) }
     }
 
     fn function_body(&mut self, line: usize) -> Parsed {
@@ -347,13 +313,7 @@ impl Parser<'_> {
             return Err(self.lexer.error(&limit));
         }
         let outer = (self.function, self.operations);
-        (self.function, self.operations) = (
-            Function {
-                has_varargs: false,
-                loops: 0,
-            },
-            0,
-        );
+        (self.function, self.operations) = (Function { has_varargs: false, loops: 0 }, 0);
         self.expect("(")?;
         let mut has_more = self.fixed() != ")";
         while has_more {
@@ -445,10 +405,7 @@ impl Parser<'_> {
         } else {
             return Err(self.lexer.error("unexpected symbol"));
         };
-        while matches!(
-            self.lexer.kind,
-            Kind::Fixed("." | "[" | ":" | "(" | "{") | Kind::Literal { is_string: true }
-        ) {
+        while matches!(self.lexer.kind, Kind::Fixed("." | "[" | ":" | "(" | "{") | Kind::Literal { is_string: true }) {
             self.checkpoint(start);
             last = self.suffix()?;
             self.height += 1;
@@ -525,14 +482,8 @@ mod tests {
             ("return a+a+a+a+a+a+a+a+a+a", "return C(a+a+a+a+a+a+a+a+a)+a"),
             ("a.a.a.a.a.a.a.a.a.a = 1", "C(a.a.a.a.a.a.a.a.a).a = 1"),
             // The first checkpoint may be skipped, so the six operations before it still count.
-            (
-                "x = a.a.a.a.a.a.a and b.b.b x = c.c.c",
-                "x = a.a.a.a.a.a.a and C(b.b.b) x = C(c.c.c)",
-            ),
-            (
-                "if a.a.a.a.a.a.a then x = b.b.b end x = c.c.c",
-                "if a.a.a.a.a.a.a then x = C(b.b.b) end x = C(c.c.c)",
-            ),
+            ("x = a.a.a.a.a.a.a and b.b.b x = c.c.c", "x = a.a.a.a.a.a.a and C(b.b.b) x = C(c.c.c)"),
+            ("if a.a.a.a.a.a.a then x = b.b.b end x = c.c.c", "if a.a.a.a.a.a.a then x = C(b.b.b) end x = C(c.c.c)"),
             ("while a do break end return ...", "while a do break end return C(...)"),
         ] {
             assert_eq!(rewritten(script), expected);
@@ -541,14 +492,7 @@ mod tests {
 
     #[test]
     fn extensions_of_luau_are_syntax_errors() {
-        for script in [
-            "a += 1",
-            "local a: number",
-            "return `a`",
-            "return 1_0",
-            "return 0b1",
-            "return 4 // 2",
-        ] {
+        for script in ["a += 1", "local a: number", "return `a`", "return 1_0", "return 0b1", "return 4 // 2"] {
             assert!(rewrite(script.as_bytes()).is_err(), "{script}");
         }
         assert!(rewrite(b"while a do continue end").is_err());

@@ -21,40 +21,24 @@ struct Store {
 
 impl Store {
     fn timed(clocks: Clocks) -> Store {
-        let executor = Executor::new(crate::executor::Options {
-            clocks: Some(clocks),
-            ..Default::default()
-        });
-        Store {
-            executor,
-            ..Store::default()
-        }
+        let executor = Executor::new(crate::executor::Options { clocks: Some(clocks), ..Default::default() });
+        Store { executor, ..Store::default() }
     }
 
     fn outcome(&mut self, words: &[&str]) -> Outcome {
-        let words = words
-            .iter()
-            .map(|word| Bytes::copy_from_slice(word.as_bytes()))
-            .collect();
+        let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         let program = Program {
             protocol: Protocol::Resp2,
             user: self.user.clone(),
             scripts: self.scripts.clone(),
-            units: vec![Unit {
-                db: 0,
-                body: Body::Command(words),
-            }],
+            units: vec![Unit { db: 0, body: Body::Command(words) }],
         };
-        self.programs
-            .run(|view| self.executor.run_program(&program, view))
-            .remove(0)
+        self.programs.run(|view| self.executor.run_program(&program, view)).remove(0)
     }
 
     /// The reply, as `replies.txt` writes it.
     fn call(&mut self, words: &[&str]) -> String {
-        let Outcome::Reply(reply) = self.outcome(words) else {
-            panic!("no reply to {words:?}")
-        };
+        let Outcome::Reply(reply) = self.outcome(words) else { panic!("no reply to {words:?}") };
         let shown = reply.iter().filter(|byte| **byte != b'\r').map(|byte| match byte {
             b'\n' => " ".into(),
             32..127 => char::from(*byte).to_string(),
@@ -64,18 +48,14 @@ impl Store {
     }
 
     fn eval(&mut self, script: &str) -> String {
-        self.call(&["EVAL", script, "1", "key", "text"])
-            .replace(&sha1_hex(script.as_bytes()), "SHA")
+        self.call(&["EVAL", script, "1", "key", "text"]).replace(&sha1_hex(script.as_bytes()), "SHA")
     }
 
     /// The script must end with this limit and without effect, also inside `pcall`.
     fn assert_ends(&mut self, script: &str, limit: &str) {
         let script = format!("redis.call('set', 'undone', 1) pcall(function() {script} end) return 1");
         let reply = self.eval(&script);
-        assert!(
-            reply.starts_with("-ERR nothing was done") && reply.contains(limit),
-            "{script:.200}: {reply}"
-        );
+        assert!(reply.starts_with("-ERR nothing was done") && reply.contains(limit), "{script:.200}: {reply}");
         assert_eq!(self.eval("return redis.call('exists', 'undone')"), ":0");
     }
 }
@@ -89,9 +69,7 @@ fn tick() -> Duration {
 #[test]
 fn replies_are_those_of_redis() {
     let mut store = Store::default();
-    let mut lines = include_str!("replies.txt")
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with("# "));
+    let mut lines = include_str!("replies.txt").lines().filter(|line| !line.is_empty() && !line.starts_with("# "));
     let mut differences = String::new();
     while let Some((script, expected)) = lines.next().zip(lines.next()) {
         let reply = store.eval(&script.replace('¶', "\n"));
@@ -116,10 +94,7 @@ fn exceed_memory_and_recursion() {
         ("local s = ('x'):rep(2^20):rep(40) return s .. s", "memory"),
         ("xpcall(function() return ('x'):rep(2^27) end, tostring)", "memory"),
         ("local s = ('x'):rep(2^20):rep(40) return cmsgpack.pack(s, s)", "memory"),
-        (
-            "local s = ('x'):rep(2^20):rep(40) return redis.call('del', s, s)",
-            "memory",
-        ),
+        ("local s = ('x'):rep(2^20):rep(40) return redis.call('del', s, s)", "memory"),
         (
             "local s, t = ('x'):rep(2^20):rep(60), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
             for i = 1, 20 do t[i] = cmsgpack.unpack(packed) end return #s",
@@ -132,31 +107,16 @@ fn exceed_memory_and_recursion() {
     ] {
         store.assert_ends(script, limit);
     }
-    assert!(
-        store
-            .eval("local t = {} t[1] = t return t")
-            .contains("nested calls or tables")
-    );
-    assert!(
-        store
-            .eval("local s = ('x'):rep(2^20):rep(40) return {s, s}")
-            .contains("64 MiB")
-    );
+    assert!(store.eval("local t = {} t[1] = t return t").contains("nested calls or tables"));
+    assert!(store.eval("local s = ('x'):rep(2^20):rep(40) return {s, s}").contains("64 MiB"));
     // The deepest native stack: a recursive library function below nearly all nested calls that are allowed.
     let deep = "local t = {} t.t = t local function f(n) if n == 0 then return cjson.encode(t) end \
         return (('x'):gsub('.', function() return f(n - 1) end)) end return f(190)";
     assert!(store.eval(deep).contains("excessive nesting"));
-    for script in [
-        "(".repeat(10_000),
-        "{".repeat(10_000),
-        "1+".repeat(10_000) + "1",
-        "a".to_owned() + &".a".repeat(10_000),
-    ] {
-        assert!(
-            store
-                .eval(&format!("return {script}"))
-                .starts_with("-ERR Error compiling script")
-        );
+    for script in
+        ["(".repeat(10_000), "{".repeat(10_000), "1+".repeat(10_000) + "1", "a".to_owned() + &".a".repeat(10_000)]
+    {
+        assert!(store.eval(&format!("return {script}")).starts_with("-ERR Error compiling script"));
     }
     let chains = |levels: usize, links: usize| {
         let chain = " and a".repeat(links) + ")";
@@ -165,30 +125,17 @@ fn exceed_memory_and_recursion() {
     assert!(store.eval(&chains(100, 800)).contains("too many syntax levels"));
     assert_eq!(store.eval(&chains(9, 100)), "$-1");
     let functions = "function() end,".repeat(2001);
-    assert!(
-        store
-            .eval(&format!("return {{{functions}}}"))
-            .contains("2000 functions")
-    );
+    assert!(store.eval(&format!("return {{{functions}}}")).contains("2000 functions"));
     assert!(store.eval(&"a=1 ".repeat(70_000)).contains("limit of 200000 tokens"));
 }
 
 #[test]
 fn counted_steps_end_a_script() {
     let mut store = Store::default();
-    store.assert_ends(
-        "while true do pcall(redis.log, redis.LOG_NOTICE, 'costly') end",
-        "--redis-steps",
-    );
+    store.assert_ends("while true do pcall(redis.log, redis.LOG_NOTICE, 'costly') end", "--redis-steps");
     store.assert_ends("return ('a'):rep(2^20):find('[' .. ('b'):rep(2^20) .. 'a]*c')", "steps");
-    store.assert_ends(
-        "local s, t = ('1'):rep(2^20), {} for i = 1, 7000 do t[i] = s end math.max(unpack(t))",
-        "steps",
-    );
-    assert_eq!(
-        store.eval("return ('a'):rep(2^18):find(('a'):rep(2^17) .. 'b', 1, true)"),
-        "$-1"
-    );
+    store.assert_ends("local s, t = ('1'):rep(2^20), {} for i = 1, 7000 do t[i] = s end math.max(unpack(t))", "steps");
+    assert_eq!(store.eval("return ('a'):rep(2^18):find(('a'):rep(2^17) .. 'b', 1, true)"), "$-1");
 }
 
 /// Each reading of this clock takes 0.1 ms, so a script ends at about its 2,500th look at the budget.
@@ -196,11 +143,7 @@ fn counted_steps_end_a_script() {
 fn every_long_computation_looks_at_the_clock() {
     static READINGS: AtomicU64 = AtomicU64::new(0);
     let now = || Duration::from_micros(100 * READINGS.fetch_add(1, Ordering::Relaxed));
-    let mut store = Store::timed(Clocks {
-        wall: now,
-        coarse: tick,
-        cpu: now,
-    });
+    let mut store = Store::timed(Clocks { wall: now, coarse: tick, cpu: now });
     for script in [
         "while true do end",
         "while true do pcall(function() while true do end end) end",
@@ -217,11 +160,7 @@ fn every_long_computation_looks_at_the_clock() {
     ] {
         store.assert_ends(&format!("do end; {script}"), "--redis-steps");
     }
-    assert!(
-        store
-            .eval("local t = {} for i = 1, 40 do t = {t, t} end return t")
-            .contains("--redis-steps")
-    );
+    assert!(store.eval("local t = {} for i = 1, 40 do t = {t, t} end return t").contains("--redis-steps"));
 }
 
 #[test]
@@ -230,11 +169,7 @@ fn on_a_busy_machine_long_scripts_end_early_and_short_ones_finish() {
     static CPU: AtomicU64 = AtomicU64::new(0);
     let wall = || Duration::from_secs(WALL.fetch_add(1, Ordering::Relaxed));
     let cpu = || Duration::from_micros(10 * CPU.fetch_add(1, Ordering::Relaxed));
-    let mut store = Store::timed(Clocks {
-        wall,
-        coarse: tick,
-        cpu,
-    });
+    let mut store = Store::timed(Clocks { wall, coarse: tick, cpu });
     assert_eq!(store.eval("for i = 1, 100 do end return 1"), ":1");
     store.assert_ends("for i = 1, 5000 do end", "--redis-steps");
 }
@@ -269,17 +204,8 @@ fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
     let mut steps = |script: &str| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
         let units = vec![Unit { db: 0, body }];
-        let (program, log) = (
-            Program {
-                units,
-                ..Program::default()
-            },
-            &store.programs,
-        );
-        let terms = Terms {
-            unit_steps: 200_000,
-            ..Terms::after(&log.state, log.now, 0)
-        };
+        let (program, log) = (Program { units, ..Program::default() }, &store.programs);
+        let terms = Terms { unit_steps: 200_000, ..Terms::after(&log.state, log.now, 0) };
         let mut run = Run::new(&log.state, Overlay::default(), terms);
         store.executor.run_program(&program, &mut run);
         run.finish().steps
@@ -296,21 +222,11 @@ fn a_short_attempt_leaves_a_large_allocation_or_compilation_to_a_longer_one() {
     let mut finishes = |script: &str, steps| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
         let units = vec![Unit { db: 0, body }];
-        let (program, log) = (
-            Program {
-                units,
-                ..Program::default()
-            },
-            &store.programs,
-        );
+        let (program, log) = (Program { units, ..Program::default() }, &store.programs);
         let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
         run.limit_attempt(steps);
         let outcomes = store.executor.run_program(&program, &mut run);
-        assert!(
-            outcomes
-                .iter()
-                .all(|outcome| *outcome == Outcome::Reply(":1\r\n".into()))
-        );
+        assert!(outcomes.iter().all(|outcome| *outcome == Outcome::Reply(":1\r\n".into())));
         !outcomes.is_empty()
     };
     assert!(finishes("return redis.call('incr', 'k')", 5_000));
@@ -328,10 +244,7 @@ fn no_state_survives_a_script() {
     let mut store = Store::default();
     let changes = "cjson.encode_number_precision(2) redis.setresp(3) KEYS[1] = 'changed' error('x')";
     assert!(store.eval(changes).starts_with("-ERR user_script:1: x"));
-    assert_eq!(
-        store.eval("return {cjson.encode(0.125), false, KEYS[1]}"),
-        "*3 $5 0.125 $-1 $3 key"
-    );
+    assert_eq!(store.eval("return {cjson.encode(0.125), false, KEYS[1]}"), "*3 $5 0.125 $-1 $3 key");
     let writable = "local seen, found = {}, {} local function visit(t, name) \
         if type(t) ~= 'table' or seen[t] then return end seen[t] = true \
         if pcall(rawset, t, 'x', 1) then found[#found + 1] = name end \
@@ -352,33 +265,16 @@ fn an_unknown_hash_asks_for_the_text_once() {
     assert_eq!(store.call(&call), ":7");
     assert!(store.call(&["EVALSHA", "abc", "0"]).starts_with("-NOSCRIPT"));
     assert_eq!(store.call(&["EVAL", "", "-1"]), "-ERR Number of keys can't be negative");
-    assert_eq!(
-        store.call(&["EVAL", "", "1"]),
-        "-ERR Number of keys can't be greater than number of args"
-    );
+    assert_eq!(store.call(&["EVAL", "", "1"]), "-ERR Number of keys can't be greater than number of args");
     let reply = store.call(&["EVAL_RO", "return redis.call('del', 'a')", "0"]);
-    assert!(
-        reply.starts_with("-ERR Write commands are not allowed from read-only scripts."),
-        "{reply}"
-    );
+    assert!(reply.starts_with("-ERR Write commands are not allowed from read-only scripts."), "{reply}");
 }
 
 #[test]
 fn a_script_has_the_rights_of_its_user_also_for_undeclared_keys() {
-    let user = User {
-        name: "ann".into(),
-        readable: vec!["k".into(), "r".into()],
-        writable: vec!["k".into()],
-    };
-    let mut store = Store {
-        user: Some(user),
-        ..Store::default()
-    };
-    for script in [
-        "redis.call('get', 'secret')",
-        "redis.call('set', 'r', 1)",
-        "redis.call('keys', '*')",
-    ] {
+    let user = User { name: "ann".into(), readable: vec!["k".into(), "r".into()], writable: vec!["k".into()] };
+    let mut store = Store { user: Some(user), ..Store::default() };
+    for script in ["redis.call('get', 'secret')", "redis.call('set', 'r', 1)", "redis.call('keys', '*')"] {
         assert!(store.eval(script).starts_with("-NOPERM"), "{script}");
     }
     let checks = "return {redis.acl_check_cmd('get', 'r'), redis.acl_check_cmd('del', 'r'), redis.call('incr', 'k')}";

@@ -19,16 +19,8 @@ const GARBAGE_BYTES_MAX: usize = 8 << 20;
 
 /// Luau's compiler calls built-in functions directly, even if the sandbox has replaced or removed them.
 const HIDDEN_GLOBALS: [&str; 7] = ["bit32", "buffer", "integer", "rawlen", "typeof", "unpack", "vector"];
-const HIDDEN_FUNCTIONS: [&str; 8] = [
-    "math.clamp",
-    "math.isfinite",
-    "math.isinf",
-    "math.isnan",
-    "math.lerp",
-    "math.round",
-    "math.sign",
-    "table.unpack",
-];
+const HIDDEN_FUNCTIONS: [&str; 8] =
+    ["math.clamp", "math.isfinite", "math.isinf", "math.isnan", "math.lerp", "math.round", "math.sign", "table.unpack"];
 
 /// The parts of the sandbox, in the order in which they run. Each gets the Rust functions and a table to share.
 static SANDBOX: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
@@ -44,9 +36,7 @@ static SANDBOX: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
 /// The bytecode of a script, and the steps that it cost. The error is a syntax error.
 pub(super) fn compile(script: &[u8]) -> Result<(Vec<u8>, u64), String> {
     let rewritten = syntax::rewrite(script)?;
-    let compiler = Compiler::new()
-        .set_mutable_globals(HIDDEN_GLOBALS)
-        .set_disabled_builtins(HIDDEN_FUNCTIONS);
+    let compiler = Compiler::new().set_mutable_globals(HIDDEN_GLOBALS).set_disabled_builtins(HIDDEN_FUNCTIONS);
     match compiler.compile(&rewritten.source) {
         Ok(bytecode) => Ok((bytecode, rewritten.tokens * TOKEN_STEPS + script.len() as u64)),
         Err(mlua::Error::SyntaxError { message, .. }) => Err(format!("user_script:{message}")),
@@ -88,22 +78,12 @@ impl Vm {
         globals.set_safeenv(true);
         let interrupted = meter.clone();
         lua.set_interrupt(move |_| Ok(interrupted.spend(INTERRUPT_STEPS).map(|()| VmState::Continue)?));
-        Ok(Vm {
-            checkpoint: shared.get("checkpoint")?,
-            run: shared.get("run")?,
-            lua,
-            meter,
-            globals,
-        })
+        Ok(Vm { checkpoint: shared.get("checkpoint")?, run: shared.get("run")?, lua, meter, globals })
     }
 
     /// The function of a compiled script.
     pub(super) fn load(&self, bytecode: &[u8]) -> Result<Function, Failure> {
-        let chunk = self
-            .lua
-            .load(bytecode)
-            .set_name("=user_script")
-            .set_mode(ChunkMode::Binary);
+        let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
         Ok(chunk.set_environment(self.globals.clone()).call(&self.checkpoint)?)
     }
 
@@ -116,10 +96,7 @@ impl Vm {
         memory_bytes: usize,
         host: &mut Host<'_>,
     ) -> Result<Ended, Failure> {
-        let env = Env {
-            lua: &self.lua,
-            meter: &self.meter,
-        };
+        let env = Env { lua: &self.lua, meter: &self.meter };
         let used = self.lua.used_memory();
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
@@ -136,11 +113,7 @@ impl Vm {
                 env.meter.spend_value(text.len())?;
                 return Ok(Ended::Raised(convert::line(&text), detail));
             }
-            let protocol = if detail == Some(3) {
-                Protocol::Resp3
-            } else {
-                Protocol::Resp2
-            };
+            let protocol = if detail == Some(3) { Protocol::Resp3 } else { Protocol::Resp2 };
             convert::to_reply(env, &value, protocol).map(Ended::Returned)
         };
         let ended = call();

@@ -11,11 +11,7 @@ fn take<'a>(rest: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 
 /// A little-endian number of `count` bytes.
 fn unsigned(rest: &mut &[u8], count: usize) -> Option<u64> {
-    Some(
-        take(rest, count)?
-            .iter()
-            .rfold(0, |sum, byte| sum << 8 | u64::from(*byte)),
-    )
+    Some(take(rest, count)?.iter().rfold(0, |sum, byte| sum << 8 | u64::from(*byte)))
 }
 
 /// The text of the signed number in the lowest `bits` bits.
@@ -35,9 +31,7 @@ fn text(rest: &mut &[u8], length: u64) -> Option<Vec<u8>> {
 pub(super) fn intset(mut bytes: &[u8]) -> Option<Words> {
     let rest = &mut bytes;
     let width = unsigned(rest, 4).filter(|width| [2, 4, 8].contains(width))? as usize;
-    let words = (0..unsigned(rest, 4)?)
-        .map(|_| integer(rest, width))
-        .collect::<Option<Words>>()?;
+    let words = (0..unsigned(rest, 4)?).map(|_| integer(rest, width)).collect::<Option<Words>>()?;
     rest.is_empty().then_some(words)
 }
 
@@ -102,13 +96,7 @@ impl Listpack {
 
     pub(super) fn finish(self) -> Vec<u8> {
         let length = self.words.len() as u32 + 7;
-        [
-            &length.to_le_bytes()[..],
-            &self.count.to_le_bytes(),
-            &self.words,
-            &[END],
-        ]
-        .concat()
+        [&length.to_le_bytes()[..], &self.count.to_le_bytes(), &self.words, &[END]].concat()
     }
 }
 

@@ -42,13 +42,7 @@ enum Length {
 impl<R: BufRead> Source<R> {
     /// Reading fails after `steps_max`.
     pub fn new(reader: R, steps_max: u64) -> Source<R> {
-        Source {
-            reader,
-            checksum: CHECKSUM.digest(),
-            steps: 0,
-            steps_max,
-            unsupported: None,
-        }
+        Source { reader, checksum: CHECKSUM.digest(), steps: 0, steps_max, unsupported: None }
     }
 
     /// The reader.
@@ -62,9 +56,7 @@ impl<R: BufRead> Source<R> {
 
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), String> {
         self.steps = self.steps.saturating_add(steps as u64);
-        (self.steps <= self.steps_max)
-            .then_some(())
-            .ok_or_else(|| "the value is too large".into())
+        (self.steps <= self.steps_max).then_some(()).ok_or_else(|| "the value is too large".into())
     }
 
     /// Keeps the first reason why the present value cannot be stored.
@@ -176,11 +168,7 @@ impl<R: BufRead> Source<R> {
             return Err(damaged("its checksum is wrong"));
         }
         let mut rest = Vec::new();
-        let read = self
-            .reader
-            .by_ref()
-            .take(END_MARK_BYTES as u64 + 1)
-            .read_to_end(&mut rest);
+        let read = self.reader.by_ref().take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest);
         read.map_err(|error| failed(&error))?;
         match &rest[..] {
             [] => Ok(()),

@@ -50,10 +50,9 @@ pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<
     };
     Ok(match (source.take_unsupported(), content) {
         (Some(why), _) => Err(why),
-        (_, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => Err(format!(
-            "the value has {} bytes, at most {VALUE_BYTES_MAX}",
-            value.len()
-        )),
+        (_, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => {
+            Err(format!("the value has {} bytes, at most {VALUE_BYTES_MAX}", value.len()))
+        }
         (_, content) => content,
     })
 }
@@ -113,9 +112,7 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         26 => (Kind::Stream, Encoding::Stream { version: 4 }),
         27 => (Kind::Stream, Encoding::Stream { version: 5 }),
         _ => {
-            return Err(format!(
-                "the Redis dump is damaged, or has a type that Synod does not know ({tag})"
-            ));
+            return Err(format!("the Redis dump is damaged, or has a type that Synod does not know ({tag})"));
         }
     };
     let mut builder = Builder::new(kind);
@@ -180,11 +177,7 @@ fn number<T: FromStr>(word: Option<&Vec<u8>>) -> Result<T, String> {
 
 fn add_words<R: BufRead>(source: &mut Source<R>, builder: &mut Builder, words: &[Vec<u8>]) -> Result<(), String> {
     let kind = builder.kind();
-    let mut elements = words.chunks(if matches!(kind, Kind::Hash | Kind::SortedSet) {
-        2
-    } else {
-        1
-    });
+    let mut elements = words.chunks(if matches!(kind, Kind::Hash | Kind::SortedSet) { 2 } else { 1 });
     elements.try_for_each(|words| match (kind, words) {
         (Kind::SortedSet, _) => add(source, builder, &Element::Scored(&words[0], number(words.get(1))?)),
         (Kind::Hash, [field, value]) => add(source, builder, &Element::Field(field, value)),
@@ -199,20 +192,14 @@ fn read_id<R: BufRead>(source: &mut Source<R>) -> Result<Id, String> {
 
 fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Builder) -> Result<(), String> {
     for _ in 0..source.length()? {
-        let base = source
-            .string()?
-            .try_into()
-            .map_err(|_| damaged("an id has the wrong length"))?;
+        let base = source.string()?.try_into().map_err(|_| damaged("an id has the wrong length"))?;
         let words = words(source, packed::listpack)?;
         if !source.is_unsupported() {
             add_entries(source, builder, Id(u128::from_be_bytes(base)), &words)?;
         }
     }
     source.skip_lengths(1)?; // the number of entries
-    let mut counters = Counters {
-        last_id: read_id(source)?,
-        ..Counters::default()
-    };
+    let mut counters = Counters { last_id: read_id(source)?, ..Counters::default() };
     if version >= 2 {
         source.skip_lengths(2)?; // the first id
         (counters.max_deleted_id, counters.entries_added) = (read_id(source)?, source.length()?);
@@ -242,11 +229,7 @@ fn add_entries<R: BufRead>(
     base: Id,
     mut words: &[Vec<u8>],
 ) -> Result<(), String> {
-    let mut take = |count: usize| {
-        words
-            .split_off(..count)
-            .ok_or_else(|| damaged("a stream's entry is incomplete"))
-    };
+    let mut take = |count: usize| words.split_off(..count).ok_or_else(|| damaged("a stream's entry is incomplete"));
     let head = take(3)?;
     let entries = number::<u64>(head.first())?.saturating_add(number(head.get(1))?);
     let shared = take(number(head.get(2))?)?;
@@ -255,16 +238,9 @@ fn add_entries<R: BufRead>(
         let head = take(3)?;
         let flags: u64 = number(head.first())?;
         let (ms, sequence) = (number(head.get(1))?, number(head.get(2))?);
-        let id = Id::new(
-            base.ms().wrapping_add_signed(ms),
-            base.sequence().wrapping_add_signed(sequence),
-        );
+        let id = Id::new(base.ms().wrapping_add_signed(ms), base.sequence().wrapping_add_signed(sequence));
         let fields = if flags & SAME_FIELDS != 0 {
-            shared
-                .iter()
-                .zip(take(shared.len())?)
-                .flat_map(|(field, value)| [&field[..], value])
-                .collect()
+            shared.iter().zip(take(shared.len())?).flat_map(|(field, value)| [&field[..], value]).collect()
         } else {
             let count: usize = number(take(1)?.first())?;
             take(count.saturating_mul(2))?.iter().map(Vec::as_slice).collect()
@@ -279,29 +255,18 @@ fn add_entries<R: BufRead>(
 
 fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Builder) -> Result<(), String> {
     let (name, last_id) = (source.string()?, read_id(source)?);
-    let entries_read = (version >= 2)
-        .then(|| source.length())
-        .transpose()?
-        .filter(|read| *read != u64::MAX);
+    let entries_read = (version >= 2).then(|| source.length()).transpose()?.filter(|read| *read != u64::MAX);
     add(source, builder, &Element::Group(&name, Group { last_id, entries_read }))?;
     let mut unowned = BTreeMap::new();
     for _ in 0..source.length()? {
-        unowned.insert(
-            Id(u128::from_be_bytes(source.array()?)),
-            (source.time_ms()?, source.length()?),
-        );
+        unowned.insert(Id(u128::from_be_bytes(source.array()?)), (source.time_ms()?, source.length()?));
     }
     let mut read_owned = |source: &mut Source<R>, builder: &mut Builder, owner: &[u8]| {
         (0..source.length()?).try_for_each(|_| {
             let id = Id(u128::from_be_bytes(source.array()?));
-            let (delivered_ms, deliveries) = unowned
-                .remove(&id)
-                .ok_or_else(|| damaged("a consumer has an unknown entry"))?;
-            let pending = Pending {
-                delivered_ms,
-                deliveries,
-                owner,
-            };
+            let (delivered_ms, deliveries) =
+                unowned.remove(&id).ok_or_else(|| damaged("a consumer has an unknown entry"))?;
+            let pending = Pending { delivered_ms, deliveries, owner };
             add(source, builder, &Element::Pending(&name, id, pending))
         })
     };
@@ -316,8 +281,5 @@ fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bui
     if version >= 5 {
         read_owned(source, builder, b"")?; // XNACK has released them, and any consumer can claim them
     }
-    unowned
-        .is_empty()
-        .then_some(())
-        .ok_or_else(|| damaged("a pending entry has no consumer"))
+    unowned.is_empty().then_some(()).ok_or_else(|| damaged("a pending entry has no consumer"))
 }

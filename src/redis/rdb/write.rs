@@ -85,9 +85,7 @@ impl Output {
 
     fn stream(&mut self, elements: &Tree) {
         let entries = elements.prefix(&[ENTRY]);
-        let entries: Vec<(Id, &[u8])> = entries
-            .map(|(subkey, fields)| (Id::of_subkey(subkey), fields))
-            .collect();
+        let entries: Vec<(Id, &[u8])> = entries.map(|(subkey, fields)| (Id::of_subkey(subkey), fields)).collect();
         self.raw(&[19]);
         self.count(entries.len().div_ceil(NODE_ENTRIES));
         for entries in entries.chunks(NODE_ENTRIES) {
@@ -136,16 +134,12 @@ impl Output {
 fn node(entries: &[(Id, &[u8])]) -> Vec<u8> {
     let (base, mut pack) = (entries[0].0, super::packed::Listpack::default());
     // Live entries, deleted entries, shared fields, and the end of this header.
-    [entries.len() as i64, 0, 0, 0]
-        .into_iter()
-        .for_each(|number| pack.number(number));
+    [entries.len() as i64, 0, 0, 0].into_iter().for_each(|number| pack.number(number));
     for (id, fields) in entries {
         let words = stream::decode_fields(fields).count() as i64;
         let ms = id.ms().wrapping_sub(base.ms()) as i64;
         let sequence = id.sequence().wrapping_sub(base.sequence()) as i64;
-        [0, ms, sequence, words / 2]
-            .into_iter()
-            .for_each(|number| pack.number(number));
+        [0, ms, sequence, words / 2].into_iter().for_each(|number| pack.number(number));
         stream::decode_fields(fields).for_each(|word| pack.text(word));
         pack.number(4 + words);
     }

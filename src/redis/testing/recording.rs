@@ -118,10 +118,7 @@ fn kinds(request: &str, answer: &str) -> Vec<(usize, String)> {
     let is_negative = request.contains(" -");
     match is_empty {
         true => vec![(SUCCESS_WEIGHT, format!("{command} is empty"))],
-        false => vec![
-            (SUCCESS_WEIGHT, command),
-            (OPTIONS_WEIGHT, format!("{options} {is_negative} {answer:.1}")),
-        ],
+        false => vec![(SUCCESS_WEIGHT, command), (OPTIONS_WEIGHT, format!("{options} {is_negative} {answer:.1}"))],
     }
 }
 
@@ -147,9 +144,6 @@ fn request_of(line: &str) -> Option<&str> {
 fn shortened(answer: String) -> String {
     match answer.len() {
         ..=ANSWER_BYTES_MAX => answer,
-        bytes => format!(
-            "{answer:.100}… ({bytes} bytes, CRC {:08x})",
-            crc32fast::hash(answer.as_bytes())
-        ),
+        bytes => format!("{answer:.100}… ({bytes} bytes, CRC {:08x})", crc32fast::hash(answer.as_bytes())),
     }
 }

@@ -10,11 +10,7 @@ use std::collections::BTreeSet;
 fn play(store: &mut Store, script: &str) {
     for line in script.lines() {
         let (request, reply) = line.trim().split_once(" -> ").unwrap();
-        assert_eq!(
-            store.ask(request).replace("$\"", "").replace('"', ""),
-            reply,
-            "{request}"
-        );
+        assert_eq!(store.ask(request).replace("$\"", "").replace('"', ""), reply, "{request}");
     }
 }
 
@@ -101,9 +97,7 @@ fn a_scan_returns_every_lasting_member_while_others_come_and_go() {
         store.ask(&format!("SADD s {}", numbered(1000, name)));
         let (mut seen, mut cursor, mut pages) = (BTreeSet::new(), Bytes::from("0"), 0);
         while pages == 0 || cursor != "0" {
-            let page = store
-                .call([words("SSCAN s"), vec![cursor], words("COUNT 50")].concat())
-                .strings();
+            let page = store.call([words("SSCAN s"), vec![cursor], words("COUNT 50")].concat()).strings();
             cursor = page[0].clone();
             seen.extend(page[1..].iter().cloned());
             // Even members last.
@@ -117,25 +111,17 @@ fn a_scan_returns_every_lasting_member_while_others_come_and_go() {
             pages += 1;
             assert!(pages < if seed > 0 { 200 } else { 22 }, "seed {seed}");
         }
-        assert!(
-            (0..500).all(|half| seen.contains(name(2 * half).as_bytes())),
-            "seed {seed}"
-        );
+        assert!((0..500).all(|half| seen.contains(name(2 * half).as_bytes())), "seed {seed}");
     }
 }
 
 #[test]
 fn a_scan_of_a_sorted_set_is_not_disturbed_by_new_scores() {
     let mut store = Store::default();
-    store.ask(&format!(
-        "ZADD z {}",
-        numbered(200, |index| format!("{index} m{index}"))
-    ));
+    store.ask(&format!("ZADD z {}", numbered(200, |index| format!("{index} m{index}"))));
     let first = store.call(words("ZSCAN z 0 COUNT 150")).strings();
     store.ask("ZUNIONSTORE z 1 z WEIGHTS -1");
-    let second = store
-        .call([words("ZSCAN z"), first[..1].to_vec(), words("COUNT 150")].concat())
-        .strings();
+    let second = store.call([words("ZSCAN z"), first[..1].to_vec(), words("COUNT 150")].concat()).strings();
     assert_eq!(second[0], "0");
     let members: BTreeSet<_> = first[1..].iter().chain(&second[1..]).step_by(2).collect();
     assert_eq!((members.len(), first.len() + second.len()), (200, 402));
@@ -152,11 +138,7 @@ fn random_members_are_distinct_and_all_get_their_turn() {
         seen.extend(chosen);
     }
     assert_eq!(seen.len(), 10);
-    let mut all = [
-        store.call(words("SPOP s 6")).strings(),
-        store.call(words("SMEMBERS s")).strings(),
-    ]
-    .concat();
+    let mut all = [store.call(words("SPOP s 6")).strings(), store.call(words("SMEMBERS s")).strings()].concat();
     all.sort();
     assert_eq!(all, Vec::from_iter(seen));
 }

@@ -5,9 +5,7 @@ use bytes::Bytes;
 
 fn restore(store: &mut Store, head: &str, payload: &Bytes, options: &[&str]) -> String {
     let options = options.iter().flat_map(|option| words(option)).collect();
-    store
-        .call([words(head), vec![payload.clone()], options].concat())
-        .to_string()
+    store.call([words(head), vec![payload.clone()], options].concat()).to_string()
 }
 
 /// A payload with this type and value, and a correct checksum.
@@ -52,16 +50,10 @@ fn each_type_is_restored_as_it_was_dumped() {
         let payload = &store.call(words(&format!("DUMP {key}"))).strings()[0];
         assert!(restore(&mut store, "RESTORE t 0", payload, &[]).starts_with("-BUSYKEY"));
         assert_eq!(restore(&mut store, "RESTORE copy 5000", payload, &["REPLACE"]), "+OK");
-        assert_eq!(
-            store.ask(&read.replace("KEY", "copy")),
-            store.ask(&read.replace("KEY", key))
-        );
+        assert_eq!(store.ask(&read.replace("KEY", "copy")), store.ask(&read.replace("KEY", key)));
         assert_eq!(store.ask("PTTL copy"), ":5000");
     }
-    assert_eq!(
-        restore(&mut store, "RESTORE copy 1", &sealed(b"\0\x01v"), &["REPLACE ABSTTL"]),
-        "+OK"
-    );
+    assert_eq!(restore(&mut store, "RESTORE copy 1", &sealed(b"\0\x01v"), &["REPLACE ABSTTL"]), "+OK");
     assert_eq!(store.ask("EXISTS copy"), ":0");
 }
 
@@ -70,12 +62,7 @@ fn a_damaged_payload_is_refused_or_gives_a_valid_key() {
     let (mut store, reads) = samples();
     for (key, read) in reads {
         let payload = store.call(words(&format!("DUMP {key}"))).strings().remove(0);
-        let reply = restore(
-            &mut store,
-            "RESTORE copy 0",
-            &payload.slice(..payload.len() - 1),
-            &["REPLACE"],
-        );
+        let reply = restore(&mut store, "RESTORE copy 0", &payload.slice(..payload.len() - 1), &["REPLACE"]);
         assert_eq!(reply, "-ERR DUMP payload version or checksum are wrong");
         for at in (1..payload.len() - 10).filter(|at| payload[*at] != b'x') {
             for byte in [0, 0x7f, 0x81, 0xff] {
@@ -95,18 +82,8 @@ fn a_damaged_payload_is_refused_or_gives_a_valid_key() {
 fn a_small_payload_cannot_stand_for_unlimited_work() {
     let mut store = Store::default();
     // A set whose only member claims to be 48 MiB when it is decompressed.
-    let reply = restore(
-        &mut store,
-        "RESTORE k 0",
-        &sealed(b"\x02\x01\xc3\x01\x80\x03\0\0\0x"),
-        &[],
-    );
+    let reply = restore(&mut store, "RESTORE k 0", &sealed(b"\x02\x01\xc3\x01\x80\x03\0\0\0x"), &[]);
     assert!(reply.contains("--redis-steps"), "{reply}");
-    let reply = restore(
-        &mut store,
-        "RESTORE k 0",
-        &sealed(b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
-        &[],
-    );
+    let reply = restore(&mut store, "RESTORE k 0", &sealed(b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff"), &[]);
     assert_eq!((&*reply, &*store.ask("EXISTS k")), ("-ERR Bad data format", ":0"));
 }

@@ -12,10 +12,7 @@ fn command(line: &str) -> Body {
 }
 
 fn transaction(lines: &[&str]) -> Body {
-    Body::Transaction {
-        watched: Vec::new(),
-        commands: lines.iter().map(|line| words(line)).collect(),
-    }
+    Body::Transaction { watched: Vec::new(), commands: lines.iter().map(|line| words(line)).collect() }
 }
 
 fn error_of(outcomes: &[Outcome]) -> String {
@@ -29,33 +26,22 @@ fn error_of(outcomes: &[Outcome]) -> String {
 fn an_ordinary_error_leaves_the_other_commands_of_a_transaction_done() {
     let mut store = Store::default();
     let outcomes = store.run(vec![transaction(&["RPUSH l a", "SADD l b", "RPUSH l c"])]);
-    let [Outcome::Committed(replies)] = &outcomes[..] else {
-        panic!("{outcomes:?}")
-    };
-    assert!(
-        replies[1].starts_with(b"-WRONGTYPE") && replies[2] == ":2\r\n",
-        "{replies:?}"
-    );
+    let [Outcome::Committed(replies)] = &outcomes[..] else { panic!("{outcomes:?}") };
+    assert!(replies[1].starts_with(b"-WRONGTYPE") && replies[2] == ":2\r\n", "{replies:?}");
 }
 
 #[test]
 fn a_unit_at_a_limit_has_no_effect_and_names_the_limit() {
     let mut store = Store::default();
     store.ask("SADD s a");
-    let outcomes = store.run(vec![transaction(&[
-        "RPUSH l a",
-        "SRANDMEMBER s -9000000000000000000",
-        "RPUSH l b",
-    ])]);
+    let outcomes = store.run(vec![transaction(&["RPUSH l a", "SRANDMEMBER s -9000000000000000000", "RPUSH l b"])]);
     assert!(error_of(&outcomes).contains("--redis-steps"));
 
     let large = Bytes::from(vec![b'x'; 1 << 20]);
     let outcomes = store.run(vec![Body::Command([words("RPUSH l"), vec![large.clone(); 3]].concat())]);
     assert!(error_of(&outcomes).contains("exceed the limit of 2621440 bytes"));
     // The stream is created before its entry turns out to be too large.
-    let outcomes = store.run(vec![Body::Command(
-        [words("XADD l *"), vec![large.clone(); 2]].concat(),
-    )]);
+    let outcomes = store.run(vec![Body::Command([words("XADD l *"), vec![large.clone(); 2]].concat())]);
     assert!(error_of(&outcomes).contains("an element is longer than the limit"));
     assert_eq!(store.ask("EXISTS l"), ":0");
 
@@ -67,11 +53,7 @@ fn a_unit_at_a_limit_has_no_effect_and_names_the_limit() {
 fn a_slow_pattern_ends_at_the_budget() {
     let mut store = Store::default();
     store.ask(&format!("SADD s {}", "a".repeat(100_000)));
-    assert!(
-        store
-            .ask(&format!("SSCAN s 0 MATCH *[{}]b", "a".repeat(100_000)))
-            .contains("--redis-steps")
-    );
+    assert!(store.ask(&format!("SSCAN s 0 MATCH *[{}]b", "a".repeat(100_000))).contains("--redis-steps"));
 }
 
 #[test]
@@ -93,22 +75,12 @@ fn rights_are_checked_for_every_key_that_is_touched() {
         store.ask(line);
     }
     let (readable, writable) = (vec!["shared/".into()], vec!["app/".into()]);
-    store.program.user = Some(User {
-        name: "app".into(),
-        readable,
-        writable,
-    });
+    store.program.user = Some(User { name: "app".into(), readable, writable });
     for (line, reply) in [
         ("SUNIONSTORE app/s shared/s", ":1"),
         ("SORT shared/s ALPHA", "*[$\"a\" ]"),
-        (
-            "SORT app/l BY nosort GET secret/*",
-            "-NOPERM app may not read \"secret/a\"",
-        ),
-        (
-            "SORT app/l ALPHA STORE shared/l",
-            "-NOPERM app may not write \"shared/l\"",
-        ),
+        ("SORT app/l BY nosort GET secret/*", "-NOPERM app may not read \"secret/a\""),
+        ("SORT app/l ALPHA STORE shared/l", "-NOPERM app may not write \"shared/l\""),
         ("SADD shared/s a", "-NOPERM app may not write \"shared/s\""),
         ("RPOPLPUSH app/l shared/l", "-NOPERM app may not write \"shared/l\""),
         ("ZUNION 2 app/s secret/z", "-NOPERM app may not read \"secret/z\""),
@@ -138,18 +110,9 @@ fn a_blocked_command_ends_the_program_with_its_position_resolved() {
     let mut store = Store::default();
     store.ask("XADD x 5-1 f v");
     let outcomes = store.run(vec![command("XREAD BLOCK 10 STREAMS x y $ $"), command("INCR n")]);
-    assert_eq!(
-        outcomes,
-        [Outcome::Blocked(words("XREAD BLOCK 10 STREAMS x y 5-1 0-0"))]
-    );
+    assert_eq!(outcomes, [Outcome::Blocked(words("XREAD BLOCK 10 STREAMS x y 5-1 0-0"))]);
     let outcomes = store.run(vec![transaction(&["BLPOP l 0"]), command("XREAD STREAMS x $")]);
-    assert_eq!(
-        outcomes,
-        [
-            Outcome::Committed(vec!["*-1\r\n".into()]),
-            Outcome::Reply("*-1\r\n".into())
-        ]
-    );
+    assert_eq!(outcomes, [Outcome::Committed(vec!["*-1\r\n".into()]), Outcome::Reply("*-1\r\n".into())]);
 }
 
 #[test]
@@ -157,10 +120,7 @@ fn scripts_cannot_ask_to_wait() {
     let mut store = Store::default();
     for (request, reply) in [
         ("BLPOP l 0", "-ERR This Redis command is not allowed from script"),
-        (
-            "xread BLOCK 0 STREAMS x $",
-            "-ERR xread command is not allowed with BLOCK option from scripts",
-        ),
+        ("xread BLOCK 0 STREAMS x $", "-ERR xread command is not allowed with BLOCK option from scripts"),
         ("XREAD STREAMS block $", "$-1"),
     ] {
         let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(Bytes::from);
@@ -185,17 +145,9 @@ fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
         let request = words(line);
         let spec = table::find(&request).unwrap();
         let shown = |named: &table::NamedKey<'_>| {
-            format!(
-                "{}{}",
-                named.key.escape_ascii(),
-                if named.is_written { "!" } else { "" }
-            )
+            format!("{}{}", named.key.escape_ascii(), if named.is_written { "!" } else { "" })
         };
-        assert_eq!(
-            spec.keys(&request).iter().map(shown).collect::<Vec<_>>().join(" "),
-            keys,
-            "{line}"
-        );
+        assert_eq!(spec.keys(&request).iter().map(shown).collect::<Vec<_>>().join(" "), keys, "{line}");
         if spec.is_blocking() {
             assert_eq!(spec.timeout(&request), timeout_ms.map(Duration::from_millis), "{line}");
         }
@@ -205,13 +157,6 @@ fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
 #[test]
 fn a_feature_that_synod_lacks_is_named() {
     let mut store = Store::default();
-    assert_eq!(
-        store.ask("PFADD a b"),
-        "-ERR unknown command 'pfadd': Synod does not support HyperLogLog"
-    );
-    assert!(
-        store
-            .ask("GEOADD a 1 2 b")
-            .ends_with("does not support geospatial indexes")
-    );
+    assert_eq!(store.ask("PFADD a b"), "-ERR unknown command 'pfadd': Synod does not support HyperLogLog");
+    assert!(store.ask("GEOADD a 1 2 b").ends_with("does not support geospatial indexes"));
 }

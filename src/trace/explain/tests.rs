@@ -7,16 +7,8 @@ use crate::trace::report::{Report, Times};
 use serde_json::{Value, json};
 
 fn node(id: u16, sync_us: u64) -> Node {
-    let times = |p50| Times {
-        p50: Some(p50),
-        ..Times::default()
-    };
-    Node {
-        id: NodeId(id),
-        sync_us: times(sync_us),
-        write_us: times(2500),
-        ..Node::default()
-    }
+    let times = |p50| Times { p50: Some(p50), ..Times::default() };
+    Node { id: NodeId(id), sync_us: times(sync_us), write_us: times(2500), ..Node::default() }
 }
 
 fn step(at_us: Micros, node: u16, what: Stage) -> Step {
@@ -54,14 +46,7 @@ fn slow_write(sync_us: Micros) -> Trace {
     Trace {
         viewpoint: NodeId(1),
         now_us: 9_000_000,
-        nodes: vec![
-            node(1, 2000),
-            node(2, 2000),
-            Node {
-                problem: Some("it is down".into()),
-                ..node(3, 0)
-            },
-        ],
+        nodes: vec![node(1, 2000), node(2, 2000), Node { problem: Some("it is down".into()), ..node(3, 0) }],
         requests: vec![request],
         ..Trace::default()
     }
@@ -120,32 +105,20 @@ fn refused_and_unknown_writes_name_the_next_step() {
     trace.requests.pop();
     let lines = explain(&trace, None);
     assert_eq!(lines[1], "2 attempts in the 200 ms before ended as no_leader.");
-    assert!(
-        lines[2].starts_with("Its outcome is unknown: the leader was lost"),
-        "{lines:#?}"
-    );
+    assert!(lines[2].starts_with("Its outcome is unknown: the leader was lost"), "{lines:#?}");
     assert!(lines[3].contains("synod settle TOKEN"), "{lines:#?}");
     trace.requests.pop();
     let lines = explain(&trace, Some(b"color"));
-    assert!(
-        lines[2].starts_with("Nothing was done, because the node knew no leader. Try again"),
-        "{lines:#?}"
-    );
+    assert!(lines[2].starts_with("Nothing was done, because the node knew no leader. Try again"), "{lines:#?}");
 }
 
 #[test]
 fn every_code_of_an_outcome_is_explained_once() {
-    let codes = crate::wire::Code::ALL
-        .iter()
-        .filter(|code| **code != crate::wire::Code::Other);
+    let codes = crate::wire::Code::ALL.iter().filter(|code| **code != crate::wire::Code::Other);
     for code in codes {
         let refusals = REFUSALS.iter().filter(|refusal| refusal.code == code.name()).count();
         let unknown = UNKNOWN.iter().filter(|(unknown, _)| *unknown == code.name()).count();
-        assert_eq!(
-            (refusals, unknown),
-            if code.is_unknown() { (0, 1) } else { (1, 0) },
-            "{code:?}"
-        );
+        assert_eq!((refusals, unknown), if code.is_unknown() { (0, 1) } else { (1, 0) }, "{code:?}");
     }
 }
 
@@ -153,11 +126,7 @@ fn every_code_of_an_outcome_is_explained_once() {
 fn what_happened_meanwhile_is_told() {
     let mut trace = slow_write(1000);
     trace.nodes[1].status = json!({ "faults": ["slow-sync 50ms 10s, 9s left"] });
-    trace.notes = vec![Note {
-        node: NodeId(2),
-        at_us: 1500,
-        text: "follower of n1, ballot=1.1".into(),
-    }];
+    trace.notes = vec![Note { node: NodeId(2), at_us: 1500, text: "follower of n1, ballot=1.1".into() }];
     trace.messages = vec![Message {
         says: None,
         from: NodeId(1),
@@ -221,8 +190,5 @@ fn a_slow_and_a_repeated_write_of_a_real_cluster_are_explained() {
     let is_reason = |line: &String| line.starts_with("Node 2 took 270 ms to sync, its median is");
     assert!(slow.iter().any(is_reason), "{slow:#?}");
     let repeated = explain(&trace, Some(b"color"));
-    assert_eq!(
-        repeated[1], "8 attempts in the 1.5 s before ended as leader_lost, no_leader.",
-        "{repeated:#?}"
-    );
+    assert_eq!(repeated[1], "8 attempts in the 1.5 s before ended as leader_lost, no_leader.", "{repeated:#?}");
 }

@@ -13,9 +13,7 @@ fn set_ready(plane: &ControlPlane, ready: u8) {
         let status = if ordinal < ready { "True" } else { "False" };
         let patch = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": status}]}});
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/synod-{ordinal}/status");
-        wait_until(&format!("pod {ordinal} has its status"), || {
-            plane.request("PATCH", &path, &patch).0 == 200
-        });
+        wait_until(&format!("pod {ordinal} has its status"), || plane.request("PATCH", &path, &patch).0 == 200);
     }
 }
 

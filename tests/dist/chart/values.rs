@@ -29,8 +29,7 @@ pub(super) fn export_released_chart(directory: &Path) -> bool {
 
 fn template(arguments: &[&str]) -> (i32, String) {
     let mut helm = Command::new("helm");
-    helm.current_dir(REPOSITORY)
-        .args(["template", "synod", "dist/helm/synod"]);
+    helm.current_dir(REPOSITORY).args(["template", "synod", "dist/helm/synod"]);
     attempt(helm.args(arguments))
 }
 
@@ -46,10 +45,7 @@ fn mistakes_in_the_values_are_named() {
         ("image=i,backup.keep=0", "keep"),
         ("image=i,tls.secret=s,users=", "users file is empty"),
         ("image=i,users=ops", "users needs tls.secret"),
-        (
-            "image=i,users=ops,tls.secret=s,tls.mode=allow",
-            "users needs tls.secret",
-        ),
+        ("image=i,users=ops,tls.secret=s,tls.mode=allow", "users needs tls.secret"),
     ] {
         let (code, output) = template(&["--set", values]);
         assert!(code != 0 && output.contains(named), "{values}: {output}");
@@ -97,9 +93,7 @@ fn the_released_defaults_render_what_the_current_ones_do() {
     }
     let render = |change: &str| {
         let script = format!("{change}; helm template synod synod --set image=i,backup.schedule=@daily");
-        run(Command::new("sh")
-            .args(["-ec", &script, REPOSITORY])
-            .current_dir(&directory))
+        run(Command::new("sh").args(["-ec", &script, REPOSITORY]).current_dir(&directory))
     };
     let current = render(r#"cp -r "$0/dist/helm/synod" ."#);
     assert_eq!(render("cp released/values.yaml synod"), current);
@@ -121,9 +115,7 @@ pub(super) fn check_other_values(plane: &ControlPlane) {
     let accept = "kubectl create --dry-run=server --validate=strict --warnings-as-errors -o json -f -";
     run(&mut plane.shell(&format!("helm template plain dist/helm/synod --set image=i | {accept}")));
     let objects = run(&mut plane.shell(&format!("helm template 7 dist/helm/synod -f values.json | {accept}")));
-    let mut objects = serde_json::Deserializer::from_str(&objects)
-        .into_iter::<Value>()
-        .flatten();
+    let mut objects = serde_json::Deserializer::from_str(&objects).into_iter::<Value>().flatten();
     let set = objects.find(|object| object["kind"] == "StatefulSet").unwrap();
     let pod = &set["spec"]["template"];
     assert_eq!(pod["metadata"]["labels"]["team"], "7");

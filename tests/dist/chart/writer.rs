@@ -25,14 +25,11 @@ impl Writer {
         let mut spec = kubelet.pods["synod-0"].container.spec().clone();
         spec.host_name = "writer".into();
         spec.command = vec!["cat".into()];
-        spec.env
-            .retain(|name, _| ["PATH", "SYNOD_ENDPOINTS", "SYNOD_TLS_CA"].contains(&name.as_str()));
+        spec.env.retain(|name, _| ["PATH", "SYNOD_ENDPOINTS", "SYNOD_TLS_CA"].contains(&name.as_str()));
         spec.env.insert("SYNOD_SECRET".into(), secret.into());
         // `synod` must not mind the variables of a node, which it sees in a container that has them.
-        spec.env
-            .insert("SYNOD_TLS_CERT".into(), "/etc/synod/tls/node-{id}.crt".into());
-        spec.env
-            .insert("SYNOD_TLS_KEY".into(), "/etc/synod/tls/node-{id}.key".into());
+        spec.env.insert("SYNOD_TLS_CERT".into(), "/etc/synod/tls/node-{id}.crt".into());
+        spec.env.insert("SYNOD_TLS_KEY".into(), "/etc/synod/tls/node-{id}.key".into());
         let container = Container::start(&network.add_host(2), spec);
         assert_eq!(attempt(&mut container.synod("put other 1")).0, 3, "users are enforced");
         let mut shell = container.synod("--timeout 30s shell");
@@ -54,11 +51,7 @@ impl Writer {
             println!("{count} writes; the longest took {longest:.1?}");
             count
         });
-        Writer {
-            running,
-            thread,
-            _container: container,
-        }
+        Writer { running, thread, _container: container }
     }
 
     /// Returns the number of writes.

@@ -68,10 +68,8 @@ impl Browser {
             _directory: directory,
         };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
-        let attached = browser.call(
-            "Target.attachToTarget",
-            json!({ "targetId": target["targetId"], "flatten": true }),
-        );
+        let attached =
+            browser.call("Target.attachToTarget", json!({ "targetId": target["targetId"], "flatten": true }));
         browser.session = attached["sessionId"].as_str().expect("a session").into();
         for domain in ["Page", "Runtime", "Log"] {
             browser.call(&format!("{domain}.enable"), json!({}));
@@ -93,9 +91,7 @@ impl Browser {
         if !self.session.is_empty() {
             request["sessionId"] = json!(self.session);
         }
-        self.socket
-            .send(Message::text(request.to_string()))
-            .expect("the browser reads");
+        self.socket.send(Message::text(request.to_string())).expect("the browser reads");
         loop {
             let message = self.socket.read().expect("the browser answers in time");
             let Message::Text(text) = message else { continue };
@@ -137,10 +133,7 @@ impl Browser {
     /// Presses and releases a key, such as `ArrowUp`, in the element that has the focus.
     pub(super) fn press_key(&mut self, key: &str) {
         for kind in ["keyDown", "keyUp"] {
-            self.call(
-                "Input.dispatchKeyEvent",
-                json!({ "type": kind, "key": key, "code": key }),
-            );
+            self.call("Input.dispatchKeyEvent", json!({ "type": kind, "key": key, "code": key }));
         }
     }
 
@@ -154,8 +147,7 @@ impl Browser {
 
     /// The value of an expression in the page. A promise is awaited.
     pub(super) fn eval(&mut self, expression: &str) -> Value {
-        self.try_eval(expression)
-            .unwrap_or_else(|problem| panic!("{expression}: {problem}"))
+        self.try_eval(expression).unwrap_or_else(|problem| panic!("{expression}: {problem}"))
     }
 
     fn try_eval(&mut self, expression: &str) -> Result<Value, Value> {
@@ -220,9 +212,7 @@ fn connect(directory: &Path) -> WebSocket<TcpStream> {
             let stream = TcpStream::connect(&address).expect("the browser listens");
             stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
             let url = format!("ws://{address}{}", path.trim());
-            return tungstenite::client(url, stream)
-                .expect("the browser speaks WebSocket")
-                .0;
+            return tungstenite::client(url, stream).expect("the browser speaks WebSocket").0;
         }
         std::thread::sleep(Duration::from_millis(20));
     }

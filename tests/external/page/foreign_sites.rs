@@ -92,10 +92,7 @@ fn answer(mut stream: TcpStream) {
     if head.take_while(|line| !line.is_empty()).count() > 0 {
         let page = "<!doctype html><title>site</title><body>";
         // The browser may have closed the connection.
-        let _ = write!(
-            stream,
-            "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n{page}"
-        );
+        let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n{page}");
     }
 }
 
@@ -103,9 +100,7 @@ fn answer(mut stream: TcpStream) {
 fn responses(cluster: &mut TestCluster) -> u64 {
     let text = ask(cluster, "metrics");
     let count = text.lines().find_map(|line| line.strip_prefix("http_responses "));
-    count
-        .and_then(|count| count.parse().ok())
-        .expect("the node counts them")
+    count.and_then(|count| count.parse().ok()).expect("the node counts them")
 }
 
 #[test]

@@ -121,10 +121,7 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
     click(&mut browser, "delete");
     wait_for_text(&mut browser, "confirm-key", KEY);
     click(&mut browser, "confirm-no");
-    assert_eq!(
-        browser.eval("[document.title, document.images.length]"),
-        json!(["Synod", 0])
-    );
+    assert_eq!(browser.eval("[document.title, document.images.length]"), json!(["Synod", 0]));
 
     click_row(&mut browser, r"\xff");
     wait_for_text(&mut browser, "value", r"\x00\x01");
@@ -139,9 +136,7 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
     let stored = client.get(binary_key).expect("it is read").expect("it exists");
     assert_eq!(stored.value, [&all_bytes[..], "é\0".as_bytes()].concat());
 
-    client
-        .put(vec![b'k'; 1024], b"longest".to_vec())
-        .expect("it is written");
+    client.put(vec![b'k'; 1024], b"longest".to_vec()).expect("it is written");
     click_row(&mut browser, "kkkk");
     wait_for_text(&mut browser, "value", "longest");
     assert_eq!(browser.complaints(), [""; 0]);
@@ -185,21 +180,12 @@ fn it_shows_who_holds_a_lock_who_waits_and_the_keys_of_a_lease() {
         // Each ends when its input does, even if this test fails.
         let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
         synod.args(["lock", "jobs/nightly", "--holder", holder, "--wait", "60s", "--", "cat"]);
-        contenders.push(
-            synod
-                .envs(cluster.variables())
-                .stdin(Stdio::piped())
-                .spawn()
-                .expect("synod runs"),
-        );
+        contenders.push(synod.envs(cluster.variables()).stdin(Stdio::piped()).spawn().expect("synod runs"));
         wait_for_text(&mut browser, "locks", shown);
     }
     wait_for_text(&mut browser, "leases", "ann, 1 key");
     wait_for_text(&mut browser, "leases", "zoe, who waits");
-    for (mut contender, next) in contenders
-        .into_iter()
-        .zip(["Held by zoe", "Held by bob", "No lock is held"])
-    {
+    for (mut contender, next) in contenders.into_iter().zip(["Held by zoe", "Held by bob", "No lock is held"]) {
         assert!(contender.wait().expect("it ends").success());
         wait_for_text(&mut browser, "locks", next);
     }

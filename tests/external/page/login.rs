@@ -15,29 +15,17 @@ fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
     let users = directory.path().join("users");
     let add = |words: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let output = command
-            .args(["user", "add"])
-            .args(words)
-            .arg("--users")
-            .arg(&users)
-            .output();
+        let output = command.args(["user", "add"]).args(words).arg("--users").arg(&users).output();
         let output = output.expect("synod runs");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text").trim().to_owned()
     };
     add(&["--no-secret", "admin", "admin"]);
     let (shop, ops) = (add(&["shop", "read=shop/"]), add(&["ops", "admin"]));
-    let cluster = start_default_cluster(
-        1,
-        &[TLS, "--users", users.to_str().expect("a path in text"), API[0], API[1]],
-    );
+    let cluster = start_default_cluster(1, &[TLS, "--users", users.to_str().expect("a path in text"), API[0], API[1]]);
     for key in ["shop/chair", "wages/ann"] {
         let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let output = synod
-            .args(["put", key, "1"])
-            .envs(cluster.variables())
-            .output()
-            .expect("synod runs");
+        let output = synod.args(["put", key, "1"]).envs(cluster.variables()).output().expect("synod runs");
         assert!(output.status.success(), "{output:?}");
     }
     let mut browser = Browser::start(&[]);
@@ -48,11 +36,7 @@ fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
         browser.eval("document.querySelector('#door button').click()");
         browser.wait_for(then);
     };
-    enter(
-        &mut browser,
-        &shop,
-        "document.getElementById('door-problem').textContent.includes('admin')",
-    );
+    enter(&mut browser, &shop, "document.getElementById('door-problem').textContent.includes('admin')");
 
     browser.eval("location.hash = '#keys'");
     browser.wait_for(&rows_are(&["chair"]));
@@ -86,10 +70,7 @@ fn relay(mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
         node.write_all(head.as_bytes())?;
         return io::copy(&mut node, &mut client).map(drop);
     };
-    write!(
-        client,
-        "HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    )
+    write!(client, "HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 }
 
 #[test]

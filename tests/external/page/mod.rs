@@ -35,9 +35,7 @@ fn ask(cluster: &mut TestCluster, line: &str) -> String {
 /// Opens a step of the tour, counted from 1, and presses its first button.
 fn press(browser: &mut Browser, step: usize) {
     let step = format!("document.querySelector('#steps > li:nth-child({step}) details')");
-    browser.wait_for(&format!(
-        "{step}.checkVisibility() && !{step}.querySelector('button').disabled"
-    ));
+    browser.wait_for(&format!("{step}.checkVisibility() && !{step}.querySelector('button').disabled"));
     browser.eval(&format!("{step}.open = true; {step}.querySelector('button').click()"));
 }
 
@@ -48,45 +46,31 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
     let node = if leader == 1 { 2 } else { 1 };
     let mut browser = Browser::start(&[]);
     open(&mut browser, &cluster, node);
-    browser.wait_for(&format!(
-        "document.getElementById('map-caption').textContent.startsWith('Node {leader} leads')"
-    ));
+    browser.wait_for(&format!("document.getElementById('map-caption').textContent.startsWith('Node {leader} leads')"));
 
     // The write goes from the client to a follower, to the leader, and to all others.
     browser.eval(&format!("document.getElementById('field-0-key').value = {KEY:?}"));
     press(&mut browser, 1);
-    browser.wait_for(&format!(
-        "document.querySelector('#detail h2').textContent === {:?}",
-        format!("put {KEY}")
-    ));
+    browser.wait_for(&format!("document.querySelector('#detail h2').textContent === {:?}", format!("put {KEY}")));
     let drawn = browser.eval(
         "[...document.querySelectorAll('#drawing .choice:not(.dim) .pill-text:not(.value)')]
             .sort((a, b) => a.getBoundingClientRect().y - b.getBoundingClientRect().y)
             .map((label) => label.textContent.split(' ')[0])",
     );
-    let names: Vec<&str> = drawn
-        .as_array()
-        .expect("labels")
-        .iter()
-        .filter_map(Value::as_str)
-        .collect();
+    let names: Vec<&str> = drawn.as_array().expect("labels").iter().filter_map(Value::as_str).collect();
     let (steps, votes) = names.split_at(names.len().min(3));
     assert_eq!(steps, ["put", "FORWARD", "ACCEPT"], "{names:?}");
     assert_eq!(votes.iter().filter(|name| **name == "ACCEPTED").count(), 2, "{names:?}");
     assert!(votes.contains(&"FORWARD_REPLY"), "{names:?}");
 
-    assert_eq!(
-        browser.eval("[document.title, document.images.length]"),
-        json!(["Synod", 0])
-    );
+    assert_eq!(browser.eval("[document.title, document.images.length]"), json!(["Synod", 0]));
     assert_eq!(browser.complaints(), [""; 0]);
 
     // The diagram leaves the write for an election, here that of a node which misses the leader.
     assert!(cluster.nodes.ask(node, "fault isolate 60s").is_ok());
     browser.wait_for("document.querySelector('#detail h2') === null");
-    browser.wait_for(&format!(
-        "document.querySelector('[data-node=\"{node}\"].warning .role').textContent === 'cut off'"
-    ));
+    browser
+        .wait_for(&format!("document.querySelector('[data-node=\"{node}\"].warning .role').textContent === 'cut off'"));
 
     cluster.nodes.kill_node(node);
     let address = browser.wait_for("document.querySelector('#gone:not([hidden]) a').href");
@@ -102,10 +86,7 @@ fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission
     browser.resize(360, 740);
     open(&mut browser, &cluster, 1);
     browser.wait_for("document.querySelector('#no-faults:not([hidden])').textContent.includes('--allow-faults')");
-    assert_eq!(
-        browser.eval("document.querySelectorAll('#try form button:enabled').length"),
-        0
-    );
+    assert_eq!(browser.eval("document.querySelectorAll('#try form button:enabled').length"), 0);
     assert_eq!(browser.eval("document.documentElement.scrollWidth"), 360);
 
     ask(&mut cluster, "put color blue");
@@ -139,9 +120,7 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
     browser.wait_for(&format!("{buttons}.length === 3"));
     let mut show = |line: usize, kind: &str| {
         browser.eval(&format!("{buttons}[{line}].click()"));
-        browser.wait_for(&format!(
-            "document.querySelector('#detail h2').textContent.startsWith('{kind} ')"
-        ));
+        browser.wait_for(&format!("document.querySelector('#detail h2').textContent.startsWith('{kind} ')"));
         let fields = browser.eval("[...document.querySelectorAll('#detail dd')].map((field) => field.textContent)");
         serde_json::from_value::<Vec<String>>(fields).expect("texts")
     };
@@ -172,17 +151,12 @@ fn the_page_follows_a_change_of_members() {
     let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
     synod.args(["members", "remove", "3"]).envs(cluster.variables());
     // On a busy machine, a voter may not be current at the first try.
-    assert!(cluster.wait_until(Duration::from_secs(30), |_| {
-        synod.status().expect("synod runs").success()
-    }));
+    assert!(cluster.wait_until(Duration::from_secs(30), |_| { synod.status().expect("synod runs").success() }));
     browser.wait_for("document.getElementById('map-caption').textContent.includes('at ballot 2:')");
     browser.wait_for("[...document.querySelectorAll('#nodes > li')].map((card) => card.dataset.node).join() === '1,2'");
     browser.wait_for(
         "[...document.querySelectorAll('[role=rowheader]')].map((row) => row.textContent).join() === 'n1,n2'",
     );
-    assert_eq!(
-        browser.eval("/NaN|undefined/.test(document.getElementById('drawing').innerHTML)"),
-        false
-    );
+    assert_eq!(browser.eval("/NaN|undefined/.test(document.getElementById('drawing').innerHTML)"), false);
     assert_eq!(browser.complaints(), [""; 0]);
 }

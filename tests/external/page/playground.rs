@@ -31,9 +31,7 @@ impl Playground {
         playground.url = line.split(' ').nth(1).expect("an address").into();
         playground.resize(1366, 768);
         playground.browser.open(&playground.url);
-        playground
-            .browser
-            .wait_for("document.getElementById('title').textContent");
+        playground.browser.wait_for("document.getElementById('title').textContent");
         playground
     }
 
@@ -43,15 +41,12 @@ impl Playground {
     }
 
     fn wait(&mut self) {
-        self.browser
-            .wait_for("document.getElementById('main').ariaBusy === 'false'");
+        self.browser.wait_for("document.getElementById('main').ariaBusy === 'false'");
     }
 
     fn select(&mut self, id: &str, value: &str) {
         let select = format!("document.getElementById({id:?})");
-        self.browser.eval(&format!(
-            "{select}.value = {value:?}; {select}.dispatchEvent(new Event('change'))"
-        ));
+        self.browser.eval(&format!("{select}.value = {value:?}; {select}.dispatchEvent(new Event('change'))"));
         self.wait();
     }
 
@@ -113,9 +108,7 @@ impl Playground {
         let files = json!({ "files": [path], "objectId": input["result"]["objectId"] });
         self.browser.call("DOM.setFileInputFiles", files);
         let name = path.file_name().expect("a name");
-        self.browser.wait_for(&format!(
-            "document.getElementById('guide').innerText.includes({name:?})"
-        ));
+        self.browser.wait_for(&format!("document.getElementById('guide').innerText.includes({name:?})"));
     }
 }
 
@@ -136,11 +129,7 @@ fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
     }
     for (rule, script) in CHALLENGES {
         playground.assert_shows("#kind", rule);
-        assert_eq!(
-            playground.browser.eval(HIGHLIGHTED),
-            Value::Null,
-            "the solution is hidden"
-        );
+        assert_eq!(playground.browser.eval(HIGHLIGHTED), Value::Null, "the solution is hidden");
         playground.press("#offers", "Show a solution");
         playground.follow(script);
         playground.assert_shows("#verdict", "Solved: Node ");
@@ -153,9 +142,7 @@ fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
 fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     let mut playground = Playground::start(&[]);
     playground.select("scenario", "challenge/majority");
-    playground
-        .browser
-        .eval("document.getElementById('write').value = 'x=<b><img>'");
+    playground.browser.eval("document.getElementById('write').value = 'x=<b><img>'");
     playground.press("[data-node=\"1\"]", "Write");
     playground.press("#network", "Deliver all");
     playground.press("#tools", "Back");
@@ -168,15 +155,10 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     playground.press("[data-node=\"1\"]", "Crash");
     playground.press("[data-node=\"2\"]", "Crash");
     playground.press("#tools", "Play");
-    playground
-        .browser
-        .wait_for("document.getElementById('verdict').checkVisibility()");
+    playground.browser.wait_for("document.getElementById('verdict').checkVisibility()");
     playground.key("p");
     let verdict = playground.text("#verdict");
-    assert!(
-        verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 3"),
-        "{verdict}"
-    );
+    assert!(verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 3"), "{verdict}");
     let layout = "[document.querySelectorAll('b, img').length, document.documentElement.scrollHeight,
         document.getElementById('diagram').clientHeight >= 280]";
     assert_eq!(playground.browser.eval(layout), json!([0, 768, true]));
@@ -192,11 +174,7 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
 
     playground.select("scenario", "rescue");
     for (name, content, cause) in [
-        (
-            "damaged.script",
-            text.replace("slot=3", "slot=4"),
-            "The file is damaged",
-        ),
+        ("damaged.script", text.replace("slot=3", "slot=4"), "The file is damaged"),
         ("long.script", text.repeat(1_000), "the script is too long"),
     ] {
         let path = directory.path().join(name);
@@ -206,10 +184,7 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
         playground.assert_shows("#title", "rescues");
     }
     playground.load(&saved);
-    assert_eq!(
-        playground.text("#verdict"),
-        verdict.replace("Solved", "Agreement is broken")
-    );
+    assert_eq!(playground.text("#verdict"), verdict.replace("Solved", "Agreement is broken"));
     assert_eq!(playground.text("#problem"), "");
 }
 
@@ -243,9 +218,7 @@ fn the_keyboard_steps_explains_and_takes_another_course_also_on_a_phone() {
 #[test]
 fn a_lesson_opens_with_its_decisive_steps_marked() {
     let mut playground = Playground::start(&["--lesson", "majority"]);
-    playground
-        .browser
-        .wait_for("document.querySelectorAll('#decisive button').length > 1");
+    playground.browser.wait_for("document.querySelectorAll('#decisive button').length > 1");
     playground.assert_shows("#drawing .note.failed", "chosen-needs-quorum");
     playground.press("#decisive", "Step");
     playground

@@ -18,11 +18,7 @@ pub(super) struct Burst {
 
 impl Burst {
     pub(super) fn of(change: KeyChange) -> Burst {
-        Burst {
-            first_revision: change.revision,
-            last: change,
-            count: 1,
-        }
+        Burst { first_revision: change.revision, last: change, count: 1 }
     }
 
     pub(super) fn add(&mut self, change: KeyChange) {
@@ -62,11 +58,7 @@ mod tests {
 
     #[test]
     fn steady_changes_do_not_prolong_a_burst_forever() {
-        let change = |revision| KeyChange {
-            revision,
-            key: "k".into(),
-            value: None,
-        };
+        let change = |revision| KeyChange { revision, key: "k".into(), value: None };
         let mut revisions = 2..;
         let backlog = Backlog::of(move |_| {
             thread::sleep(Duration::from_millis(1));

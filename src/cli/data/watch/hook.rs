@@ -44,18 +44,10 @@ impl Hook<'_> {
         let mut words = words.into_iter().map(|word| OsString::from_vec(word.into()));
         let program = words.next()?;
         if !is_there(&program) {
-            return Some(Err((
-                format!("{}: command not found", program.display()),
-                exit::NOT_FOUND,
-            )));
+            return Some(Err((format!("{}: command not found", program.display()), exit::NOT_FOUND)));
         }
         Some(match Catcher::new(&job::SIGNALS) {
-            Ok(signals) => Ok(Hook {
-                program,
-                arguments: words.collect(),
-                global,
-                signals: RefCell::new(signals),
-            }),
+            Ok(signals) => Ok(Hook { program, arguments: words.collect(), global, signals: RefCell::new(signals) }),
             Err(error) => Err((format!("signals cannot be handled: {error}"), exit::NOT_DONE)),
         })
     }
@@ -95,10 +87,7 @@ impl Hook<'_> {
             if signal.is_none() && progress.signal.is_some() {
                 (signal, kill_at) = (progress.signal, boottime() + job::GRACE);
             }
-            Limit {
-                term_at: Duration::MAX,
-                kill_at,
-            }
+            Limit { term_at: Duration::MAX, kill_at }
         });
         signals.catch(false);
         if let Some(signal) = signal.or(signals.take().first().map(|caught| caught.signal)) {
@@ -110,9 +99,7 @@ impl Hook<'_> {
 
 /// Puts a change into the environment of a command, and returns its standard input.
 fn describe(change: &KeyChange, command: &mut Command) -> io::Result<OwnedFd> {
-    command
-        .env("SYNOD_REVISION", change.revision.to_string())
-        .env("SYNOD_CHANGE", change_name(change));
+    command.env("SYNOD_REVISION", change.revision.to_string()).env("SYNOD_CHANGE", change_name(change));
     set_variable(command, "SYNOD_KEY", Some(&change.key), "");
     let instead = "; the command finds it on its standard input";
     set_variable(command, "SYNOD_VALUE", change.value.as_deref(), instead);
@@ -137,9 +124,7 @@ fn set_variable(command: &mut Command, name: &str, value: Option<&[u8]>, instead
         command.env(name, OsStr::from_bytes(value));
         return;
     };
-    print_error(&format!(
-        "{name} is not set, because an environment variable cannot hold {why}{instead}"
-    ));
+    print_error(&format!("{name} is not set, because an environment variable cannot hold {why}{instead}"));
 }
 
 /// Whether there is a program of this name, so that a typing error shows at once and not with the first change.
@@ -156,11 +141,7 @@ mod tests {
     use super::*;
 
     fn change(key: &'static [u8], value: Option<Vec<u8>>) -> KeyChange {
-        KeyChange {
-            revision: 7,
-            key: Bytes::from_static(key),
-            value: value.map(Bytes::from),
-        }
+        KeyChange { revision: 7, key: Bytes::from_static(key), value: value.map(Bytes::from) }
     }
 
     /// Runs a line of shell for a change. Its exit code tells what it found.
@@ -176,10 +157,7 @@ mod tests {
         let line = r#"test "$SYNOD_CHANGE $SYNOD_KEY $SYNOD_VALUE $SYNOD_REVISION $(cat)" = "put k a b 7 a b""#;
         assert!(holds(line, &put));
         let del = change(b"k", None);
-        assert!(holds(
-            r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = delunset"#,
-            &del
-        ));
+        assert!(holds(r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = delunset"#, &del));
         let empty = change(b"k", Some(Vec::new()));
         assert!(holds(r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = put"#, &empty));
     }
@@ -187,10 +165,7 @@ mod tests {
     #[test]
     fn a_value_that_no_variable_can_hold_is_on_the_input() {
         let zero = change(b"k", Some(b"a\0b".to_vec()));
-        assert!(holds(
-            r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 3"#,
-            &zero
-        ));
+        assert!(holds(r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 3"#, &zero));
         let long = change(b"k", Some(vec![b'x'; 1 << 20]));
         let line = r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 1048576"#;
         assert!(holds(line, &long));

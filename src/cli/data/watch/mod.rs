@@ -53,13 +53,7 @@ enum Sink<'a> {
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
 pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand) -> io::Result<u8> {
-    let DataCommand::Watch {
-        initial,
-        debounce,
-        command: words,
-        ..
-    } = &mut command
-    else {
+    let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
         return refuse(&ParseError::usage("this is no watch"));
     };
     let (has_present, words) = (*initial, std::mem::take(words));

@@ -45,10 +45,7 @@ impl Present {
             present.apply(update?).map_err(|error| Error::Io(explain(&error)))?;
         }
         present.finish().map_err(|error| Error::Io(explain(&error)))?;
-        Ok((
-            present,
-            updates.revision().expect("the scan has ended without an error"),
-        ))
+        Ok((present, updates.revision().expect("the scan has ended without an error")))
     }
 
     fn apply(&mut self, update: Update) -> io::Result<()> {
@@ -123,11 +120,7 @@ mod tests {
     fn page(entries: &[(&'static str, u64)], removed: &[&'static str], value_bytes: usize) -> Page {
         let entry = |&(key, version): &(&'static str, u64)| Entry {
             key: key.into(),
-            value: Versioned {
-                version,
-                created: 1,
-                value: vec![version as u8; value_bytes].into(),
-            },
+            value: Versioned { version, created: 1, value: vec![version as u8; value_bytes].into() },
             ttl_ms: None,
         };
         Page {

@@ -92,15 +92,11 @@ impl<R: BufRead> Dump<R> {
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
     pub(super) fn next(&mut self) -> Result<Option<(u64, Entry)>, String> {
-        while let Some((tag, expires_ms)) = self
-            .next_type()
-            .map_err(|why| format!("after key {}: {why}", self.number))?
+        while let Some((tag, expires_ms)) =
+            self.next_type().map_err(|why| format!("after key {}: {why}", self.number))?
         {
             self.number += 1;
-            let name = self
-                .source
-                .string()
-                .map_err(|why| format!("key {}: {why}", self.number))?;
+            let name = self.source.string().map_err(|why| format!("key {}: {why}", self.number))?;
             let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
             let content = rdb::read_value(&mut self.source, tag).map_err(failed)?;
             if expires_ms.is_some_and(|time| time <= self.now_unix_ms) {
@@ -127,9 +123,7 @@ impl<R: BufRead> Dump<R> {
         let db = db.ok_or_else(|| format!("it is in database {}, and Synod has {}", self.db, database::COUNT))?;
         let entry = Entry {
             // An empty name is refused, and must not become the prefix of its database.
-            key: [if name.is_empty() { b"" } else { database::prefix(db) }, name]
-                .concat()
-                .into(),
+            key: [if name.is_empty() { b"" } else { database::prefix(db) }, name].concat().into(),
             content,
             ttl: expires_ms.map_or(Ttl::Never, |time| Ttl::At(time.min(DATE_MS_MAX))),
         };

@@ -29,8 +29,7 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
             Content::String(value) => value.escape_ascii().to_string(),
             Content::Collection(kind, tree) => {
                 let (mut lines, mut line) = (Lines::new(b"k", *kind as u8, None).unwrap(), Vec::new());
-                tree.iter()
-                    .for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
+                tree.iter().for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
                 lines.finish(&mut line);
                 let line = String::from_utf8(line).unwrap();
                 let again = Entry::parse_line(&line, &mut Default::default(), &mut None);
@@ -57,10 +56,7 @@ fn every_type_and_encoding_of_redis_7_0_is_read() {
         {id:5-3,fields:[a,1,b,2]},{id:6-0,fields:[a,3,b,4]},{id:7-0,fields:[c,5]},\
         {group:g,last_id:6-0,entries_read:null},{group:idle,last_id:8-0,entries_read:null},{group:g,consumer:ann,";
     assert_eq!(before, expected);
-    assert!(
-        after.ends_with("},{group:g,consumer:ann,pending:6-0,delivered_ms:1000,deliveries:4}]"),
-        "{after}"
-    );
+    assert!(after.ends_with("},{group:g,consumer:ann,pending:6-0,delivered_ms:1000,deliveries:4}]"), "{after}");
     let expected = [
         ("\\xff", "\\x00\\xfe".into()),
         ("__db3__:other", "v".into()),
@@ -73,10 +69,7 @@ fn every_type_and_encoding_of_redis_7_0_is_read() {
         ("hash", "hash [[f,v],[n,1]]".into()),
         ("hashtable", format!("hash [[f,{long}]]")),
         ("intset", "set [-2,1,70000]".into()),
-        (
-            "list",
-            format!("list [a,7,-300,5000,-70000,9000000,5000000000,{}]", "y".repeat(200)),
-        ),
+        ("list", format!("list [a,7,-300,5000,-70000,9000000,5000000000,{}]", "y".repeat(200))),
         ("number", "-70000".into()),
         ("plain", format!("list [a,{},b]", "z".repeat(300))),
         ("set", "set [a,b]".into()),
@@ -133,13 +126,7 @@ fn encodings_of_other_versions_are_read() {
 fn both_forms_of_the_trailer_of_a_listpack_word_are_read() {
     let word = "x".repeat(16_378);
     for trailer in [&b"\x00\xff\xff"[..], b"\x7f\xff"] {
-        let pack = [
-            b"\0\0\0\0\0\0\xf0\xfa\x3f\0\0",
-            word.as_bytes(),
-            trailer,
-            b"\x05\x01\xff",
-        ]
-        .concat();
+        let pack = [b"\0\0\0\0\0\0\xf0\xfa\x3f\0\0", word.as_bytes(), trailer, b"\x05\x01\xff"].concat();
         let body = [&b"\x14\x01k\x80"[..], &(pack.len() as u32).to_be_bytes(), &pack].concat();
         assert_eq!(shown(&dump_of(&body))["k"], format!("set [5,{word}]"));
     }
@@ -148,10 +135,7 @@ fn both_forms_of_the_trailer_of_a_listpack_word_are_read() {
 #[test]
 fn what_cannot_be_imported_is_named() {
     for (bytes, expected) in [
-        (
-            dump_of(b"\x06\x04json"),
-            "key 1 (\"json\"): the value belongs to a Redis module",
-        ),
+        (dump_of(b"\x06\x04json"), "key 1 (\"json\"): the value belongs to a Redis module"),
         (dump_of(b"\x00\x01k\x80\xff\xff\xff\xff"), "4294967295 bytes"),
         ([DUMP, b"*2\r\n"].concat(), "append-only file"),
         (b"REDIS0099\x63\x01k".to_vec(), "a type that Synod does not know (99)"),
@@ -181,10 +165,7 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x00\x00\x01v", "the key is empty"),
         (b"\xfe\x01\x00\x00\x01v", "the key is empty"),
         (&[b"\x00\x01k", &long[..]].concat(), "the value has 1048577 bytes"),
-        (
-            &[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(),
-            "an element has 1048577 bytes",
-        ),
+        (&[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(), "an element has 1048577 bytes"),
         (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
@@ -219,10 +200,7 @@ fn dumps_of_pipes_of_valkey_and_of_servers_with_modules_are_read() {
         assert!(super::begins_with(dump));
         assert_eq!(shown(dump)["k"], "v");
     }
-    assert_eq!(
-        entries(&of_module, 0).unwrap().1,
-        ["left out 1 record that Redis modules had saved"]
-    );
+    assert_eq!(entries(&of_module, 0).unwrap().1, ["left out 1 record that Redis modules had saved"]);
 }
 
 #[test]

@@ -102,12 +102,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
             fields.insert("then".into(), txn.then.iter().map(action).collect());
             fields.insert("else".into(), txn.otherwise.iter().map(action).collect());
         }
-        Op::Put {
-            value,
-            if_absent,
-            want_previous,
-            ..
-        } => {
+        Op::Put { value, if_absent, want_previous, .. } => {
             put_bytes(&mut fields, "value", value.as_ref());
             fields.insert("if_absent".into(), (*if_absent).into());
             fields.insert("want_previous".into(), (*want_previous).into());
@@ -115,12 +110,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
         Op::Del { want_previous, .. } => {
             fields.insert("want_previous".into(), (*want_previous).into());
         }
-        Op::Cas {
-            expect,
-            value,
-            want_previous,
-            ..
-        } => {
+        Op::Cas { expect, value, want_previous, .. } => {
             match expect {
                 Expect::Value(expected) => put_bytes(&mut fields, "expected_value", expected.as_ref()),
                 Expect::Version(version) => {
@@ -202,11 +192,9 @@ fn effect(of: Effect<'_>) -> Value {
         Effect::Remove { key } => ("remove", vec![("key", key)], json!({})),
         Effect::Copy { from, to } => ("copy", vec![("key", to), ("from", from)], json!({})),
         Effect::Create { key, kind } => ("create", vec![("key", key)], json!({ "kind": kind })),
-        Effect::Insert { key, subkey, value } => (
-            "insert",
-            vec![("key", key), ("subkey", subkey), ("value", value)],
-            json!({}),
-        ),
+        Effect::Insert { key, subkey, value } => {
+            ("insert", vec![("key", key), ("subkey", subkey), ("value", value)], json!({}))
+        }
         Effect::Cut { key, rank, count } => ("cut", vec![("key", key)], json!({ "rank": rank, "count": count })),
         Effect::Publish { channel, message } => {
             ("publish", vec![("channel", channel), ("message", message)], json!({}))
@@ -226,9 +214,7 @@ pub(super) fn done_fields(done: &Done) -> Value {
     let (name, carried) = match &done.answer {
         Answer::Opened { .. } => ("opened", None),
         Answer::Closed => ("closed", None),
-        Answer::Written {
-            previous: Previous::Was(was),
-        } => ("written", Some(was)),
+        Answer::Written { previous: Previous::Was(was) } => ("written", Some(was)),
         Answer::Written { .. } => ("written", None),
         Answer::Exists { current } => ("exists", Some(current)),
         Answer::NotFound => ("not_found", None),
@@ -358,11 +344,7 @@ pub(super) fn request(of: &Request) -> Value {
 pub(super) fn reply(of: &Reply) -> Value {
     let mut fields = match &of.outcome {
         Outcome::Done(served) => as_object(served_json(served)),
-        Outcome::NotDone {
-            code,
-            retry_after_ms,
-            detail,
-        } => as_object(json!({
+        Outcome::NotDone { code, retry_after_ms, detail } => as_object(json!({
             "outcome": "not_done", "code": code.name(), "retry_after_ms": retry_after_ms, "detail": detail,
         })),
         Outcome::Unknown { code } => as_object(json!({ "outcome": "unknown", "code": code.name() })),

@@ -85,11 +85,7 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
                 "replies": head.replies,
             })
         }),
-        Item::Reply {
-            number,
-            valid_until,
-            done,
-        } => ("KEPT_REPLY", {
+        Item::Reply { number, valid_until, done } => ("KEPT_REPLY", {
             let mut fields = as_object(json!({ "number": number }));
             if let Some(valid_until) = valid_until {
                 fields.insert("valid_until_ms".into(), valid_until.0.into());
@@ -155,16 +151,7 @@ fn session_head(head: &SessionHead) -> Value {
 pub(in crate::cli::inspect) fn record(of: &Record) -> (&'static str, Value) {
     let fields = match of {
         Record::Promised(ballot) | Record::Used(ballot) => json!({ "ballot": ballot.to_string() }),
-        Record::Accepted {
-            slot,
-            ballot,
-            entry: of,
-        }
-        | Record::Copied {
-            slot,
-            ballot,
-            entry: of,
-        } => json!({
+        Record::Accepted { slot, ballot, entry: of } | Record::Copied { slot, ballot, entry: of } => json!({
             "slot": slot.0, "ballot": ballot.to_string(), "entry": entry(of),
         }),
         Record::Learned { slot, entry: of } => json!({ "slot": slot.0, "entry": entry(of) }),
@@ -173,21 +160,11 @@ pub(in crate::cli::inspect) fn record(of: &Record) -> (&'static str, Value) {
         Record::Lease(ms) => json!({ "lease_ms": ms }),
         Record::Founded => json!({}),
         Record::Recovered { config } => json!({ "config": config }),
-        Record::Peer {
-            node,
-            incarnation,
-            start,
-        } => json!({
+        Record::Peer { node, incarnation, start } => json!({
             "node": node.0, "incarnation": incarnation.to_string(), "start": start.to_string(),
         }),
         Record::Life(incarnation) => json!({ "incarnation": incarnation.to_string() }),
-        Record::Checkpoint {
-            segment,
-            slot,
-            promised,
-            used,
-            chosen_upto,
-        } => json!({
+        Record::Checkpoint { segment, slot, promised, used, chosen_upto } => json!({
             "segment": segment,
             "slot": slot.0,
             "promised": promised.to_string(),

@@ -15,12 +15,7 @@ pub(super) fn transfer(of: &Transfer) -> Value {
             "slot": slot.0, "bytes": bytes, "content": hex(*content),
         }),
         Transfer::Ask { slot, offset, length } => json!({ "slot": slot.0, "offset": offset, "length": length }),
-        Transfer::Chunk {
-            slot,
-            offset,
-            crc,
-            bytes,
-        } => {
+        Transfer::Chunk { slot, offset, crc, bytes } => {
             let fields = json!({ "slot": slot.0, "offset": offset, "crc": format!("{crc:08x}") });
             let mut fields = as_object(fields);
             put_bytes(&mut fields, "bytes", bytes);
@@ -86,56 +81,31 @@ fn voter(of: &Voter) -> Value {
 
 pub(super) fn message(of: &Message) -> Value {
     match of {
-        Message::Prepare {
-            ballot,
-            attempt,
-            config,
-            from_slot,
-        } => json!({
+        Message::Prepare { ballot, attempt, config, from_slot } => json!({
             "ballot": ballot.to_string(), "attempt": attempt, "config": config, "from_slot": from_slot.0,
         }),
         Message::Promise(of) => promise(of),
-        Message::Accept {
-            ballot,
-            config,
-            slot,
-            chosen_upto,
-            entry: of,
-        } => json!({
+        Message::Accept { ballot, config, slot, chosen_upto, entry: of } => json!({
             "ballot": ballot.to_string(),
             "config": config,
             "slot": slot.0,
             "chosen_upto": chosen_upto.0,
             "entry": entry(of),
         }),
-        Message::Accepted {
-            ballot,
-            first,
-            last,
-            voter: of,
-        } => json!({
+        Message::Accepted { ballot, first, last, voter: of } => json!({
             "ballot": ballot.to_string(), "first": first.0, "last": last.0, "voter": voter(of),
         }),
         Message::Nack { ballot, promised } => json!({
             "ballot": ballot.to_string(), "promised": promised.to_string(),
         }),
         Message::PreVote { attempt, highest } => json!({ "attempt": attempt, "highest": highest.to_string() }),
-        Message::PreVoteAnswer {
-            attempt,
-            granted,
-            highest,
-            voter: of,
-        } => json!({
+        Message::PreVoteAnswer { attempt, granted, highest, voter: of } => json!({
             "attempt": attempt, "granted": granted, "highest": highest.to_string(), "voter": voter(of),
         }),
         Message::Heartbeat(of) => heartbeat(of),
         Message::HeartbeatAck(of) => heartbeat_ack(of),
         Message::Fetch { from, to } => json!({ "from": from.0, "to": to.0 }),
-        Message::Chosen {
-            first,
-            entries,
-            chosen_upto,
-        } => json!({
+        Message::Chosen { first, entries, chosen_upto } => json!({
             "first": first.0,
             "entries": entries.iter().map(entry).collect::<Vec<Value>>(),
             "chosen_upto": chosen_upto.0,
@@ -148,25 +118,14 @@ pub(super) fn message(of: &Message) -> Value {
             }
             fields
         }
-        Message::ReadPositionAnswer {
-            ask,
-            ballot,
-            chosen_upto,
-            log_time,
-        } => with_optional(
+        Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time } => with_optional(
             json!({
                 "start": hex(ask.start), "ask": ask.number, "ballot": ballot.to_string(), "chosen_upto": chosen_upto.0,
             }),
             "log_time_ms",
             log_time.map(|time| time.0),
         ),
-        Message::Recover {
-            incarnation,
-            nonce,
-            attempt,
-            from_slot,
-            config,
-        } => json!({
+        Message::Recover { incarnation, nonce, attempt, from_slot, config } => json!({
             "config": config,
             "incarnation": incarnation.to_string(),
             "nonce": hex(*nonce),
@@ -188,11 +147,7 @@ pub(super) fn message(of: &Message) -> Value {
                 "promise": promise(&of.promise),
             })
         }
-        Message::Forgotten {
-            incarnation,
-            ballot,
-            slot,
-        } => json!({
+        Message::Forgotten { incarnation, ballot, slot } => json!({
             "incarnation": incarnation.to_string(), "ballot": ballot.to_string(), "slot": slot.0,
         }),
     }

@@ -35,10 +35,9 @@ pub(super) fn part(part: &Part) -> (&'static str, Value) {
         Part::Snapshot(header, format) => ("SNAPSHOT", snapshot(header, *format)),
         Part::Block { number, items, bytes } => ("BLOCK", json!({ "number": number, "items": items, "bytes": bytes })),
         Part::Item(of) => item(of),
-        Part::Trailer { blocks, items, content } => (
-            "TRAILER",
-            json!({ "blocks": blocks, "items": items, "content": hex(*content) }),
-        ),
+        Part::Trailer { blocks, items, content } => {
+            ("TRAILER", json!({ "blocks": blocks, "items": items, "content": hex(*content) }))
+        }
         Part::TornTail(what) => ("TORN_TAIL", json!({ "what": what })),
         Part::Damage(kind, what) => ("DAMAGE", json!({ "kind": kind.name(), "what": what })),
     }
@@ -67,11 +66,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             "config": of.config.as_ref().map(ToString::to_string),
         }),
         Frame::Transfer(of) => transfer(of),
-        Frame::Forward {
-            principal,
-            request: of,
-            heartbeat,
-        } => {
+        Frame::Forward { principal, request: of, heartbeat } => {
             let mut fields = Map::new();
             put_bytes(&mut fields, "principal", principal);
             fields.insert("request".into(), request(of));

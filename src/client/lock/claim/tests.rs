@@ -37,15 +37,8 @@ enum Start {
     Confirming,
 }
 
-const STARTS: [Start; 7] = [
-    Start::New,
-    Start::Joining,
-    Start::Searching,
-    Start::Following,
-    Start::Creating,
-    Start::Plain,
-    Start::Confirming,
-];
+const STARTS: [Start; 7] =
+    [Start::New, Start::Joining, Start::Searching, Start::Following, Start::Creating, Start::Plain, Start::Confirming];
 
 /// Answers of the real store, by what it holds when the request runs. The lock is `free`, `taken` or `kept` by another
 /// claim, or the claim's `own`. The claim's place is `there` or `gone`; so is the waiter ahead, whose key may also be `new`.
@@ -218,11 +211,7 @@ impl Case {
     fn next_step(&mut self) -> &'static str {
         match (self.claim.next(self.now), self.start()) {
             (Step::Done(hold), _) => {
-                let stored = self
-                    .log
-                    .state
-                    .get(LOCK.as_bytes())
-                    .expect("one-lock-holder: the key exists");
+                let stored = self.log.state.get(LOCK.as_bytes()).expect("one-lock-holder: the key exists");
                 assert_eq!((hold.value(), hold.token()), (&stored.value, stored.created));
                 assert_eq!(hold.until(), self.sent + TTL * 9 / 10, "lock-from-sending");
                 assert_eq!(self.claim.leave(), None);
@@ -279,21 +268,14 @@ fn all_causes() -> impl Iterator<Item = Cause> {
 fn check(table: &str, row: &str, starts: &[Start], act: impl Fn(Start, &mut Case) -> &'static str) {
     let mut rows = table.lines().filter_map(|line| line.split_once('|'));
     let columns = rows.next().expect("a heading").1.split_whitespace();
-    assert!(
-        columns.eq(starts.iter().map(|start| format!("{start:?}"))),
-        "the columns"
-    );
+    assert!(columns.eq(starts.iter().map(|start| format!("{start:?}"))), "the columns");
     let found = rows.find(|(name, _)| name.split_whitespace().eq(row.split(' ')));
     let (_, cells) = found.unwrap_or_else(|| panic!("the table has no row for {row}"));
     let results = starts.iter().map(|start| {
         println!("{row} in {start:?}");
         act(*start, &mut Case::new(*start))
     });
-    assert_eq!(
-        Vec::from_iter(results),
-        Vec::from_iter(cells.split_whitespace()),
-        "{row}"
-    );
+    assert_eq!(Vec::from_iter(results), Vec::from_iter(cells.split_whitespace()), "{row}");
 }
 
 fn check_answer(lock: &str, place: &str, ahead: &str) {
@@ -367,11 +349,8 @@ fn each_event_in_each_wait_of_a_claim() {
     for row in "removed written other-removed old-removed watch-ended retry timeout".split(' ') {
         check(EVENTS, row, &starts, |start, case| {
             case.run();
-            let mut change = KeyChange {
-                revision: case.log.state.revision() + 1,
-                key: case.claim.watched().clone(),
-                value: None,
-            };
+            let mut change =
+                KeyChange { revision: case.log.state.revision() + 1, key: case.claim.watched().clone(), value: None };
             match row {
                 "written" => change.value = Some(format!("other{KEPT_SUFFIX}").into()),
                 "other-removed" => change.key = "lock/other".into(),
@@ -397,9 +376,6 @@ fn a_waiter_renews_its_place_before_the_watched_key_expires() {
         serve(&mut case.log, 3, write(Txn::of(Action::expire(key, TTL))));
         case.run();
         let step = case.claim.next(case.now);
-        assert!(
-            matches!(step, Step::Wait { until, .. } if until == case.sent + TTL / 3),
-            "{step:?}"
-        );
+        assert!(matches!(step, Step::Wait { until, .. } if until == case.sent + TTL / 3), "{step:?}");
     }
 }

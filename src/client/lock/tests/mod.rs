@@ -46,11 +46,7 @@ fn removals(log: &ClientLog, after: u64) -> Vec<KeyChange> {
         return Vec::new();
     }
     let removed = log.state.query(&Query::Changes { range, after }, log.now).removed;
-    let change = |key| KeyChange {
-        revision,
-        key,
-        value: None,
-    };
+    let change = |key| KeyChange { revision, key, value: None };
     removed.into_iter().map(change).collect()
 }
 
@@ -97,25 +93,15 @@ fn a_creation_without_an_answer_is_found_by_its_value() {
     let mut script = Script::new();
     script.log.write(put("lock/job", "other"));
     script.step(true);
-    assert!(matches!(
-        script.claim.next(script.now),
-        Step::Wait { after: Some(1), .. }
-    ));
+    assert!(matches!(script.claim.next(script.now), Step::Wait { after: Some(1), .. }));
     script.log.write(del("lock/job"));
-    script.claim.on_change(&KeyChange {
-        revision: 2,
-        key: key(),
-        value: None,
-    });
+    script.claim.on_change(&KeyChange { revision: 2, key: key(), value: None });
     script.step(false);
     script.now = script.now + TTL;
     script.step(true); // finds its own value
     script.step(true); // renews it
     let hold = script.hold();
-    assert_eq!(
-        (hold.token(), &hold.value()[..]),
-        (3, &b"host=a,pid=7,id=0000000000000001-1"[..])
-    );
+    assert_eq!((hold.token(), &hold.value()[..]), (3, &b"host=a,pid=7,id=0000000000000001-1"[..]));
     assert_eq!(hold.until(), script.now + TTL * 9 / 10);
 }
 
@@ -137,11 +123,7 @@ fn work_is_told_to_end_in_time_and_the_lock_of_another_stays() {
     assert_eq!(hold.must_end_within(at(7_100)), Some(Duration::from_millis(1_900)));
     let renewed = script.run(hold.renewal());
     hold.on_renewal(at(7_200), at(7_300), renewed);
-    assert_eq!(
-        hold.must_end_within(at(9_500)),
-        Some(Duration::ZERO),
-        "the end is final"
-    );
+    assert_eq!(hold.must_end_within(at(9_500)), Some(Duration::ZERO), "the end is final");
     assert!(hold.loss().to_string().contains("no answer came"), "{}", hold.loss());
 
     let mut hold = script.hold();

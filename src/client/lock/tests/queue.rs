@@ -24,14 +24,8 @@ struct Line {
 
 impl Line {
     fn of(count: u64, version: u16) -> Line {
-        let mut line = Line {
-            log: ClientLog::new(),
-            version,
-            now: Time::ZERO,
-            claims: Vec::new(),
-            holder: None,
-            requests: 0,
-        };
+        let mut line =
+            Line { log: ClientLog::new(), version, now: Time::ZERO, claims: Vec::new(), holder: None, requests: 0 };
         // Later ones have lower ids, so the order of the keys is not that of the queue.
         (0..count).for_each(|index| line.add(Claim::new(key(), "", count - index, TTL).queued()));
         line

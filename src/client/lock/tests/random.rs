@@ -150,12 +150,7 @@ impl World {
             let now = process.time(self.now_ms);
             if let Some(hold) = process.hold.as_ref().filter(|hold| !hold.time_left(now).is_zero()) {
                 let found = self.log.state.get(&key()).map(|found| (found.value, found.created));
-                assert_eq!(
-                    found,
-                    Some((hold.value().clone(), hold.token())),
-                    "at {} ms",
-                    self.now_ms
-                );
+                assert_eq!(found, Some((hold.value().clone(), hold.token())), "at {} ms", self.now_ms);
             }
         }
     }
@@ -176,9 +171,8 @@ impl World {
         self.log_ns += STEP_MS * self.log_rate;
         self.log.now.0 = self.log_ns / 1_000_000;
         self.change(|log| _ = log.entry(&[])); // removes the key if that is due
-        let (arrived, later) = mem::take(&mut self.messages)
-            .into_iter()
-            .partition(|message| message.arrives_at <= self.now_ms);
+        let (arrived, later) =
+            mem::take(&mut self.messages).into_iter().partition(|message| message.arrives_at <= self.now_ms);
         self.messages = later;
         let arrived: Vec<Message> = arrived;
         arrived.into_iter().for_each(|message| self.apply(message));

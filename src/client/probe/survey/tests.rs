@@ -29,23 +29,18 @@ fn survey(answers: &[Answer]) -> Survey {
             config: None,
             receiver: None,
         },
-        cluster: Cluster {
-            name: "synod".into(),
-            id,
-        },
+        cluster: Cluster { name: "synod".into(), id },
         version_max: 3,
         source: Err(refused()),
     };
-    survey
-        .probes
-        .extend(answers.iter().map(|&(address, is_endpoint, answer)| Probe {
-            dial: 0,
-            address: address.into(),
-            resolved: None,
-            is_endpoint,
-            is_asked: true,
-            contact: answer.map(contact).ok_or_else(refused),
-        }));
+    survey.probes.extend(answers.iter().map(|&(address, is_endpoint, answer)| Probe {
+        dial: 0,
+        address: address.into(),
+        resolved: None,
+        is_endpoint,
+        is_asked: true,
+        contact: answer.map(contact).ok_or_else(refused),
+    }));
     survey
 }
 
@@ -104,20 +99,12 @@ fn a_second_cluster_has_a_quarter_of_the_timeout_to_answer() {
 
 #[test]
 fn the_cluster_is_that_of_most_endpoints() {
-    let mixed = survey(&[
-        ("m1", true, Some((1, 8))),
-        ("m2", true, Some((2, 7))),
-        ("m3", true, Some((3, 7))),
-    ]);
+    let mixed = survey(&[("m1", true, Some((1, 8))), ("m2", true, Some((2, 7))), ("m3", true, Some((3, 7)))]);
     assert!(mixed.stray_endpoints()[0].starts_with("m1: node 1 of another cluster"));
     assert_eq!(ways(&mixed, 2), ("m2".into(), vec!["m3".into()]));
 
     // Nodes with empty directories have no cluster id yet.
-    let wiped = survey(&[
-        ("m1", true, Some((1, 0))),
-        ("m2", true, Some((2, 0))),
-        ("m3", true, Some((3, 7))),
-    ]);
+    let wiped = survey(&[("m1", true, Some((1, 0))), ("m2", true, Some((2, 0))), ("m3", true, Some((3, 7)))]);
     assert_eq!(wiped.cluster().map(|cluster| cluster.id), Some(7));
     assert!(wiped.stray_endpoints().is_empty());
 }
@@ -125,10 +112,7 @@ fn the_cluster_is_that_of_most_endpoints() {
 #[test]
 fn the_newest_configuration_names_the_members() {
     let mut survey = survey(&[("m1", true, Some((1, 7)))]);
-    survey.learn(
-        Some(3),
-        [(NodeId(2), String::new()), (NodeId(40), "m40".into())].into_iter(),
-    );
+    survey.learn(Some(3), [(NodeId(2), String::new()), (NodeId(40), "m40".into())].into_iter());
     survey.learn(Some(2), members(&[1, 2, 9]));
     survey.learn(Some(3), members(&[2, 40]));
     assert_eq!(survey.members, members(&[2, 40]).collect());
@@ -142,12 +126,8 @@ fn without_a_node_list_the_hello_names_the_members() {
     (survey.config, survey.members) = (None, BTreeMap::new());
     let hello = &mut survey.probes[0].contact.as_mut().unwrap().hello;
     hello.listed = vec![NodeId(1), NodeId(2)];
-    hello.config = Some(Announcement {
-        number: 4,
-        voters: vec![NodeId(1)],
-        learners: vec![NodeId(9)],
-        ..Announcement::default()
-    });
+    hello.config =
+        Some(Announcement { number: 4, voters: vec![NodeId(1)], learners: vec![NodeId(9)], ..Announcement::default() });
     survey.complete().unwrap();
     assert_eq!(survey.members(), [NodeId(1), NodeId(9)]);
 }
@@ -162,8 +142,5 @@ fn endpoints_keep_their_order_and_each_other_member_has_one_row() {
     ]);
     let rows = survey.rows(vec![Ok(Value::Null); 4]);
     let rows: Vec<_> = rows.iter().map(|row| (row.id.map(|id| id.0), &*row.address)).collect();
-    assert_eq!(
-        rows,
-        [(None, "nowhere"), (Some(3), "m3"), (Some(2), "tunnel"), (Some(1), "m1")]
-    );
+    assert_eq!(rows, [(None, "nowhere"), (Some(3), "m3"), (Some(2), "tunnel"), (Some(1), "m1")]);
 }

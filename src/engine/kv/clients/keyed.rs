@@ -67,19 +67,9 @@ impl Clients {
         self.bytes -= client.replies.bytes() as u64;
         let kept_until = kept_until.max(client.until);
         move_group(&mut self.by_end, id, client.until, kept_until);
-        *client = Client {
-            changed_in: slot,
-            until: kept_until,
-            replies: Replies::new(number, 1),
-        };
+        *client = Client { changed_in: slot, until: kept_until, replies: Replies::new(number, 1) };
         *content = changed(*content, before, client.digest(id));
-        Admission::Run(Admitted {
-            id,
-            replies: &mut client.replies,
-            content,
-            bytes: &mut self.bytes,
-            mark: KEYED,
-        })
+        Admission::Run(Admitted { id, replies: &mut client.replies, content, bytes: &mut self.bytes, mark: KEYED })
     }
 }
 
@@ -96,13 +86,7 @@ mod tests {
     fn apply(log: &mut ClientLog, (number, low): (u64, u64), op: Op) -> Applied {
         let (id, valid_until) = (1, LogTime(log.now.0 + 1000));
         let writer = Writer::Client { id, valid_until };
-        log.entry(&[Command {
-            writer,
-            number,
-            low,
-            op,
-        }])
-        .remove(0)
+        log.entry(&[Command { writer, number, low, op }]).remove(0)
     }
 
     #[test]

@@ -144,10 +144,7 @@ impl Leaf {
             }
             ((bytes, 0), key.len())
         } else {
-            let element = Large {
-                key_and_value: [key, value].concat().into(),
-                key_bytes: key.len(),
-            };
+            let element = Large { key_and_value: [key, value].concat().into(), key_bytes: key.len() };
             self.large.insert(large, element);
             ((0, 1), 0)
         };

@@ -32,10 +32,7 @@ pub(super) struct Edges {
 }
 
 impl Edges {
-    pub(super) const BOTH: Edges = Edges {
-        first: true,
-        last: true,
-    };
+    pub(super) const BOTH: Edges = Edges { first: true, last: true };
 }
 
 impl Default for Node {
@@ -130,10 +127,7 @@ impl Node {
             Node::Branch(children) => children,
         };
         let index = child_for(children, key);
-        let edges = Edges {
-            first: edges.first && index == 0,
-            last: edges.last && index == children.len() - 1,
-        };
+        let edges = Edges { first: edges.first && index == 0, last: edges.last && index == children.len() - 1 };
         let child = &mut children[index];
         let (is_new, split) = Arc::make_mut(&mut child.node).insert(key, value, edges, replaced);
         child.len += usize::from(is_new);
@@ -217,10 +211,7 @@ fn insert_into_leaf(
     } else {
         leaf.insert(index, key, value);
     }
-    (
-        found.is_err(),
-        leaf.is_too_full().then(|| split_leaf(leaf, index, edges)),
-    )
+    (found.is_err(), leaf.is_too_full().then(|| split_leaf(leaf, index, edges)))
 }
 
 /// Returns the new right neighbour. `index`: the element that was inserted last.

@@ -15,11 +15,7 @@ pub struct Range<'a> {
 
 impl<'a> Range<'a> {
     pub(super) fn new(root: Option<&'a Node>, ranks: ops::Range<usize>) -> Range<'a> {
-        Range {
-            root,
-            ranks,
-            leaf: None,
-        }
+        Range { root, ranks, leaf: None }
     }
 
     /// The ranks of the remaining elements.

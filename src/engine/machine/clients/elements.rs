@@ -38,10 +38,7 @@ impl Exports {
     pub(super) fn on_turn(&mut self, now: Time) {
         self.now = now;
         let is_surplus = |clones: &VecDeque<Export>| {
-            clones.len() > CLONES_MAX
-                || clones
-                    .front()
-                    .is_some_and(|first| now.since(first.used_at) > CLONE_IDLE)
+            clones.len() > CLONES_MAX || clones.front().is_some_and(|first| now.since(first.used_at) > CLONE_IDLE)
         };
         while is_surplus(&self.clones)
             && let Some(export) = self.clones.pop_front()
@@ -63,14 +60,9 @@ impl Exports {
         log_time: LogTime,
         bytes_max: usize,
     ) -> Option<Answer> {
-        let present = state
-            .visible(key)
-            .filter(|stored| version == 0 || stored.version() == version);
+        let present = state.visible(key).filter(|stored| version == 0 || stored.version() == version);
         let wanted = present.map_or(version, |stored| stored.version());
-        let place = self
-            .clones
-            .iter()
-            .position(|clone| clone.version == wanted && clone.key == *key);
+        let place = self.clones.iter().position(|clone| clone.version == wanted && clone.key == *key);
         let mut export = match (place.and_then(|place| self.clones.remove(place)), present) {
             (Some(export), _) => export,
             (None, None) => return Some(Answer::NotFound),

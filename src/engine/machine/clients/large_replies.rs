@@ -63,10 +63,7 @@ impl LargeReplies {
                 let part = reply.slice(start..reply.len().min(start + PART_BYTES));
                 Outcome::Done(Served::ReplyPart { offset, part })
             }
-            _ => self
-                .fetched
-                .remove(&key)
-                .map_or(lost, |fetched| Outcome::Done(Served::Done(fetched.done))),
+            _ => self.fetched.remove(&key).map_or(lost, |fetched| Outcome::Done(Served::Done(fetched.done))),
         }
     }
 

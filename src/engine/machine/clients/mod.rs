@@ -160,10 +160,7 @@ impl Clients {
         let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
         self.runner.slow.on_demand(Some(connection));
         let result = if self.is_crowding(&request) {
-            Err(refuse(
-                Code::Busy,
-                "too many large commands or scripts are waiting".into(),
-            ))
+            Err(refuse(Code::Busy, "too many large commands or scripts are waiting".into()))
         } else if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, request, deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
@@ -203,9 +200,7 @@ impl Clients {
     /// Whether a further request of this size would exceed the bounds of what waits.
     pub(super) fn is_full(&self, request_bytes: usize) -> bool {
         let waiting = self.waiting();
-        let requests = (waiting.writes + waiting.slow_writes)
-            .max(waiting.reads)
-            .max(waiting.relays);
+        let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
         let bytes = waiting.write_bytes.max(waiting.relay_bytes) + request_bytes;
         requests >= self.queue_requests || bytes > self.queue_bytes
     }
@@ -332,13 +327,7 @@ impl Clients {
         request.deadline_ms = left.max(1);
         let relay = self.relays.add(id, to, deadline, &request);
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
-        effects.push(Effect::Forward {
-            id,
-            to,
-            relay,
-            request,
-            heartbeat,
-        });
+        effects.push(Effect::Forward { id, to, relay, request, heartbeat });
         Ok(())
     }
 
@@ -385,12 +374,7 @@ impl Clients {
     }
 
     fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        for Read {
-            requester,
-            what,
-            deadline,
-        } in self.reads.take_without_index()
-        {
+        for Read { requester, what, deadline } in self.reads.take_without_index() {
             let request = Request::from(what);
             if self.is_full(request_bytes(&request)) {
                 reply(requester, not_done(Code::Busy), agreement, effects);
@@ -552,11 +536,7 @@ impl Clients {
 }
 
 fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
-    Read {
-        requester,
-        what,
-        deadline,
-    }
+    Read { requester, what, deadline }
 }
 
 /// The command of a write.
@@ -568,12 +548,7 @@ fn command(request: Request) -> Command {
     let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = request.op else {
         unreachable!("{} is no write", request.op.name());
     };
-    Command {
-        writer: writer.expect("every write has a writer"),
-        number: request.number,
-        low: request.low,
-        op,
-    }
+    Command { writer: writer.expect("every write has a writer"), number: request.number, low: request.low, op }
 }
 
 /// Whether `leader` answers read index requests, and this node may use them. A backlogged node takes no entries, and

@@ -186,16 +186,9 @@ impl Programs {
         if let Some(slot) = self.slots.get(&number) {
             return self.wait_for(*slot);
         }
-        if state
-            .clients()
-            .is_decided((id, valid_until), command.number, stamp.time)
-        {
+        if state.clients().is_decided((id, valid_until), command.number, stamp.time) {
             let (op, growth, large_reply) = (Op::Settle, 0, None);
-            return Prepared::Propose {
-                op,
-                growth,
-                large_reply,
-            };
+            return Prepared::Propose { op, growth, large_reply };
         }
         if !state.clients().has_place_for(id) {
             return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
@@ -214,11 +207,7 @@ impl Programs {
         let has_space = |_| next.has_disk_space.then_some(()).ok_or(Stop::DiskFull);
         let refusal = Cell::new(None);
         let room = EntryRoom {
-            quota: &|growth, allowance| {
-                next.quota
-                    .check(growth, pending.data, allowance)
-                    .map_err(Stop::OverQuota)
-            },
+            quota: &|growth, allowance| next.quota.check(growth, pending.data, allowance).map_err(Stop::OverQuota),
             can_keep: &|bytes| {
                 let checked = next.check_reply(command, (REPLY_OVERHEAD_BYTES + bytes) as u64, pending);
                 checked.map_err(|outcome| refusal.set(Some(outcome))).is_ok()
@@ -232,10 +221,7 @@ impl Programs {
             access: Access::Write(&has_space),
             ..runner.terms(state, stamp.time)
         };
-        let call = Call {
-            room: Some(room),
-            ..call
-        };
+        let call = Call { room: Some(room), ..call };
         let (end, ran) = runner.run(call, state, std::mem::take(&mut self.overlay), terms);
         let mut effects = ran.effects(state.applied(), None);
         self.overlay = ran.overlay;
@@ -258,11 +244,7 @@ impl Programs {
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
         let (op, growth) = (Op::Effects(effects), ran.growth);
-        Prepared::Propose {
-            op,
-            growth,
-            large_reply,
-        }
+        Prepared::Propose { op, growth, large_reply }
     }
 
     fn wait_for(&mut self, slot: Slot) -> Prepared {
@@ -273,15 +255,10 @@ impl Programs {
     fn mark_native_writes(&mut self, batch: &Batch, slot: Slot) {
         for (slot, entry) in self.unmarked.drain(..) {
             let content = body::content::<&[u8]>(&entry).expect("entries-decode: this node has checked its entry");
-            content
-                .commands()
-                .iter()
-                .for_each(|command| self.overlay.mark(slot, &command.op));
+            content.commands().iter().for_each(|command| self.overlay.mark(slot, &command.op));
         }
         if let Some(bytes) = self.unmarked_from.take() {
-            batch
-                .commands_since(bytes)
-                .for_each(|command| self.overlay.mark(slot, &command.op));
+            batch.commands_since(bytes).for_each(|command| self.overlay.mark(slot, &command.op));
         }
     }
 }

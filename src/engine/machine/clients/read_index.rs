@@ -71,14 +71,7 @@ struct Confirming {
 
 impl ReadIndexRequest {
     pub(super) fn new(start: Start) -> ReadIndexRequest {
-        ReadIndexRequest {
-            last: ReadPositionId {
-                start: start.token,
-                number: 0,
-            },
-            resend_at: None,
-            repeats: 0,
-        }
+        ReadIndexRequest { last: ReadPositionId { start: start.token, number: 0 }, resend_at: None, repeats: 0 }
     }
 
     /// Whether `request` was sent by this process.
@@ -137,35 +130,21 @@ impl PendingReadIndex {
         if self.len() < PENDING_MAX {
             let place = self.confirming.partition_point(|waiting| waiting.round == 0);
             let round = 0;
-            self.confirming.insert(
-                place,
-                Confirming {
-                    from,
-                    request,
-                    round,
-                    index,
-                },
-            );
+            self.confirming.insert(place, Confirming { from, request, round, index });
         }
     }
 
     /// All new requests are answered once `round`, which began after they arrived, is confirmed and `index` is applied.
     pub(super) fn begin_round(&mut self, round: u64, index: Slot) {
         let new = std::mem::take(&mut self.new).into_iter();
-        self.confirming.extend(new.map(|(from, request)| Confirming {
-            from,
-            request,
-            round,
-            index,
-        }));
+        self.confirming.extend(new.map(|(from, request)| Confirming { from, request, round, index }));
     }
 
     /// This leader goes for a higher ballot: rounds under way do not count any more, and their requests are new again.
     pub(super) fn restart(&mut self) {
         let newer = std::mem::take(&mut self.new);
         let older = self.confirming.drain(..);
-        self.new
-            .extend(older.map(|Confirming { from, request, .. }| (from, request)));
+        self.new.extend(older.map(|Confirming { from, request, .. }| (from, request)));
         self.new.extend(newer);
     }
 
@@ -212,10 +191,7 @@ mod tests {
         assert!(pending.take_ready(3, Slot(9)).is_empty(), "not confirmed");
         assert!(pending.take_ready(5, Slot(8)).is_empty(), "not applied");
         assert_eq!(pending.take_ready(4, Slot(9)), [(n2, request(1))].into());
-        assert_eq!(
-            pending.take_ready(9, Slot(9)),
-            [(n2, request(2)), (n3, request(1))].into()
-        );
+        assert_eq!(pending.take_ready(9, Slot(9)), [(n2, request(2)), (n3, request(1))].into());
         assert!(pending.needs_round() && pending.len() == 1, "the last has no round yet");
     }
 
@@ -230,10 +206,7 @@ mod tests {
         pending.restart();
         assert_eq!(pending.len(), 1);
         pending.begin_round(1, Slot(1));
-        assert_eq!(
-            pending.take_ready(1, Slot(1)),
-            [(NodeId(2), request(PENDING_MAX as u64))].into()
-        );
+        assert_eq!(pending.take_ready(1, Slot(1)), [(NodeId(2), request(PENDING_MAX as u64))].into());
     }
 
     #[test]

@@ -83,11 +83,7 @@ pub(super) struct ReadyProgram {
 
 impl From<ReadyProgram> for Read {
     fn from(ready: ReadyProgram) -> Read {
-        Read {
-            requester: ready.requester,
-            what: Lookup::Program(ready.program.into()),
-            deadline: ready.deadline,
-        }
+        Read { requester: ready.requester, what: Lookup::Program(ready.program.into()), deadline: ready.deadline }
     }
 }
 
@@ -168,10 +164,7 @@ impl ReadQueue {
 
     /// All new reads are answered once `round`, which began after they arrived, is confirmed and `index` is applied.
     pub(super) fn begin_round(&mut self, round: u64, index: Slot) {
-        self.confirming.extend(self.new.drain(..).map(|read| Waiting {
-            read,
-            until: Confirmation { round, index },
-        }));
+        self.confirming.extend(self.new.drain(..).map(|read| Waiting { read, until: Confirmation { round, index } }));
     }
 
     /// All new reads wait for the answer to read index request `number`, which leaves after they arrived.
@@ -184,11 +177,7 @@ impl ReadQueue {
     /// their number.
     pub(super) fn on_index(&mut self, number: u64, index: ReadIndex) -> usize {
         let count = self.requested.partition_point(|waiting| waiting.until <= number);
-        self.indexed
-            .extend(self.requested.drain(..count).map(|waiting| Waiting {
-                read: waiting.read,
-                until: index,
-            }));
+        self.indexed.extend(self.requested.drain(..count).map(|waiting| Waiting { read: waiting.read, until: index }));
         count
     }
 
@@ -203,10 +192,7 @@ impl ReadQueue {
     pub(super) fn ready_keys(&self, confirmed_round: u64, applied: Slot) -> impl Iterator<Item = &[u8]> {
         let is_ready = move |waiting: &&Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
         let confirmed = self.confirming.iter().take_while(is_ready).map(|waiting| &waiting.read);
-        let indexed = self
-            .indexed
-            .iter()
-            .take_while(move |waiting| waiting.until.slot <= applied);
+        let indexed = self.indexed.iter().take_while(move |waiting| waiting.until.slot <= applied);
         let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
         ready.map_while(|read| match &read.what {
             Lookup::Key(key) => Some(&**key),
@@ -259,10 +245,7 @@ impl ReadQueue {
 
     /// Takes the stale reads whose deadline has passed.
     pub(super) fn take_expired_stale(&mut self, now: Time) -> Vec<Read> {
-        self.stale
-            .extract_if(.., |(read, _)| now >= read.deadline)
-            .map(|(read, _)| read)
-            .collect()
+        self.stale.extract_if(.., |(read, _)| now >= read.deadline).map(|(read, _)| read).collect()
     }
 
     /// Takes the linearizable reads whose deadline has passed.
@@ -307,11 +290,7 @@ mod tests {
 
     fn read(request: u64) -> Read {
         let requester = Requester::Client(RequestId { connection: 1, request });
-        Read {
-            requester,
-            what: Lookup::Key(Bytes::from_static(b"k")),
-            deadline: Time::from_millis(1_000 + request),
-        }
+        Read { requester, what: Lookup::Key(Bytes::from_static(b"k")), deadline: Time::from_millis(1_000 + request) }
     }
 
     fn answered(reads: &mut ReadQueue, applied: Slot) -> Vec<u64> {
@@ -336,16 +315,8 @@ mod tests {
             reads.request_index(request);
         }
         assert_eq!(reads.on_index(0, index(9)), 0, "no read waits for a request that old");
-        assert_eq!(
-            reads.on_index(2, index(5)),
-            2,
-            "the third read arrived after the second request"
-        );
-        assert_eq!(
-            reads.on_index(1, index(1)),
-            0,
-            "the late answer to the first changes nothing"
-        );
+        assert_eq!(reads.on_index(2, index(5)), 2, "the third read arrived after the second request");
+        assert_eq!(reads.on_index(1, index(1)), 0, "the late answer to the first changes nothing");
         assert!(answered(&mut reads, Slot(4)).is_empty(), "not applied yet");
         assert_eq!(answered(&mut reads, Slot(5)), [1, 2]);
         assert_eq!((reads.on_index(3, index(5)), reads.await_index()), (1, false));

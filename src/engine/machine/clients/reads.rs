@@ -206,15 +206,7 @@ impl Reads {
             for (to, ask) in self.pending.take_ready(confirmed, state.applied()) {
                 self.index_counts.answered += 1;
                 let chosen_upto = agreement.chosen_upto;
-                out.send(
-                    to,
-                    Message::ReadPositionAnswer {
-                        ask,
-                        ballot,
-                        chosen_upto,
-                        log_time: clocks.0,
-                    },
-                );
+                out.send(to, Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time: clocks.0 });
             }
         }
         let keys = || self.queue.ready_keys(confirmed, state.applied());
@@ -267,11 +259,7 @@ impl Reads {
     /// Makes the next attempt of a program. `None`: it waits again.
     fn run(&mut self, ready: ReadyProgram, (state, runner): (&State, &mut Runner), now: LogTime) -> Option<Outcome> {
         let (requester, clock) = (ready.requester, ready.clock);
-        let terms = Terms {
-            seed: runner.seed(),
-            access: Access::Read { clock },
-            ..runner.terms(state, now)
-        };
+        let terms = Terms { seed: runner.seed(), access: Access::Read { clock }, ..runner.terms(state, now) };
         let call = Call {
             program: &ready.program,
             connection: Connection::of(requester, None),
@@ -315,10 +303,7 @@ impl Reads {
             Lookup::Query(query) => {
                 let filled = state.query_page(query, log_time(), self.page_bytes);
                 self.work_left = self.work_left.saturating_sub(work_of(query, &filled.page));
-                let is_due = filled
-                    .first_expiry
-                    .zip(clock)
-                    .is_some_and(|(expiry, clock)| expiry <= clock);
+                let is_due = filled.first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
                 // The page had room for nothing but due keys. Clients would take an empty page for the end of the range.
                 let is_hollow = filled.page.count == 0 && filled.page.next.is_some();
                 (!is_due && !is_hollow).then(|| page_done(state, filled))
@@ -326,9 +311,7 @@ impl Reads {
             Lookup::Elements(asked) if is_due(&asked.0) => None,
             Lookup::Elements(asked) => {
                 let (key, version, rank) = &**asked;
-                let answer = self
-                    .exports
-                    .page((key, *version, *rank), state, log_time(), self.page_bytes);
+                let answer = self.exports.page((key, *version, *rank), state, log_time(), self.page_bytes);
                 let count = match &answer {
                     Some(Answer::Elements(page)) => work_in(page.elements.len(), elements_bytes(&page.elements)),
                     _ => 1,
@@ -338,10 +321,7 @@ impl Reads {
                 Some(answer.map(|answer| state.done(answer)).ok_or_else(no_collection))
             }
             Lookup::Txn(request) => {
-                let txn = request
-                    .op
-                    .read_only_txn()
-                    .expect("no other request becomes this lookup");
+                let txn = request.op.read_only_txn().expect("no other request becomes this lookup");
                 if clock.is_some_and(|clock| state.names_due_by(txn, clock)) {
                     return None;
                 }
@@ -372,9 +352,7 @@ impl Reads {
     ) {
         let pages_max = self.work_left.div_ceil(PAGE_KEYS_MAX);
         let mut pages_left = pages_max;
-        let ready = self
-            .queue
-            .take_stale(state.applied(), &mut pages_left, |what| waits_for_backlog(what, state));
+        let ready = self.queue.take_stale(state.applied(), &mut pages_left, |what| waits_for_backlog(what, state));
         let work = (pages_max - pages_left) * PAGE_KEYS_MAX;
         self.work_left = self.work_left.saturating_sub(work);
         if ready.is_empty() {
@@ -395,12 +373,7 @@ impl Reads {
                     unreachable!("no stale read asks for this")
                 }
             };
-            reply(
-                read.requester,
-                served.map_or_else(|refusal| refusal, Outcome::Done),
-                agreement,
-                effects,
-            );
+            reply(read.requester, served.map_or_else(|refusal| refusal, Outcome::Done), agreement, effects);
         }
     }
 
@@ -456,10 +429,7 @@ fn work_of(query: &Query, page: &Page) -> usize {
     let Query::Keys(keys) = query else {
         return PAGE_KEYS_MAX;
     };
-    work_in(
-        keys.len(),
-        page.entries.iter().map(|entry| entry.value.value.len()).sum(),
-    )
+    work_in(keys.len(), page.entries.iter().map(|entry| entry.value.value.len()).sum())
 }
 
 fn work_in(keys: usize, bytes: usize) -> usize {

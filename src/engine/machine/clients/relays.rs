@@ -89,16 +89,9 @@ impl Relays {
 
     /// Takes every relay that `is_taken`.
     pub(super) fn take_if(&mut self, is_taken: impl Fn(&Relay) -> bool) -> Vec<Relay> {
-        let numbers: Vec<u64> = self
-            .in_flight
-            .iter()
-            .filter(|(_, relay)| is_taken(relay))
-            .map(|(number, _)| *number)
-            .collect();
-        let taken: Vec<Relay> = numbers
-            .iter()
-            .filter_map(|number| self.in_flight.remove(number))
-            .collect();
+        let numbers: Vec<u64> =
+            self.in_flight.iter().filter(|(_, relay)| is_taken(relay)).map(|(number, _)| *number).collect();
+        let taken: Vec<Relay> = numbers.iter().filter_map(|number| self.in_flight.remove(number)).collect();
         self.bytes -= taken.iter().map(|relay| relay.bytes).sum::<usize>();
         taken
     }
@@ -107,10 +100,7 @@ impl Relays {
 impl Relay {
     /// The leader's last reply, with the parts that came before it.
     pub(super) fn complete(self, mut reply: Reply) -> Reply {
-        if let Outcome::Done(Served::Done(Done {
-            answer: Answer::Program(bytes),
-            ..
-        })) = &mut reply.outcome
+        if let Outcome::Done(Served::Done(Done { answer: Answer::Program(bytes), .. })) = &mut reply.outcome
             && bytes.is_empty()
         {
             *bytes = self.parts.into();
@@ -136,30 +126,18 @@ mod tests {
     use synod_proto::wire::RequestOp;
 
     fn request(op: RequestOp) -> Request {
-        Request {
-            deadline_ms: 0,
-            session: SessionRef::default(),
-            number: 1,
-            low: 1,
-            op,
-        }
+        Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op }
     }
 
     #[test]
     fn an_answer_settles_a_relay_once_and_only_from_the_node_it_was_sent_to() {
         let mut relays = Relays::new(Start { counter: 1, token: 80 });
-        let id = RequestId {
-            connection: 1,
-            request: 9,
-        };
+        let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);
         let number = relays.add(id, leader, Time::ZERO, &request(RequestOp::Write(Op::Open)));
         assert_eq!(number, 41, "numbers begin at half of the start's token");
         assert!(relays.take(NodeId(3), number).is_none(), "another node");
-        assert!(
-            relays.take(leader, number - 1).is_none(),
-            "a number of an earlier process"
-        );
+        assert!(relays.take(leader, number - 1).is_none(), "a number of an earlier process");
         assert_eq!(relays.take(leader, number).map(|relay| relay.id), Some(id));
         assert!(relays.take(leader, number).is_none(), "a second answer");
         assert_eq!((relays.len(), relays.bytes()), (0, 0));
@@ -168,13 +146,8 @@ mod tests {
     #[test]
     fn a_lost_write_is_unknown_and_a_lost_read_is_not_done() {
         let mut relays = Relays::new(Start::default());
-        let id = RequestId {
-            connection: 1,
-            request: 1,
-        };
-        let get = RequestOp::Get {
-            key: Bytes::from_static(b"k"),
-        };
+        let id = RequestId { connection: 1, request: 1 };
+        let get = RequestOp::Get { key: Bytes::from_static(b"k") };
         for op in [RequestOp::Write(Op::Open), get] {
             relays.add(id, NodeId(2), Time::from_millis(5), &request(op));
         }

@@ -44,13 +44,7 @@ pub(in crate::machine) fn reply(
     agreement: &Agreement<'_>,
     effects: &mut Vec<Effect>,
 ) {
-    let is_leaderless = matches!(
-        outcome,
-        Outcome::NotDone {
-            code: Code::NoLeader | Code::NoQuorum,
-            ..
-        }
-    );
+    let is_leaderless = matches!(outcome, Outcome::NotDone { code: Code::NoLeader | Code::NoQuorum, .. });
     let leader = if is_leaderless { None } else { agreement.leader_hint() };
     let reply = Reply { outcome, leader };
     effects.push(match requester {
@@ -148,10 +142,9 @@ fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView
             format!("number {number} was used for another write: does a forked process use its parent's session?"),
         ),
         Refusal::SessionExpired | Refusal::NumberReused | Refusal::TooLate => (Code::SessionExpired, String::new()),
-        Refusal::NumberForgotten => (
-            Code::NumberForgotten,
-            format!("number {number} is below the session's low mark, {low}"),
-        ),
+        Refusal::NumberForgotten => {
+            (Code::NumberForgotten, format!("number {number} is below the session's low mark, {low}"))
+        }
         Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
             Code::Busy,
             format!(
@@ -179,11 +172,7 @@ pub(in crate::machine) fn not_supported(detail: String) -> Outcome {
 /// # Errors
 /// The outcome with which the request is refused.
 pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
-    request.check().map_err(|(code, detail)| Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail,
-    })
+    request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail })
 }
 
 /// Whether the leader proposes `command` with the stamp `now`.
@@ -212,11 +201,7 @@ pub(in crate::machine) fn delayed_forward() -> Outcome {
 }
 
 pub(in crate::machine) fn refuse(code: Code, detail: String) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: retry_after_ms(code),
-        detail,
-    }
+    Outcome::NotDone { code, retry_after_ms: retry_after_ms(code), detail }
 }
 
 /// How long a client should wait before it tries again; 0: no longer than it likes.

@@ -17,13 +17,7 @@ pub(super) struct Rotation<T> {
 
 impl<T> Default for Rotation<T> {
     fn default() -> Rotation<T> {
-        Rotation {
-            items: VecDeque::new(),
-            groups: BTreeMap::new(),
-            order: VecDeque::new(),
-            served: None,
-            len: 0,
-        }
+        Rotation { items: VecDeque::new(), groups: BTreeMap::new(), order: VecDeque::new(), served: None, len: 0 }
     }
 }
 

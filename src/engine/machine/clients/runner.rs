@@ -108,10 +108,7 @@ impl Runner {
 
     /// The terms of a program that runs at `now` on `state`, by this node's wall clock.
     pub(in crate::machine) fn terms(&self, state: &State, now: LogTime) -> Terms<'static> {
-        Terms {
-            unit_steps: self.unit_steps,
-            ..Terms::after(state, now, self.unix_ms)
-        }
+        Terms { unit_steps: self.unit_steps, ..Terms::after(state, now, self.unix_ms) }
     }
 
     /// A seed for a program whose result is not logged.
@@ -147,8 +144,7 @@ impl Runner {
         if call.attempt != Attempt::Second {
             self.turn_steps[kind as usize] += steps;
         }
-        self.slow
-            .on_run(kind, call.attempt, call.connection, steps, is_finished);
+        self.slow.on_run(kind, call.attempt, call.connection, steps, is_finished);
         (end, ran)
     }
 

@@ -83,13 +83,7 @@ impl Node {
 
     fn request(&mut self, requester: Requester, op: RequestOp) {
         self.requests += 1;
-        let request = Request {
-            deadline_ms: 1_000,
-            session: SessionRef::default(),
-            number: self.requests,
-            low: 1,
-            op,
-        };
+        let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, effects| {
             clients.on_request(NOW, requester, request, agreement, &state, effects);
@@ -117,9 +111,7 @@ impl Node {
             has_disk_space: true,
         };
         let batch = self.with(|clients, agreement, effects| {
-            clients
-                .writes
-                .next_batch(NOW, &next, &mut clients.runner, agreement, effects)
+            clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, effects)
         });
         batch.expect("a write waits")
     }
@@ -139,16 +131,11 @@ fn client(request: u64) -> Requester {
 }
 
 fn get() -> RequestOp {
-    RequestOp::Get {
-        key: Bytes::from_static(b"k"),
-    }
+    RequestOp::Get { key: Bytes::from_static(b"k") }
 }
 
 fn delete() -> RequestOp {
-    RequestOp::Write(Op::Del {
-        key: Bytes::from_static(b"k"),
-        want_previous: false,
-    })
+    RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false })
 }
 
 #[test]
@@ -159,21 +146,13 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
     node.request(client(2), get());
     let sent = node.end_turn();
-    let [Message::ReadPosition { ask, .. }] = sent[..] else {
-        panic!("{sent:?}")
-    };
+    let [Message::ReadPosition { ask, .. }] = sent[..] else { panic!("{sent:?}") };
     let other_process = ReadPositionId { start: 1, ..ask };
     node.clients.reads.on_read_index(other_process, Slot::ZERO, None);
     let answer = |node: &mut Node| {
         let (state, mut out) = (State::under(synod_paxos::rules::Rules::KEPT, 1), Outbox::default());
         node.with(|clients, agreement, effects| {
-            clients.reads.answer(
-                agreement,
-                (&state, &mut clients.runner),
-                || (None, LogTime(0)),
-                &mut out,
-                effects,
-            )
+            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, effects)
         });
         node.outcomes()
     };
@@ -188,11 +167,7 @@ fn a_backlogged_follower_forwards_reads() {
     let mut node = Node::new(Role::Follower, PEER, true);
     node.is_backlogged = true;
     node.request(client(1), get());
-    assert!(
-        matches!(node.effects[..], [Effect::Forward { to: PEER, .. }]),
-        "{:?}",
-        node.effects
-    );
+    assert!(matches!(node.effects[..], [Effect::Forward { to: PEER, .. }]), "{:?}", node.effects);
 }
 
 #[test]
@@ -208,13 +183,7 @@ fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
     assert_eq!((waiting.reads, waiting.relays), (0, 3));
     assert!(matches!(
         node.effects.last(),
-        Some(Effect::Reply {
-            reply: Reply {
-                outcome: Outcome::NotDone { code: Code::Busy, .. },
-                ..
-            },
-            ..
-        })
+        Some(Effect::Reply { reply: Reply { outcome: Outcome::NotDone { code: Code::Busy, .. }, .. }, .. })
     ));
 }
 
@@ -237,10 +206,7 @@ fn a_read_is_forwarded_to_a_leader_that_sends_no_read_index() {
 #[test]
 fn a_forwarded_request_is_never_forwarded_again() {
     let mut node = Node::new(Role::Follower, PEER, true);
-    let requester = Requester::Peer {
-        node: NodeId(3),
-        relay: 5,
-    };
+    let requester = Requester::Peer { node: NodeId(3), relay: 5 };
     node.request(requester, delete());
     assert_eq!(node.outcomes(), [not_done(Code::NotLeader)]);
 }
@@ -282,11 +248,7 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         let mut node = Node::leading();
         node.request(client(1), delete());
         let batch = node.propose();
-        let chosen = if is_own {
-            batch.entry.clone()
-        } else {
-            body::noop(LogTime(1))
-        };
+        let chosen = if is_own { batch.entry.clone() } else { body::noop(LogTime(1)) };
         let entry = batch.entry.clone();
         let Ok(EntryContent::Commands { commands, .. }) = body::content(&entry) else {
             panic!("a batch has commands");
@@ -294,9 +256,7 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         node.with(|clients, agreement, effects| {
-            clients
-                .writes
-                .answer(batch, ((&chosen, &commands), applied), &state, agreement, effects)
+            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, effects)
         });
         let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
             Outcome::Unknown { code } => Some(code),
@@ -310,13 +270,7 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
 fn deletes_may_use_the_disk_reserve_and_writes_that_add_data_may_not() {
     let node = Node::leading();
     let needed = |op| {
-        let request = Request {
-            deadline_ms: 0,
-            session: SessionRef::default(),
-            number: 1,
-            low: 1,
-            op,
-        };
+        let request = Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op };
         node.clients.disk_space_needed(&request)
     };
     let put = RequestOp::Write(Op::Put {

@@ -65,9 +65,7 @@ impl WriteQueue {
 
     /// How long the first write has waited: about as long as one that arrives now would.
     pub(super) fn wait(&self, now: Time) -> Duration {
-        self.queue
-            .front()
-            .map_or(Duration::ZERO, |first| now.since(first.since))
+        self.queue.front().map_or(Duration::ZERO, |first| now.since(first.since))
     }
 
     pub(super) fn push(&mut self, write: QueuedWrite) {
@@ -167,17 +165,7 @@ fn op_bytes(op: &Op) -> usize {
         Op::Load(load) => load.key.len() + elements_bytes(&load.elements) + size_of_val(load.elements.as_slice()),
         Op::Put { key, value, .. } => key.len() + value.len(),
         Op::Del { key, .. } => key.len(),
-        Op::Cas {
-            key,
-            expect: Expect::Value(old),
-            value,
-            ..
-        } => key.len() + old.len() + value.len(),
-        Op::Cas {
-            key,
-            expect: Expect::Version(_),
-            value,
-            ..
-        } => key.len() + value.len(),
+        Op::Cas { key, expect: Expect::Value(old), value, .. } => key.len() + old.len() + value.len(),
+        Op::Cas { key, expect: Expect::Version(_), value, .. } => key.len() + value.len(),
     }
 }

@@ -174,10 +174,7 @@ impl Writes {
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::new(),
             bytes: 0,
-            open_growth: self
-                .proposed
-                .values()
-                .fold(Growth::default(), |sum, open| sum + open.growth),
+            open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
             growth: Growth::default(),
             values: OpenValues::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
@@ -218,13 +215,7 @@ impl Writes {
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
                 Err(not_done(Code::Busy))
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
-                forming.add(
-                    &write,
-                    self.queue.programs(),
-                    &self.proposed,
-                    &mut self.programs,
-                    runner,
-                )
+                forming.add(&write, self.queue.programs(), &self.proposed, &mut self.programs, runner)
             } else if !write.has_waited && self.queue.len() > self.queue.programs() {
                 passed.push(write);
                 continue;
@@ -251,10 +242,7 @@ impl Writes {
     /// The next write that fits into the batch. A program whose turn in the slow queue has come goes first.
     fn next_write(&mut self, forming: &Forming<'_>, runner: &mut Runner) -> Option<QueuedWrite> {
         if !self.programs.is_waiting()
-            && self
-                .queue
-                .first_attempt()
-                .is_none_or(|attempt| attempt == Attempt::First)
+            && self.queue.first_attempt().is_none_or(|attempt| attempt == Attempt::First)
             && let Some(Job::Write(write)) = runner.slow.pop(Kind::Write)
         {
             self.queue.push_front(write);
@@ -271,16 +259,8 @@ impl Writes {
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         let (waiters, growth, large_replies) = (Vec::new(), Growth::default(), BTreeMap::new());
-        self.proposed.insert(
-            slot,
-            ProposedBatch {
-                entry,
-                waiters,
-                growth,
-                values: OpenValues::default(),
-                large_replies,
-            },
-        );
+        self.proposed
+            .insert(slot, ProposedBatch { entry, waiters, growth, values: OpenValues::default(), large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
@@ -291,10 +271,7 @@ impl Writes {
         else {
             return false;
         };
-        batch.waiters.push(Waiter {
-            requester: Some(requester),
-            deadline,
-        });
+        batch.waiters.push(Waiter { requester: Some(requester), deadline });
         true
     }
 
@@ -325,11 +302,7 @@ impl Writes {
         if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
             return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, effects);
         }
-        assert_eq!(
-            batch.waiters.len(),
-            applied.len(),
-            "done-after-apply: one outcome for each command of a batch"
-        );
+        assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
             let Some(requester) = waiter.requester else { continue };
             let outcome = match (applied, batch.large_replies.remove(&index)) {
@@ -360,10 +333,8 @@ impl Writes {
         effects: &mut Vec<Effect>,
     ) {
         let batches = self.proposed.iter();
-        let lost: Vec<Slot> = batches
-            .filter(|(slot, batch)| !is_kept(**slot, &batch.entry))
-            .map(|(slot, _)| *slot)
-            .collect();
+        let lost: Vec<Slot> =
+            batches.filter(|(slot, batch)| !is_kept(**slot, &batch.entry)).map(|(slot, _)| *slot).collect();
         for batch in lost.iter().filter_map(|slot| self.proposed.remove(slot)) {
             batch.give_up(agreement, effects);
         }
@@ -420,11 +391,7 @@ impl Forming<'_> {
             };
             let (op, growth, large_reply) =
                 match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {
-                    Prepared::Propose {
-                        op,
-                        growth,
-                        large_reply,
-                    } => (op, growth, large_reply),
+                    Prepared::Propose { op, growth, large_reply } => (op, growth, large_reply),
                     Prepared::Wait => return Ok(Offered::Later),
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
@@ -433,9 +400,7 @@ impl Forming<'_> {
             self.values.note(&op);
             self.growth = self.growth + Growth { data, replies };
             let command = Command { op, ..*command };
-            self.batch
-                .try_push(&command)
-                .expect("entries-decode: the request and its effects were checked");
+            self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
             self.bytes += command_bytes(&command);
             if let Some(reply) = large_reply {
                 self.held_bytes += reply.len();
@@ -457,10 +422,7 @@ impl Forming<'_> {
             self.growth = self.growth + Growth { data, replies };
             self.bytes += write.bytes;
         }
-        self.waiters.push(Waiter {
-            requester: Some(write.requester),
-            deadline: write.deadline,
-        });
+        self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
     }
 }
@@ -470,10 +432,7 @@ fn over_quota(detail: String) -> Outcome {
 }
 
 fn undecodable(error: DecodeError) -> Outcome {
-    refuse(
-        Code::BadRequest,
-        format!("the command cannot be stored in the log: {error}"),
-    )
+    refuse(Code::BadRequest, format!("the command cannot be stored in the log: {error}"))
 }
 
 impl ProposedBatch {

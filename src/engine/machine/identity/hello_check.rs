@@ -20,20 +20,14 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
     let node = peer.node;
     if hello.cluster_name != identity.info.cluster_name {
         let own = &identity.info.cluster_name;
-        return refuse(
-            ErrorCode::WrongCluster,
-            format!("cluster \"{}\", this is \"{own}\"", hello.cluster_name),
-        );
+        return refuse(ErrorCode::WrongCluster, format!("cluster \"{}\", this is \"{own}\"", hello.cluster_name));
     }
     if node == identity.info.node {
         return refuse(ErrorCode::OwnId, format!("node id {} is this node's own", node.0));
     }
     if !identity.is_stranger(hello, peer) {
         if let Some(meant) = meant_receiver(identity, peer).filter(|meant| *meant != identity.info.node) {
-            let words = format!(
-                "{} answers at the address that {node} has for {meant}",
-                identity.info.node
-            );
+            let words = format!("{} answers at the address that {node} has for {meant}", identity.info.node);
             return refuse(ErrorCode::UnknownNode, words);
         }
         let admitted = identity.members.admit(node, &config_of(peer));
@@ -57,17 +51,10 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
 /// own state. Older builds name no receiver, but the incarnation that they remember may be known here.
 fn meant_receiver(identity: &Identity, peer: &NodeHello) -> Option<NodeId> {
     peer.receiver.or_else(|| {
-        let (remembered, _) = peer
-            .remembered
-            .filter(|(remembered, _)| *remembered != identity.info.incarnation)?;
+        let (remembered, _) = peer.remembered.filter(|(remembered, _)| *remembered != identity.info.incarnation)?;
         let founders = peer.roster.iter().map(|entry| (entry.node, entry.incarnation));
-        let met = identity
-            .known_peers()
-            .into_iter()
-            .map(|(node, known)| (node, known.incarnation));
-        founders
-            .chain(met)
-            .find_map(|(node, known)| (known == remembered).then_some(node))
+        let met = identity.known_peers().into_iter().map(|(node, known)| (node, known.incarnation));
+        founders.chain(met).find_map(|(node, known)| (known == remembered).then_some(node))
     })
 }
 
@@ -126,11 +113,8 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
         return identity.check_origin(&peer.roster).or_else(refuse);
     }
     if peer.listed.iter().copied().collect::<BTreeSet<_>>() != *identity.founding.listed() {
-        let words = format!(
-            "its --cluster lists {:?}, this node's {:?}",
-            ids(&peer.listed),
-            ids(identity.founding.listed())
-        );
+        let words =
+            format!("its --cluster lists {:?}, this node's {:?}", ids(&peer.listed), ids(identity.founding.listed()));
         return refuse(words);
     }
     if peer.base != identity.info.base {
@@ -142,15 +126,10 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
         ));
     }
     let own = (identity.info.incarnation, identity.info.base);
-    let with_it = identity
-        .founding
-        .roster_with(own, (peer.node, (peer.incarnation, peer.base)));
+    let with_it = identity.founding.roster_with(own, (peer.node, (peer.incarnation, peer.base)));
     // With `--join`, the operator chooses the roster.
     if identity.join.is_none() && with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
-        let words = format!(
-            "n{}: two data directories go by this id; keep one of them running",
-            peer.node.0
-        );
+        let words = format!("n{}: two data directories go by this id; keep one of them running", peer.node.0);
         return Err((ErrorCode::WrongIncarnation, words));
     }
     Ok(())

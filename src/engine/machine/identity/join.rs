@@ -94,9 +94,7 @@ impl Survey {
 
     /// The nodes that have answered, each with the address that it advertises, and the addresses that are missed.
     fn addresses(&self) -> Vec<(Option<NodeId>, String)> {
-        let found = self
-            .answers()
-            .map(|(_, _, peer)| (Some(peer.node), peer.advertise.clone()));
+        let found = self.answers().map(|(_, _, peer)| (Some(peer.node), peer.advertise.clone()));
         let is_complete = self.silent().is_none();
         let missed = self.probes.iter().filter(|probe| !is_complete && probe.result.is_err());
         let missed = missed.map(|probe| (None, probe.address.clone()));
@@ -105,13 +103,13 @@ impl Survey {
 
     /// The address of a running member with the id `node`, in a cluster of this name.
     fn running_member(&self, node: NodeId, name: &str) -> Option<String> {
-        self.answers()
-            .filter(|(_, answer, peer)| peer.founded && answer.hello.cluster_name == name)
-            .find_map(|(_, answer, peer)| {
+        self.answers().filter(|(_, answer, peer)| peer.founded && answer.hello.cluster_name == name).find_map(
+            |(_, answer, peer)| {
                 let mut linked = answer.addresses.iter().filter(|_| answer.connected.contains(&node));
                 let linked = linked.find_map(|(id, address)| (*id == node).then_some(address));
                 (peer.node == node).then_some(&peer.advertise).or(linked).cloned()
-            })
+            },
+        )
     }
 
     /// An address that has not answered, with the reason. A node with both IPv4 and IPv6 addresses may listen on only one
@@ -121,9 +119,7 @@ impl Survey {
         self.probes.iter().find_map(|probe| {
             let reason = probe.result.as_ref().err()?;
             let others = self.probes.iter();
-            let mut others = others
-                .filter(|other| other.name == probe.name && is_v6(other) != is_v6(probe))
-                .peekable();
+            let mut others = others.filter(|other| other.name == probe.name && is_v6(other) != is_v6(probe)).peekable();
             if others.peek().is_some() && others.all(|other| other.result.is_ok()) {
                 return None;
             }
@@ -134,11 +130,7 @@ impl Survey {
 
 impl From<Hello> for Answer {
     fn from(hello: Hello) -> Answer {
-        Answer {
-            hello,
-            addresses: Vec::new(),
-            connected: Vec::new(),
-        }
+        Answer { hello, addresses: Vec::new(), connected: Vec::new() }
     }
 }
 
@@ -188,10 +180,7 @@ impl Identity {
         match &self.join {
             // For a leader of 0.3.0, which changes the voters only if each lists a majority of them.
             Some(_) if self.is_founded() => BTreeSet::from_iter(self.members.own().members()).into_iter().collect(),
-            Some(Join {
-                requested: Some(founders),
-                ..
-            }) => founders.clone(),
+            Some(Join { requested: Some(founders), .. }) => founders.clone(),
             _ => self.founding.listed().iter().copied().collect(),
         }
     }
@@ -297,17 +286,13 @@ impl Identity {
         };
         let is_kept = |founder: &NodeId| roster.iter().any(|entry| entry.node == *founder);
         if self.founding.has_founded() {
-            Err(format!(
-                "it belongs to cluster {own_id:016x} already: check `synod status`"
-            ))
+            Err(format!("it belongs to cluster {own_id:016x} already: check `synod status`"))
         } else if self.join.is_none() {
             Err("it runs with --cluster, and founds a cluster by itself: restart it with --join instead".into())
         } else if self.lost_state().is_some() || matches!(self.origin, Origin::Cluster(_)) {
             Err("it was a member of a cluster, and waits to recover: run `synod doctor`".into())
         } else if !roster.iter().any(is_own) {
-            Err(format!(
-                "the request names another data directory than that of {node}: run `synod init` again"
-            ))
+            Err(format!("the request names another data directory than that of {node}: run `synod init` again"))
         } else if !self.founding.listed().iter().all(is_kept) {
             Err(format!(
                 "an earlier `synod init` has begun a cluster of {}: repeat that one, or move the data directories aside",
@@ -332,9 +317,7 @@ impl Identity {
                 hello.cluster_id
             ))
         } else if hello.features & FEATURE_LOST_STATE != 0 {
-            Err(format!(
-                "leads to {node}, which was a member of a cluster and waits to recover: run `synod doctor`"
-            ))
+            Err(format!("leads to {node}, which was a member of a cluster and waits to recover: run `synod doctor`"))
         } else if named(node).is_some_and(|entry| entry.incarnation != peer.incarnation) {
             Err(format!(
                 "leads to another data directory of {node} than the request names: keep one running, and run `synod init` again"
@@ -390,10 +373,9 @@ impl Identity {
                 "`synod init` has begun a cluster of {}: if it has ended, run it again",
                 names(self.founding.listed())
             ),
-            (Origin::Backup(base), ..) => format!(
-                "it holds a backup of slot {}, and waits for `synod init --restored`{silent}",
-                base.slot
-            ),
+            (Origin::Backup(base), ..) => {
+                format!("it holds a backup of slot {}, and waits for `synod init --restored`{silent}", base.slot)
+            }
             _ => format!(
                 "it waits for a cluster: start the nodes that have the data, restore a backup, or found an empty store with \
                  `synod init`{silent}"
@@ -418,17 +400,10 @@ mod tests {
     fn request(nodes: &[&Identity]) -> InitRequest {
         let founder = |of: &&Identity| {
             let (node, incarnation, base) = (of.info.node, of.info.incarnation, of.info.base);
-            let entry = RosterEntry {
-                node,
-                incarnation,
-                base,
-            };
+            let entry = RosterEntry { node, incarnation, base };
             (entry, format!("{node}:7001"))
         };
-        InitRequest {
-            is_trial: false,
-            founders: nodes.iter().map(founder).collect(),
-        }
+        InitRequest { is_trial: false, founders: nodes.iter().map(founder).collect() }
     }
 
     /// One name, and who answers at each of its addresses.
@@ -481,10 +456,7 @@ mod tests {
         let mut settings = Settings::new(NodeId(2), vec![NodeId(1), NodeId(2)]);
         settings.incarnation.token += 1;
         let emptied = Identity::new(&settings);
-        assert_eq!(
-            node.on_hello(NodeId(2), &emptied.hello_to(Some(NodeId(1))), true, 1),
-            []
-        );
+        assert_eq!(node.on_hello(NodeId(2), &emptied.hello_to(Some(NodeId(1))), true, 1), []);
         assert_eq!(node.founding.roster(), both.roster());
         settings.nodes.clear();
         let late = init(&mut Identity::new(&settings), &both, &survey(&[]));

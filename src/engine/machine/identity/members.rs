@@ -84,11 +84,7 @@ impl Members {
             number: UNFOUNDED,
             ..Announcement::founding(BTreeSet::from([node]).union(listed).copied().collect())
         };
-        let address_of = |node: &NodeId| {
-            addresses
-                .get(node)
-                .map_or_else(Arc::default, |text| text.as_str().into())
-        };
+        let address_of = |node: &NodeId| addresses.get(node).map_or_else(Arc::default, |text| text.as_str().into());
         let mut members = Members {
             node,
             newest: own.clone(),
@@ -215,9 +211,7 @@ impl Members {
     /// This node has switched to `next`.
     pub(super) fn switch(&mut self, next: &Configuration) {
         let members = next.members.iter();
-        self.configured = members
-            .map(|member| (member.node, member.address.as_str().into()))
-            .collect();
+        self.configured = members.map(|member| (member.node, member.address.as_str().into())).collect();
         self.named = next.member(self.node).and_then(|own| own.incarnation);
         self.set_own(next.announcement());
     }
@@ -252,10 +246,7 @@ impl Members {
     /// A connected peer is in `config`. Returns whether it was in an earlier one.
     pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
         self.hear_of(config);
-        let behind = self
-            .peers
-            .get_mut(&from)
-            .filter(|peer| peer.config.number < config.number);
+        let behind = self.peers.get_mut(&from).filter(|peer| peer.config.number < config.number);
         let Some(peer) = behind else { return false };
         (peer.config, self.has_changed) = (config.clone(), true);
         true
@@ -352,13 +343,8 @@ impl Members {
         let mut addresses = Vec::new();
         // Only a founded peer has shown the id of the cluster. No other may make this node dial an address.
         let is_founded = self.config_at(node).is_some_and(|config| config.number != UNFOUNDED);
-        for known in [&self.listed, &self.configured]
-            .into_iter()
-            .chain(is_founded.then_some(&self.advertised))
-        {
-            let new = known
-                .get(&node)
-                .filter(|new| !new.is_empty() && !addresses.contains(*new));
+        for known in [&self.listed, &self.configured].into_iter().chain(is_founded.then_some(&self.advertised)) {
+            let new = known.get(&node).filter(|new| !new.is_empty() && !addresses.contains(*new));
             addresses.extend(new.cloned());
         }
         for discovered in self.discovered_addresses(node) {
@@ -383,10 +369,7 @@ mod tests {
 
     fn config(number: u64, voters: &[u16]) -> Announcement {
         let voters = voters.iter().copied().map(NodeId).collect();
-        Announcement {
-            number,
-            ..Announcement::founding(voters)
-        }
+        Announcement { number, ..Announcement::founding(voters) }
     }
 
     fn node_in(node: u16, own: &Announcement) -> Members {
@@ -403,22 +386,14 @@ mod tests {
         members.discover([(peer, found)].into(), BTreeSet::new());
         members.update(Time::ZERO);
         members.on_reached(peer, "10.0.0.2:7001");
-        assert_eq!(
-            Vec::from_iter(members.peer_addresses()),
-            [(peer, "10.0.0.2:7001".into())]
-        );
+        assert_eq!(Vec::from_iter(members.peer_addresses()), [(peer, "10.0.0.2:7001".into())]);
     }
 
     #[test]
     fn both_ends_of_a_link_agree_whether_it_is_wanted() {
         let (old, new) = (config(2, &[1, 2, 3]), config(3, &[3, 4, 5]));
         let cases = [
-            (
-                (3, &old),
-                (4, &new),
-                true,
-                "a returning member and a peer that it never knew",
-            ),
+            ((3, &old), (4, &new), true, "a returning member and a peer that it never knew"),
             ((3, &old), (1, &new), true, "a removed node serves the log"),
             ((1, &old), (3, &new), false, "a removed node receives no log"),
             ((1, &new), (3, &new), false, "a removed node that knows it"),

@@ -182,11 +182,7 @@ impl Identity {
                 };
                 self.state_loss.lose(reason.into(), 0);
             }
-            Record::Peer {
-                node,
-                incarnation,
-                start,
-            } => self.peers.recover(node, PeerIdentity { incarnation, start }),
+            Record::Peer { node, incarnation, start } => self.peers.recover(node, PeerIdentity { incarnation, start }),
             Record::Life(incarnation) => {
                 self.info.incarnation = incarnation;
                 self.state_loss.recover_incarnation();
@@ -391,9 +387,7 @@ impl Identity {
     /// The peers that have reported which incarnation of this node they remember, and how many are needed. `None`
     /// unless this node waits to take a new incarnation.
     pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
-        self.state_loss
-            .may_take_incarnation()
-            .then(|| self.state_loss.witnesses(self.members.newest(), self.info.node))
+        self.state_loss.may_take_incarnation().then(|| self.state_loss.witnesses(self.members.newest(), self.info.node))
     }
 
     /// Notes that peers know the present incarnation of this node.
@@ -457,10 +451,7 @@ impl Identity {
 
     /// The highest version of the protocol that a connected peer knows.
     pub(super) fn version_of(&self, peer: NodeId) -> Option<u16> {
-        self.versions
-            .get(&peer)
-            .copied()
-            .filter(|_| self.connected.contains(&peer))
+        self.versions.get(&peer).copied().filter(|_| self.connected.contains(&peer))
     }
 
     /// What prevents a version of the protocol from being used: the members that are not connected, and those that do
@@ -495,9 +486,8 @@ impl Identity {
         let info = &self.info;
         let refusal = |peer: NodeId, known| hello_check::version(info, peer, known).err();
         let peers = self.versions.iter();
-        let outdated: Vec<(NodeId, String)> = peers
-            .filter_map(|(peer, known)| Some((*peer, refusal(*peer, *known)?.1)))
-            .collect();
+        let outdated: Vec<(NodeId, String)> =
+            peers.filter_map(|(peer, known)| Some((*peer, refusal(*peer, *known)?.1))).collect();
         for (peer, _) in &outdated {
             self.versions.remove(peer);
         }
@@ -544,10 +534,7 @@ impl Identity {
 
     /// The addresses of a node for clients of Redis; empty if it has none, or if this node never met it.
     pub(super) fn redis_addresses_of(&self, node: NodeId) -> &RedisAddresses {
-        const NONE: &RedisAddresses = &RedisAddresses {
-            store: String::new(),
-            sentinel: String::new(),
-        };
+        const NONE: &RedisAddresses = &RedisAddresses { store: String::new(), sentinel: String::new() };
         self.redis_addresses.get(&node).unwrap_or(NONE)
     }
 
@@ -687,9 +674,7 @@ impl Identity {
 
     /// The HELLO of this node, to a peer or (`None`) to a client.
     pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
-        let remembered = peer
-            .and_then(|node| self.peers.of(node))
-            .map(|life| (life.incarnation, life.start));
+        let remembered = peer.and_then(|node| self.peers.of(node)).map(|life| (life.incarnation, life.start));
         let (founded, roster) = self.durable_roster().unwrap_or_default();
         let lease_ms = self.info.lease.ms();
         Hello {
@@ -844,10 +829,7 @@ impl Identity {
             return None;
         }
         let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
-        match self
-            .state_loss
-            .hear(from, told, is_own_start, own, self.members.newest())
-        {
+        match self.state_loss.hear(from, told, is_own_start, own, self.members.newest()) {
             Verdict::Fine => None,
             Verdict::Superseded => {
                 self.state_loss.supersede(format!(
@@ -877,11 +859,7 @@ impl Identity {
     }
 
     fn mark_loss(&mut self, start: Start) -> Record {
-        let mark = Record::Peer {
-            node: self.info.node,
-            incarnation: self.info.incarnation,
-            start,
-        };
+        let mark = Record::Peer { node: self.info.node, incarnation: self.info.incarnation, start };
         self.mark_of_loss = Some(mark.clone());
         mark
     }
@@ -911,10 +889,8 @@ impl Identity {
         if generation <= own.generation {
             return Records::new();
         }
-        let reason = format!(
-            "votes of others name generation {generation} of this node, its own is {}",
-            own.generation
-        );
+        let reason =
+            format!("votes of others name generation {generation} of this node, its own is {}", own.generation);
         match self.state_loss.hear_generation(generation, own, self.members.newest()) {
             Verdict::Fine => return Records::new(),
             Verdict::Lost => self.state_loss.lose(reason, 0),
@@ -931,15 +907,8 @@ impl Identity {
     pub(super) fn take_incarnation(&mut self, written: u64) -> Records {
         let NodeInfo { incarnation, node, .. } = self.info;
         let is_founded = self.founding.has_founded();
-        let roster = if is_founded {
-            self.founding.roster()
-        } else {
-            &self.foreign_roster
-        };
-        let Some(life) = self
-            .state_loss
-            .next_incarnation(incarnation, roster, node, self.members.newest())
-        else {
+        let roster = if is_founded { self.founding.roster() } else { &self.foreign_roster };
+        let Some(life) = self.state_loss.next_incarnation(incarnation, roster, node, self.members.newest()) else {
             return Records::new();
         };
         let mut records = Records::new();

@@ -69,20 +69,8 @@ mod tests {
 
     #[test]
     fn state_fits_the_cluster_that_it_is_part_of_and_no_state_fits_any() {
-        let (node, base) = (
-            NodeId(1),
-            Base {
-                slot: Slot(9),
-                digest: 7,
-            },
-        );
-        let roster = |base| {
-            [RosterEntry {
-                node,
-                incarnation: Incarnation::default(),
-                base,
-            }]
-        };
+        let (node, base) = (NodeId(1), Base { slot: Slot(9), digest: 7 });
+        let roster = |base| [RosterEntry { node, incarnation: Incarnation::default(), base }];
         let (restored, fresh) = (roster(base), roster(Base::default()));
         let later = Base { slot: Slot(10), ..base };
         let own_id = cluster_id("a", &restored);
@@ -96,16 +84,8 @@ mod tests {
         ];
         for (origin, fits_restored, fits_fresh) in table {
             for member in [node, NodeId(9)] {
-                assert_eq!(
-                    origin.check("a", &restored, member).is_ok(),
-                    fits_restored,
-                    "{origin:?} at {member}"
-                );
-                assert_eq!(
-                    origin.check("a", &fresh, member).is_ok(),
-                    fits_fresh,
-                    "{origin:?} at {member}"
-                );
+                assert_eq!(origin.check("a", &restored, member).is_ok(), fits_restored, "{origin:?} at {member}");
+                assert_eq!(origin.check("a", &fresh, member).is_ok(), fits_fresh, "{origin:?} at {member}");
             }
         }
     }

@@ -77,11 +77,7 @@ impl PeerIdentities {
     fn write(&mut self, node: NodeId, life: PeerIdentity, written: u64) -> Record {
         let record = written + 1;
         self.peers.insert(node, Known { life, record });
-        Record::Peer {
-            node,
-            incarnation: life.incarnation,
-            start: life.start,
-        }
+        Record::Peer { node, incarnation: life.incarnation, start: life.start }
     }
 
     /// `named-incarnation-is-known`. Returns whether `named` replaces what was known.
@@ -91,10 +87,7 @@ impl PeerIdentities {
         if self.of(node).is_some_and(is_known) {
             return false;
         }
-        let life = PeerIdentity {
-            incarnation: named,
-            start: Start::default(),
-        };
+        let life = PeerIdentity { incarnation: named, start: Start::default() };
         self.recover(node, life);
         true
     }
@@ -136,10 +129,7 @@ mod tests {
     use synod_paxos::Start;
 
     fn life(generation: u32, counter: u64, token: u64) -> PeerIdentity {
-        PeerIdentity {
-            incarnation: Incarnation { generation, token: 7 },
-            start: Start { counter, token },
-        }
+        PeerIdentity { incarnation: Incarnation { generation, token: 7 }, start: Start { counter, token } }
     }
 
     #[test]

@@ -56,10 +56,7 @@ impl Identity {
         };
         let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
         let own = Weakness::of(self.info.features, hello.features).filter(|_| is_new);
-        match own
-            .map(|weakness| (self.info.node, weakness))
-            .or(self.weakness_of(hello))
-        {
+        match own.map(|weakness| (self.info.node, weakness)).or(self.weakness_of(hello)) {
             Some((node, weakness)) => Err(format!("{node} {}", weakness.problem())),
             None => Ok(()),
         }
@@ -121,11 +118,8 @@ mod tests {
         own.features = FEATURES | bits;
         own.incarnation.generation += u32::from(configs == 0);
         let mut identity = Identity::new(&own);
-        let founder = |id: &u16| RosterEntry {
-            node: NodeId(*id),
-            incarnation: settings(*id).incarnation,
-            base: Base::default(),
-        };
+        let founder =
+            |id: &u16| RosterEntry { node: NodeId(*id), incarnation: settings(*id).incarnation, base: Base::default() };
         if configs > 0 {
             identity.recover(Record::Roster(HISTORY[0].iter().map(founder).collect()));
             identity.recover(Record::Founded);
@@ -133,11 +127,7 @@ mod tests {
         }
         for (number, ids) in (1..).zip(&HISTORY[..configs]).skip(1) {
             let role = |id| {
-                if id <= 2 {
-                    MemberRole::Voter
-                } else {
-                    MemberRole::Learner
-                }
+                if id <= 2 { MemberRole::Voter } else { MemberRole::Learner }
             };
             let members = ids.iter().map(|id| Member::new(NodeId(*id), String::new(), role(*id)));
             let (first, members) = (Slot(number), members.collect());
@@ -157,28 +147,13 @@ mod tests {
             (USERS, node(4, USERS, 0), None, "a new node with the same flags"),
             (TLS, node(4, USERS, 0), None, "one with more"),
             (USERS, node(4, TLS, 0), Some("no users file"), "one without users"),
-            (
-                TLS,
-                node(4, OPEN, 0),
-                Some("not require TLS"),
-                "one that allows plaintext",
-            ),
+            (TLS, node(4, OPEN, 0), Some("not require TLS"), "one that allows plaintext"),
             (USERS, node(4, TLS, 1), Some("no users file"), "it has only the roster"),
-            (
-                USERS,
-                node(3, TLS, 2),
-                Some("no users file"),
-                "it has missed its removal",
-            ),
+            (USERS, node(3, TLS, 2), Some("no users file"), "it has missed its removal"),
             (USERS, node(2, TLS, 0), Some("no users file"), "a voter on a new disk"),
             (USERS, node(4, TLS, 2), None, "a member in a rolling restart"),
             (USERS, node(2, OPEN, 1), None, "a founder that is behind"),
-            (
-                TLS,
-                node(4, OLDER, 0),
-                Some("older build"),
-                "a new node of an older build",
-            ),
+            (TLS, node(4, OLDER, 0), Some("older build"), "a new node of an older build"),
             (OPEN, node(4, OLDER, 0), None, "the same without TLS"),
             (USERS, node(4, OLDER, 4), None, "a member in a rolling upgrade"),
             (USERS, node(2, OLDER, 0), None, "an older voter on a new disk"),

@@ -37,10 +37,7 @@ pub struct ReadLeaseView {
 
 impl ReadLeaseLength {
     pub(super) fn asked(length: Duration) -> ReadLeaseLength {
-        ReadLeaseLength {
-            asked_ms: u32::try_from(length.as_millis()).unwrap_or(u32::MAX),
-            fixed_ms: None,
-        }
+        ReadLeaseLength { asked_ms: u32::try_from(length.as_millis()).unwrap_or(u32::MAX), fixed_ms: None }
     }
 
     pub(super) fn ms(self) -> u32 {
@@ -146,11 +143,7 @@ mod tests {
             (length(0, Some(500)), 0, true, true, false),
         ];
         for (own, theirs, they, we, may) in table {
-            assert_eq!(
-                own.check(theirs, they, we).is_ok(),
-                may,
-                "{own:?} meets {theirs}, {they} {we}"
-            );
+            assert_eq!(own.check(theirs, they, we).is_ok(), may, "{own:?} meets {theirs}, {they} {we}");
         }
     }
 }

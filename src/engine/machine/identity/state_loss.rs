@@ -45,11 +45,7 @@ enum State {
     /// again.
     Lost { reason: String, mark: u64 },
     /// The record of a new incarnation is not durable yet.
-    Takes {
-        reason: String,
-        incarnation: Incarnation,
-        record: u64,
-    },
+    Takes { reason: String, incarnation: Incarnation, record: u64 },
     /// `confirmed-node-keeps-incarnation`.
     Superseded { reason: String },
 }
@@ -124,10 +120,7 @@ impl StateLoss {
     pub(super) fn witnesses(&self, config: &Announcement, node: NodeId) -> (Vec<NodeId>, usize) {
         let reported = self.reported.iter().copied();
         match config.voters.contains(&node) {
-            true => (
-                reported.filter(|peer| config.voters.contains(peer)).collect(),
-                witnesses_needed(config),
-            ),
+            true => (reported.filter(|peer| config.voters.contains(peer)).collect(), witnesses_needed(config)),
             false => (reported.collect(), 1),
         }
     }
@@ -181,11 +174,7 @@ impl StateLoss {
     fn judge(&self, own: Incarnation, config: &Announcement) -> Verdict {
         let others = self.told.values().filter(|told| **told != own);
         let highest = others.map(|told| told.generation).max().unwrap_or_default();
-        let highest = if self.heard > own.generation {
-            highest.max(self.heard)
-        } else {
-            highest
-        };
+        let highest = if self.heard > own.generation { highest.max(self.heard) } else { highest };
         // An id may have been used before it was added again, and only some peers remember that. The newer generation is
         // then certainly of a running process only if it has replaced this one at a peer.
         let is_replaced_at = |peer| self.told.get(peer).is_some_and(|told| told.generation > own.generation);
@@ -236,30 +225,21 @@ impl StateLoss {
         let founded = roster.iter().find(|entry| entry.node == node);
         let known = self.told.values().chain(founded.map(|entry| &entry.incarnation));
         let highest = known.map(|life| life.generation).max().unwrap_or_default();
-        Some(Incarnation {
-            generation: highest.max(own.generation).max(self.heard) + 1,
-            token: self.rng.u64(..),
-        })
+        Some(Incarnation { generation: highest.max(own.generation).max(self.heard) + 1, token: self.rng.u64(..) })
     }
 
     /// Takes a new incarnation, which the record with the number `record` keeps.
     pub(super) fn take(&mut self, incarnation: Incarnation, record: u64) {
         if let State::Lost { reason, .. } = &mut self.state {
             let reason = std::mem::take(reason);
-            self.state = State::Takes {
-                reason,
-                incarnation,
-                record,
-            };
+            self.state = State::Takes { reason, incarnation, record };
         }
     }
 
     /// The new incarnation, once its record is durable. The node must recover before it votes.
     pub(super) fn begun(&mut self, synced: u64) -> Option<Incarnation> {
         match self.state {
-            State::Takes {
-                incarnation, record, ..
-            } if record <= synced => {
+            State::Takes { incarnation, record, .. } if record <= synced => {
                 self.state = State::Whole;
                 self.confirmed.clear();
                 Some(incarnation)
@@ -322,22 +302,12 @@ mod tests {
     fn a_memory_counts_as_confirmed_once_a_majority_knows_it() {
         let own = life(1, 10);
         let mut memory = StateLoss::new(1);
-        assert_eq!(
-            memory.unconfirmed_by(&voters(1)),
-            0,
-            "a cluster of one has nobody to ask"
-        );
-        assert_eq!(
-            (memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))),
-            (1, 2)
-        );
+        assert_eq!(memory.unconfirmed_by(&voters(1)), 0, "a cluster of one has nobody to ask");
+        assert_eq!((memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))), (1, 2));
         memory.hear(N1, own, false, own, &three());
         assert_eq!(memory.unconfirmed_by(&voters(3)), 1, "the start is not its own");
         memory.hear(N2, own, true, own, &three());
-        assert_eq!(
-            (memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))),
-            (0, 1)
-        );
+        assert_eq!((memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))), (0, 1));
         memory.confirm();
         assert_eq!(memory.unconfirmed_by(&voters(5)), 0);
     }
@@ -359,10 +329,6 @@ mod tests {
         memory.hear(N2, own, true, own, &three());
         assert_eq!(memory.hear(N3, life(2, 21), false, own, &three()), Verdict::Superseded);
         let mut stranger = StateLoss::new(1);
-        assert_eq!(
-            stranger.hear_generation(2, own, &three()),
-            Verdict::Lost,
-            "nobody confirmed it"
-        );
+        assert_eq!(stranger.hear_generation(2, own, &three()), Verdict::Lost, "nobody confirmed it");
     }
 }

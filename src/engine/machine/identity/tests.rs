@@ -24,10 +24,7 @@ fn identity_of(node: NodeId) -> Identity {
 fn hello_of_founded_peer() -> Hello {
     let roster = ALL.map(|node| RosterEntry {
         node,
-        incarnation: Incarnation {
-            generation: 0,
-            token: 100 + u64::from(node.0),
-        },
+        incarnation: Incarnation { generation: 0, token: 100 + u64::from(node.0) },
         base: Base::default(),
     });
     let mut peer = identity_of(PEER);
@@ -43,18 +40,13 @@ fn hello_of_founded_peer() -> Hello {
 #[test]
 fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length() {
     let hello = hello_of_founded_peer();
-    let HelloKind::Node(peer) = &hello.kind else {
-        unreachable!("it is of a node")
-    };
+    let HelloKind::Node(peer) = &hello.kind else { unreachable!("it is of a node") };
     assert!(peer.founded && peer.lease_ms == 646);
 
     let mut identity = recovered([]);
     let records = identity.on_hello(PEER, &hello, true, 0);
     assert!(records.contains(&Record::Lease(646)), "{records:?}");
-    assert!(
-        !records.iter().any(|record| matches!(record, Record::Roster(_))),
-        "{records:?}"
-    );
+    assert!(!records.iter().any(|record| matches!(record, Record::Roster(_))), "{records:?}");
 
     let carried = identity.carried(None);
     let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
@@ -65,31 +57,18 @@ fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length()
 
 #[test]
 fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiver() {
-    let HelloKind::Node(founded) = hello_of_founded_peer().kind else {
-        unreachable!("it is of a node")
-    };
+    let HelloKind::Node(founded) = hello_of_founded_peer().kind else { unreachable!("it is of a node") };
     let (meant, incarnation, start) = (NodeId(3), founded.roster[2].incarnation, Start::default());
     let records = [Record::Lease(646), Record::Roster(founded.roster), Record::Founded];
     let mut peer = identity_of(PEER);
-    let met = Record::Peer {
-        node: meant,
-        incarnation,
-        start,
-    };
-    records
-        .iter()
-        .cloned()
-        .chain([met])
-        .for_each(|record| peer.recover(record));
+    let met = Record::Peer { node: meant, incarnation, start };
+    records.iter().cloned().chain([met]).for_each(|record| peer.recover(record));
     for receiver in [Some(meant), None] {
         let mut hello = peer.hello_to(Some(meant));
         if let HelloKind::Node(node) = &mut hello.kind {
             node.receiver = receiver;
         }
-        let refusal = (
-            ErrorCode::UnknownNode,
-            "n1 answers at the address that n2 has for n3".into(),
-        );
+        let refusal = (ErrorCode::UnknownNode, "n1 answers at the address that n2 has for n3".into());
         assert_eq!(recovered(records.clone()).check_hello(&hello), Err(refusal));
     }
 }
@@ -98,10 +77,7 @@ fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiv
 fn a_length_that_stands_behind_the_roster_is_the_length() {
     let roster = Record::Roster(Vec::new());
     assert_eq!(recovered([roster.clone()]).read_lease_length(), Duration::ZERO);
-    assert_eq!(
-        recovered([roster.clone(), Record::Lease(646), roster]).read_lease_length(),
-        LENGTH
-    );
+    assert_eq!(recovered([roster.clone(), Record::Lease(646), roster]).read_lease_length(), LENGTH);
 }
 
 #[test]
@@ -115,10 +91,7 @@ fn a_node_of_another_cluster_does_not_replace_the_address_of_a_peer() {
         hello
     };
     identity.on_hello(PEER, &advertising("peer:7001"), false, 0);
-    let other = Hello {
-        cluster_name: "other".into(),
-        ..advertising("stranger:7001")
-    };
+    let other = Hello { cluster_name: "other".into(), ..advertising("stranger:7001") };
     identity.on_hello(PEER, &other, false, 0);
     assert_eq!(&*identity.address_of(PEER), "peer:7001");
 }

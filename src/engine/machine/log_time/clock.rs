@@ -19,10 +19,7 @@ pub(super) struct LogClock {
 impl LogClock {
     /// A clock that shows `time` at `now`.
     pub(super) fn new(time: LogTime, now: Boottime) -> LogClock {
-        LogClock {
-            base: Duration::from_millis(time.0),
-            at: now,
-        }
+        LogClock { base: Duration::from_millis(time.0), at: now }
     }
 
     /// The reading at `now`. The clock stops `limit` after its base.

@@ -202,14 +202,7 @@ impl Timekeeper {
                     && let Some((unix_ms, asked)) = ack.unix_ms.zip(term.rounds.begun(ack.round, boottime))
                 {
                     let received = boottime;
-                    term.wall_clocks.insert(
-                        from,
-                        Reading {
-                            unix_ms,
-                            asked,
-                            received,
-                        },
-                    );
+                    term.wall_clocks.insert(from, Reading { unix_ms, asked, received });
                 }
             }
             _ => {}
@@ -350,13 +343,8 @@ impl Timekeeper {
 
     fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
         let has_timeline = state.has_timeline();
-        let stamp = Stamp {
-            ballot: if has_timeline { ballot } else { Ballot::ZERO },
-            ..Stamp::default()
-        };
-        let slot = replica
-            .propose(now, body::stamped_noop(stamp, 0), out)
-            .expect("this node leads");
+        let stamp = Stamp { ballot: if has_timeline { ballot } else { Ballot::ZERO }, ..Stamp::default() };
+        let slot = replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads");
         let term = self.term.get_or_insert_with(|| Term {
             ballot,
             quorum: replica.membership().quorum(),
@@ -384,9 +372,7 @@ impl Timekeeper {
         if !self.counts_downtime || is_guarded || !state.has_ttls() || timeline.unix_ms == 0 {
             return None;
         }
-        let passed = dates
-            .earliest
-            .checked_sub(timeline.unix_ms + self.slack.as_millis() as u64)?;
+        let passed = dates.earliest.checked_sub(timeline.unix_ms + self.slack.as_millis() as u64)?;
         let time = LogTime(state.log_time().0.saturating_add(passed));
         (time > before).then(|| {
             self.clock = LogClock::new(time, self.turn().boottime);

@@ -17,10 +17,7 @@ pub(super) struct RecentRounds {
 
 impl RecentRounds {
     pub(super) fn new(age_max: Duration) -> RecentRounds {
-        RecentRounds {
-            begun: VecDeque::new(),
-            age_max,
-        }
+        RecentRounds { begun: VecDeque::new(), age_max }
     }
 
     /// A heartbeat of `round` is sent no earlier than `now`.

@@ -49,10 +49,7 @@ impl Reading {
 impl WallClocks {
     /// Readings count for `age_max`.
     pub(super) fn new(age_max: Duration) -> WallClocks {
-        WallClocks {
-            peers: BTreeMap::new(),
-            age_max,
-        }
+        WallClocks { peers: BTreeMap::new(), age_max }
     }
 
     /// Keeps the reading of a voter, unless it has answered a later heartbeat.
@@ -65,11 +62,7 @@ impl WallClocks {
 
     /// The dates at `now`, when this node's own clock shows `unix_ms`. `None`: fewer than `quorum` clocks are known.
     pub(super) fn dates(&self, quorum: usize, now: Boottime, unix_ms: u64) -> Option<Dates> {
-        let own = Reading {
-            unix_ms,
-            asked: now,
-            received: now,
-        };
+        let own = Reading { unix_ms, asked: now, received: now };
         let recent = self.peers.values().filter(|peer| now.since(peer.asked) <= self.age_max);
         let (mut lows, mut highs, mut count) = ([0; MEMBERS_MAX], [0; MEMBERS_MAX], 0);
         for reading in recent.chain([&own]) {
@@ -79,10 +72,7 @@ impl WallClocks {
         let spare = count.checked_sub(quorum)?;
         lows[..count].sort_unstable();
         highs[..count].sort_unstable();
-        Some(Dates {
-            earliest: lows[spare],
-            latest: highs[quorum - 1],
-        })
+        Some(Dates { earliest: lows[spare], latest: highs[quorum - 1] })
     }
 }
 
@@ -102,14 +92,7 @@ mod tests {
         let mut clocks = WallClocks::new(Duration::from_secs(1));
         for (node, unix_ms) in (2..).zip(peers.iter().copied()) {
             let (asked, received) = (ms(100), ms(120));
-            clocks.insert(
-                NodeId(node),
-                Reading {
-                    unix_ms,
-                    asked,
-                    received,
-                },
-            );
+            clocks.insert(NodeId(node), Reading { unix_ms, asked, received });
         }
         clocks
     }
@@ -118,11 +101,7 @@ mod tests {
     fn one_wrong_clock_of_three_moves_neither_date() {
         for own in [0, NOON - HOUR, NOON + HOUR, u64::MAX] {
             let dates = clocks(&[NOON, NOON]).dates(2, ms(150), own).unwrap();
-            assert_eq!(
-                (dates.earliest, dates.latest),
-                (NOON + 30, NOON + 51),
-                "own clock {own}"
-            );
+            assert_eq!((dates.earliest, dates.latest), (NOON + 30, NOON + 51), "own clock {own}");
         }
     }
 

@@ -52,11 +52,7 @@ impl Machine {
     /// named comes first, and an address that nobody has tried comes last.
     pub(super) fn founder_address(&self, node: NodeId) -> String {
         let named = self.settings.addresses.get(&node).map(String::as_str);
-        let tried = [
-            self.identity.listed_address(node),
-            named,
-            self.identity.reached_at(node),
-        ];
+        let tried = [self.identity.listed_address(node), named, self.identity.reached_at(node)];
         let heard = self.identity.address_of(node);
         let untried = self.identity.discovered_addresses(node).iter().chain([&heard]);
         let mut known = tried.into_iter().flatten().chain(untried.map(|address| &**address));
@@ -85,9 +81,7 @@ impl Machine {
 
     /// The `stored` members at their present addresses.
     pub(super) fn locate(&self, now: Time, stored: &[Member]) -> Vec<Member> {
-        relocate(stored, |member| {
-            self.moved_to(member).filter(|_| !self.keeps_address(now, member))
-        })
+        relocate(stored, |member| self.moved_to(member).filter(|_| !self.keeps_address(now, member)))
     }
 
     /// The members for a configuration that only stores addresses, if one is due. A node without a `--cluster` list
@@ -98,8 +92,7 @@ impl Machine {
                 let (fitness, voters) = (self.fitness(now), self.replica.membership().voters());
                 let has_settled = |node| fitness.current_for(node, voters).is_ok_and(|span| span >= SETTLE_TIME);
                 let next = relocate(&current.members, |member| {
-                    self.moved_to(member)
-                        .filter(|_| !self.keeps_address(now, member) && has_settled(member.node))
+                    self.moved_to(member).filter(|_| !self.keeps_address(now, member) && has_settled(member.node))
                 });
                 Some(next).filter(|next| *next != current.members)
             }
@@ -135,9 +128,7 @@ fn relocate(stored: &[Member], wanted: impl Fn(&Member) -> Option<Arc<str>>) -> 
     loop {
         let is_shared = |at: &usize| {
             let address = &members[*at].address;
-            let owners = members
-                .iter()
-                .filter(|other| other.address.eq_ignore_ascii_case(address));
+            let owners = members.iter().filter(|other| other.address.eq_ignore_ascii_case(address));
             *address != stored[*at].address && owners.count() > 1
         };
         let shared: Vec<usize> = (0..members.len()).filter(is_shared).collect();

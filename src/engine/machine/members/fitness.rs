@@ -37,8 +37,7 @@ impl Fitness<'_> {
     /// Chosen slots that `node` had not applied at its last report.
     pub(super) fn lag(self, node: NodeId) -> Option<u64> {
         let chosen = self.machine.replica.learner().chosen_upto();
-        self.report(node)
-            .map(|report| chosen.0.saturating_sub(report.applied.0))
+        self.report(node).map(|report| chosen.0.saturating_sub(report.applied.0))
     }
 
     /// For how long `node` has been current.
@@ -46,25 +45,17 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let is_older = self
-            .machine
-            .identity
-            .version_of(node)
-            .is_some_and(|known| known < VERSION_WITH_CONFIG);
-        let report = self
-            .report(node)
-            .ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
-                Some(weakness) => weakness.problem(),
-                None if is_older => "runs an older build".into(),
-                None => NOT_CONNECTED.into(),
-            })?;
+        let is_older = self.machine.identity.version_of(node).is_some_and(|known| known < VERSION_WITH_CONFIG);
+        let report = self.report(node).ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
+            Some(weakness) => weakness.problem(),
+            None if is_older => "runs an older build".into(),
+            None => NOT_CONNECTED.into(),
+        })?;
         let since = match node == self.machine.settings.node {
             true => Some(self.machine.started),
             false => self.machine.reports.keeps_up_since(node),
         };
-        let reached = voters
-            .iter()
-            .filter(|voter| **voter == node || report.connected.contains(voter));
+        let reached = voters.iter().filter(|voter| **voter == node || report.connected.contains(voter));
         match since {
             _ if report.is_stopping => Err("is shutting down".into()),
             _ if report.is_diverged => Err("has diverged".into()),
@@ -79,9 +70,7 @@ impl Fitness<'_> {
     /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
     pub(super) fn check_ready(self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
-        let current_for = self
-            .current_for(node, voters)
-            .map_err(|problem| format!("{node} {problem}"))?;
+        let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
         let Machine { settings, state, .. } = self.machine;
         match self.report(node) {
             Some(report) if report.free_bytes < settings.disk_reserve => Err(format!(
@@ -104,9 +93,7 @@ impl Fitness<'_> {
 
     /// Whether the syncs of `node` take so long that it would hand over again as a leader.
     pub(super) fn has_slow_disk(self, node: NodeId) -> bool {
-        let median = self
-            .report(node)
-            .map(|report| Duration::from_micros(report.sync_median_us.into()));
+        let median = self.report(node).map(|report| Duration::from_micros(report.sync_median_us.into()));
         median.is_some_and(|median| median > self.machine.settings.heartbeat)
     }
 
@@ -150,11 +137,7 @@ impl Fitness<'_> {
         let verb = |count| if count <= 1 { "is" } else { "are" };
         Err(format!(
             "{} of the future voters {} {} current, and {needed} {} needed: {advice}",
-            if current == 0 {
-                "none".into()
-            } else {
-                format!("only {current}")
-            },
+            if current == 0 { "none".into() } else { format!("only {current}") },
             names(voters),
             verb(current),
             verb(needed),

@@ -90,9 +90,7 @@ impl Machine {
     /// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
     /// needs them most. A leader of an older build does not know the request.
     pub(super) fn answers_members(&self, request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
-        let leader_version = agreement
-            .reachable_leader()
-            .and_then(|leader| self.identity.version_of(leader));
+        let leader_version = agreement.reachable_leader().and_then(|leader| self.identity.version_of(leader));
         agreement.role.keeps_clients()
             || request.op == MembersOp::List && leader_version.is_none_or(|version| version < VERSION_WITH_CONFIG)
     }
@@ -114,12 +112,7 @@ impl Machine {
             }),
         };
         if let Err(outcome) = begun {
-            reply(
-                requester,
-                outcome,
-                &Agreement::of(&self.replica, &self.identity),
-                effects,
-            );
+            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), effects);
         }
     }
 
@@ -160,9 +153,7 @@ impl Machine {
         let is_done = planned.as_ref() == Ok(&members);
         // A change that was completed meanwhile also leaves nothing to cancel.
         if request.config != number && (!is_done || request.op == MembersOp::Cancel) {
-            return Err(refused(
-                "the members have changed meanwhile: check `synod members`".into(),
-            ));
+            return Err(refused("the members have changed meanwhile: check `synod members`".into()));
         }
         let next = match planned {
             Ok(_) if is_done => return Err(self.members_outcome(now)),
@@ -171,15 +162,11 @@ impl Machine {
             Err(Refusal::InProgress) => {
                 let obstacles = self.fitness(now).obstacles_to_targets(&members);
                 let state = obstacles.first().map_or("it is about to finish", String::as_str);
-                return Err(refused(format!(
-                    "a change is in progress ({state}): wait, or run `synod members cancel`"
-                )));
+                return Err(refused(format!("a change is in progress ({state}): wait, or run `synod members cancel`")));
             }
         };
         if let MembersOp::Change { add, .. } = &request.op {
-            add.iter()
-                .try_for_each(|new| self.check_place(new, &members))
-                .map_err(refused)?;
+            add.iter().try_for_each(|new| self.check_place(new, &members)).map_err(refused)?;
         }
         self.fitness(now).check_change(&members, &next).map_err(refused)?;
         self.propose_members(now, number, next)
@@ -213,22 +200,14 @@ impl Machine {
         for member in &mut members {
             member.incarnation = self.identity.incarnation_of(member.node).filter(|_| member.is_voter());
         }
-        let are_named = members
-            .iter()
-            .all(|member| member.incarnation.is_some() == member.is_voter());
+        let are_named = members.iter().all(|member| member.incarnation.is_some() == member.is_voter());
         let (Role::Leader(ballot), true) = (self.replica.role(), are_named && self.replica.has_window()) else {
             return Err(not_done(Code::Busy));
         };
-        let next = Configuration {
-            number: number + 1,
-            first: self.replica.first_slot_of_next(),
-            members,
-        };
+        let next = Configuration { number: number + 1, first: self.replica.first_slot_of_next(), members };
         let entry = body::config(ballot, &next);
         let slot = self.replica.propose(now, entry.clone(), &mut self.out);
-        self.clients
-            .writes
-            .on_change_proposed(slot.expect("this node leads"), entry);
+        self.clients.writes.on_change_proposed(slot.expect("this node leads"), entry);
         Ok(())
     }
 
@@ -274,11 +253,7 @@ impl Machine {
 
     /// `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
     pub(super) fn hand_over_if_slow(&mut self, now: Time) {
-        let Some(slow) = self
-            .replica
-            .slow_leader(now)
-            .filter(|_| !self.leadership.holds_writes())
-        else {
+        let Some(slow) = self.replica.slow_leader(now).filter(|_| !self.leadership.holds_writes()) else {
             return;
         };
         match self.leadership.for_slow_disk.wait(now) {
@@ -300,25 +275,17 @@ impl Machine {
         plan::check_voter(&members, to).map_err(refused)?;
         let mut preferred = members.iter().filter(|member| member.is_preferred).peekable();
         if preferred.peek().is_some() && !preferred.any(|member| member.node == to) {
-            return Err(refused(format!(
-                "{to} is not preferred: run `synod members prefer` first"
-            )));
+            return Err(refused(format!("{to} is not preferred: run `synod members prefer` first")));
         }
-        let ready = self
-            .fitness(now)
-            .check_ready(to, &plan::voters(&members), Duration::ZERO);
+        let ready = self.fitness(now).check_ready(to, &plan::voters(&members), Duration::ZERO);
         ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))?;
         self.hold_writes_for(now, to, Cause::Request(requester));
         Ok(())
     }
 
     fn hold_writes_for(&mut self, now: Time, to: NodeId, cause: Cause) {
-        self.leadership.transfer = Some(Transfer {
-            to,
-            until: now + self.settings.election_timeout,
-            announced: None,
-            cause,
-        });
+        self.leadership.transfer =
+            Some(Transfer { to, until: now + self.settings.election_timeout, announced: None, cause });
     }
 
     /// Hands over once everything proposed is applied, and the successor knows that it is chosen.
@@ -330,9 +297,7 @@ impl Machine {
         let applied = self.state.applied();
         let is_drained = self.replica.first_open() == applied.next();
         let peers = self.replica.peer_progress();
-        let has_all = peers
-            .iter()
-            .any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
+        let has_all = peers.iter().any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
         let outcome = if !matches!(self.replica.role(), Role::Leader(_)) {
             not_done(Code::NotLeader)
         } else if is_drained && has_all || now >= until && matches!(cause, Cause::SlowDisk) {
@@ -340,9 +305,7 @@ impl Machine {
             self.replica.hand_over_to(now, to, &mut self.out);
             outcome
         } else if now >= until {
-            refused(format!(
-                "{to} did not catch up within the election timeout: try again under less load"
-            ))
+            refused(format!("{to} did not catch up within the election timeout: try again under less load"))
         } else {
             if is_drained && transfer.announced.replace(applied) != Some(applied) {
                 self.replica.begin_round(now, &mut self.out);
@@ -351,12 +314,7 @@ impl Machine {
         };
         self.leadership.transfer = None;
         if let Cause::Request(requester) = cause {
-            reply(
-                requester,
-                outcome,
-                &Agreement::of(&self.replica, &self.identity),
-                effects,
-            );
+            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), effects);
         }
     }
 }

@@ -94,9 +94,7 @@ fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
 /// Gives every member its target role.
 pub(super) fn finish(before: &[Member]) -> Vec<Member> {
     let members = before.iter();
-    members
-        .filter_map(|member| Some(settled(member, member.target?)))
-        .collect()
+    members.filter_map(|member| Some(settled(member, member.target?))).collect()
 }
 
 /// Removes the members that the change in progress has added, and resets the targets of the others.
@@ -193,14 +191,7 @@ mod tests {
         assert_eq!(add(&finish(&staged), new(4, Voter)), Ok(finish(&staged)));
         assert_eq!(add(&staged, new(5, Voter)), Err(Refusal::InProgress));
         let address = "db4.example:7001".to_owned();
-        let corrected = add(
-            &staged,
-            NewMember {
-                address,
-                ..new(4, Voter)
-            },
-        )
-        .expect("a typo can be corrected");
+        let corrected = add(&staged, NewMember { address, ..new(4, Voter) }).expect("a typo can be corrected");
         assert_eq!(cancel(&corrected), cluster());
     }
 
@@ -221,32 +212,17 @@ mod tests {
         let node = NodeId(4);
         let refusal = change(&cluster(), &[NewMember { node, ..new(3, Voter) }], &[NodeId(3)]);
         let refusal = format!("{refusal:?}");
-        assert!(
-            refusal.contains("--id 3") && refusal.contains("members remove 3"),
-            "{refusal}"
-        );
+        assert!(refusal.contains("--id 3") && refusal.contains("members remove 3"), "{refusal}");
     }
 
     #[test]
     fn impossible_requests_are_refused_with_the_reason() {
         let node = NodeId(4);
         let taken = NewMember { node, ..new(2, Voter) };
-        assert_eq!(
-            change(&cluster(), &[taken], &[]),
-            invalid("db2:7001 is the address of n2")
-        );
-        assert_eq!(
-            change(&cluster()[..1], &[], &[NodeId(1)]),
-            invalid("n1 is the last voter")
-        );
-        assert_eq!(
-            prefer(&cluster(), &[NodeId(7)]),
-            invalid("n7 cannot lead: it is a learner")
-        );
+        assert_eq!(change(&cluster(), &[taken], &[]), invalid("db2:7001 is the address of n2"));
+        assert_eq!(change(&cluster()[..1], &[], &[NodeId(1)]), invalid("n1 is the last voter"));
+        assert_eq!(prefer(&cluster(), &[NodeId(7)]), invalid("n7 cannot lead: it is a learner"));
         let many: Vec<NewMember> = (10..71).map(|node| new(node, Learner)).collect();
-        assert_eq!(
-            change(&cluster(), &many, &[]),
-            invalid("a cluster has at most 64 members")
-        );
+        assert_eq!(change(&cluster(), &many, &[]), invalid("a cluster has at most 64 members"));
     }
 }

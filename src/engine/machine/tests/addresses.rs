@@ -32,20 +32,14 @@ fn shown(cluster: &mut Cluster) -> Vec<String> {
 fn stored(cluster: &mut Cluster) -> (u64, Vec<String>) {
     let leader = cluster.leader();
     let configurations = cluster.machine(leader).state().configurations();
-    let members = configurations
-        .current()
-        .into_iter()
-        .flat_map(|current| &current.members);
+    let members = configurations.current().into_iter().flat_map(|current| &current.members);
     let addresses = members.map(|member| member.address.clone());
     (configurations.number(), addresses.collect())
 }
 
 fn add(node: NodeId, address: &str) -> MembersOp {
     let (address, role) = (address.into(), MemberRole::Voter);
-    MembersOp::Change {
-        add: vec![NewMember { node, address, role }],
-        remove: Vec::new(),
-    }
+    MembersOp::Change { add: vec![NewMember { node, address, role }], remove: Vec::new() }
 }
 
 fn founded() -> Cluster {

@@ -102,10 +102,7 @@ impl Cluster {
         settings.start.counter = starts + 1;
         settings.start.token += starts;
         settings.past_starts = (1..=starts)
-            .map(|counter| Start {
-                counter,
-                token: settings.start.token - (starts + 1 - counter),
-            })
+            .map(|counter| Start { counter, token: settings.start.token - (starts + 1 - counter) })
             .collect();
         (self.adjust)(&mut settings);
         let mut machine = Machine::new(settings);
@@ -119,12 +116,7 @@ impl Cluster {
         }
         let mut effects = Vec::new();
         machine.start(self.now, &mut effects);
-        let node = Node {
-            machine,
-            records,
-            appended: 0,
-            steps: 0,
-        };
+        let node = Node { machine, records, appended: 0, steps: 0 };
         self.nodes.insert(id, node);
         self.disks.insert(id, (Vec::new(), starts + 1));
         self.carry_out(id, effects);
@@ -230,10 +222,7 @@ impl Cluster {
         let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
         let request = Request {
             deadline_ms: self.deadline_ms,
-            session: SessionRef {
-                id: client,
-                opened: Slot::ZERO,
-            },
+            session: SessionRef { id: client, opened: Slot::ZERO },
             number,
             low: number,
             op,
@@ -244,12 +233,8 @@ impl Cluster {
     /// Sends any request, of this user or of none.
     pub(super) fn submit(&mut self, to: NodeId, user: Option<u64>, request: Request) -> u64 {
         self.requests += 1;
-        let id = RequestId {
-            connection: self.connection,
-            request: self.requests,
-        };
-        self.inputs
-            .extend(user.map(|user| (to, Input::UserOfWrite { id, user })));
+        let id = RequestId { connection: self.connection, request: self.requests };
+        self.inputs.extend(user.map(|user| (to, Input::UserOfWrite { id, user })));
         self.inputs.push_back((to, Input::Client { id, request }));
         self.requests
     }
@@ -340,11 +325,7 @@ impl Cluster {
         let (clock, unix_ms) = (Boottime(self.now.0), self.unix_ms().saturating_add_signed(error_ms));
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let mut effects = Vec::new();
-        for input in [Input::Clock { clock, unix_ms }]
-            .into_iter()
-            .chain(inputs)
-            .chain([Input::Gathered])
-        {
+        for input in [Input::Clock { clock, unix_ms }].into_iter().chain(inputs).chain([Input::Gathered]) {
             node.machine.step(self.now, input, &mut effects);
         }
         node.machine.apply(self.now, &mut effects);
@@ -384,28 +365,13 @@ impl Cluster {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
                 Effect::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
-                Effect::Forward {
-                    to,
-                    relay,
-                    request,
-                    heartbeat,
-                    ..
-                } => {
+                Effect::Forward { to, relay, request, heartbeat, .. } => {
                     let known = self.nodes.get(&to).map(|node| node.machine.settings.version);
                     assert!(
                         known.is_none_or(|known| known >= request.op.version()),
                         "send-only-known-features: {to} does not know {request:?}"
                     );
-                    self.send(
-                        from,
-                        to,
-                        Input::Forward {
-                            from,
-                            relay,
-                            request,
-                            heartbeat,
-                        },
-                    );
+                    self.send(from, to, Input::Forward { from, relay, request, heartbeat });
                 }
                 Effect::ForwardReply { to, relay, reply } => {
                     self.send(from, to, Input::ForwardReply { from, relay, reply });

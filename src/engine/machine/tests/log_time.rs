@@ -106,13 +106,7 @@ fn elect(cluster: &mut Cluster, wanted: NodeId) {
 }
 
 fn is_vote(input: &Input) -> bool {
-    matches!(
-        input,
-        Input::Paxos {
-            message: Message::Accepted { .. },
-            ..
-        }
-    )
+    matches!(input, Input::Paxos { message: Message::Accepted { .. }, .. })
 }
 
 #[test]
@@ -155,11 +149,7 @@ fn writes_of_an_isolated_leader_never_run_after_its_successor_has_served_a_read(
     }
     let learner = cluster.machine(first).replica().learner();
     let last_recovered = learner.entry(learner.applied().prev()).expect("it is in memory");
-    assert_eq!(
-        last_recovered.kind,
-        EntryKind::Batch,
-        "the write is in the log, and void"
-    );
+    assert_eq!(last_recovered.kind, EntryKind::Batch, "the write is in the log, and void");
 }
 
 #[test]
@@ -184,17 +174,10 @@ fn a_leader_neither_reads_nor_stamps_until_it_has_applied_its_barrier() {
     cluster.holds = Some(Box::new(|_, input| is_vote(input)));
     let second = cluster.leader();
     let barrier = cluster.machine(second).replica().first_open();
-    let requests = [
-        cluster.request(second, get("ready")),
-        cluster.write(second, put("k", "1")),
-    ];
+    let requests = [cluster.request(second, get("ready")), cluster.write(second, put("k", "1"))];
     cluster.run(ms(200));
     assert_eq!(requests.map(|request| cluster.reply(request).is_some()), [false; 2]);
-    assert_eq!(
-        cluster.machine(second).replica().first_open(),
-        barrier,
-        "nothing follows it"
-    );
+    assert_eq!(cluster.machine(second).replica().first_open(), barrier, "nothing follows it");
     cluster.release();
     assert!(matches!(answer(&cluster, requests[0]), Answer::Found(_)));
     assert!(matches!(answer(&cluster, requests[1]), Answer::Written { .. }));
@@ -215,14 +198,8 @@ fn an_old_entry_that_takes_the_slot_of_a_barrier_keeps_its_ttl() {
     cluster.deliver();
     // Its successor remembers them. No other node accepts its barrier, but they would accept what follows.
     cluster.holds = Some(Box::new(move |_, input| match input {
-        Input::Paxos {
-            message: Message::Accept { entry, .. },
-            ..
-        } => entry.is_unstamped(),
-        Input::Paxos {
-            from,
-            message: Message::PreVote { .. },
-        } => *from == third,
+        Input::Paxos { message: Message::Accept { entry, .. }, .. } => entry.is_unstamped(),
+        Input::Paxos { from, message: Message::PreVote { .. } } => *from == third,
         _ => false,
     }));
     assert_eq!(cluster.leader(), second);
@@ -253,10 +230,7 @@ fn a_write_that_was_forwarded_to_an_earlier_ballot_is_refused() {
     let [follower, _] = others(leader);
     cluster.run(ms(1_000));
     cluster.holds = Some(Box::new(move |_, input| match input {
-        Input::Paxos {
-            from,
-            message: Message::PreVote { .. },
-        } => *from != leader,
+        Input::Paxos { from, message: Message::PreVote { .. } } => *from != leader,
         input => matches!(input, Input::Forward { .. }),
     }));
     cluster.write(follower, put("k", "late"));
@@ -273,18 +247,13 @@ fn a_read_waits_for_a_write_whose_votes_are_lost_while_heartbeats_succeed() {
     cluster.holds = Some(Box::new(|_, input| is_vote(input)));
     cluster.write(leader, put("k", "uncertain"));
     cluster.deliver();
-    assert!(
-        !exists(&mut cluster, leader, "k"),
-        "a read need not wait for a write that is new"
-    );
+    assert!(!exists(&mut cluster, leader, "k"), "a read need not wait for a write that is new");
     cluster.run(ms(2_000));
     let reads = [leader, others(leader)[0]].map(|at| cluster.request(at, get("k")));
     cluster.run(ms(200));
     assert_eq!(reads.map(|read| cluster.reply(read).is_some()), [false; 2]);
     cluster.release();
-    reads
-        .iter()
-        .for_each(|read| assert!(matches!(answer(&cluster, *read), Answer::Found(_))));
+    reads.iter().for_each(|read| assert!(matches!(answer(&cluster, *read), Answer::Found(_))));
 }
 
 #[test]
@@ -377,11 +346,9 @@ fn one_wall_clock_that_jumps_either_way_ends_no_lock_early() {
 
 #[test]
 fn a_single_voter_counts_downtime_only_while_no_lock_may_be_held() {
-    for (op, is_kept) in [
-        (lock("k", 60_000), true),
-        (leased("k", 60_000), true),
-        (expiring("k", Ttl::After(60_000)), false),
-    ] {
+    for (op, is_kept) in
+        [(lock("k", 60_000), true), (leased("k", 60_000), true), (expiring("k", Ttl::After(60_000)), false)]
+    {
         let (mut cluster, _) = serving(&[3]);
         write(&mut cluster, ONLY, op);
         cluster.wall_clock_errors.insert(ONLY, HOUR_MS);
@@ -412,15 +379,8 @@ fn a_read_after_a_ttl_of_one_millisecond_waits_for_log_time_and_other_reads_do_n
         let (mut cluster, leader) = serving(&[3, 3, 3]);
         let at = if at_leader { leader } else { others(leader)[0] };
         write(&mut cluster, leader, op.clone());
-        cluster.holds = Some(Box::new(|_, input| {
-            matches!(
-                input,
-                Input::Paxos {
-                    message: Message::Accepted { .. },
-                    ..
-                }
-            )
-        }));
+        cluster.holds =
+            Some(Box::new(|_, input| matches!(input, Input::Paxos { message: Message::Accepted { .. }, .. })));
         cluster.run(ms(1));
         let everything = RequestOp::Query(Query::Range(Range::default()));
         let reads = [get("k"), everything, get("ready")].map(|op| cluster.request(at, op));
@@ -437,10 +397,7 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     let (mut cluster, leader) = serving(&[3, 3, 3]);
     for part in 0..20 {
         let then = (0..1_000).map(|number| put_with(format!("many/{part}/{number}"), Ttl::After(100)));
-        let txn = Txn {
-            then: then.collect(),
-            ..Txn::default()
-        };
+        let txn = Txn { then: then.collect(), ..Txn::default() };
         write(&mut cluster, leader, Op::Txn(Box::new(txn)));
     }
     write(&mut cluster, leader, lock("lock", 101));
@@ -465,11 +422,7 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     let everything = cluster.request(leader, RequestOp::Query(Query::Range(Range::default())));
     let again = cluster.write(leader, lock("lock", 60_000));
     cluster.deliver();
-    assert_eq!(
-        cluster.reply(everything),
-        None,
-        "no page is empty before the end of its range"
-    );
+    assert_eq!(cluster.reply(everything), None, "no page is empty before the end of its range");
     assert_eq!(cluster.reply(changes), None, "it waits for the backlog");
     cluster.release();
     cluster.run(ms(1_000));
@@ -490,10 +443,7 @@ fn an_idle_leader_keeps_log_time_on_disk_while_anything_expires_and_then_comes_t
     let (slot, time) = position(&cluster);
     cluster.run(Duration::from_secs(95));
     let (slots, passed) = (position(&cluster).0 - slot, position(&cluster).1 - time);
-    assert!(
-        slots == 9 && (90_000..91_000).contains(&passed),
-        "{slots} no-ops, {passed} ms"
-    );
+    assert!(slots == 9 && (90_000..91_000).contains(&passed), "{slots} no-ops, {passed} ms");
     cluster.run(Duration::from_secs(10));
     let resting = position(&cluster);
     cluster.run(Duration::from_secs(100));
@@ -531,11 +481,7 @@ fn a_renewal_outlasts_its_leader_and_the_lease_then_ends_without_any_request() {
 #[test]
 fn downtime_counts_towards_a_lease_without_keys() {
     let (mut cluster, leader) = serving(&[3, 3, 3]);
-    write(
-        &mut cluster,
-        leader,
-        Op::Txn(Box::new(Txn::of(Action::grant("l", ms(20_000))))),
-    );
+    write(&mut cluster, leader, Op::Txn(Box::new(Txn::of(Action::grant("l", ms(20_000))))));
     let leader = restart(&mut cluster, &ALL, ms(30_000), 3);
     let read = cluster.request(leader, RequestOp::Query(LeaseQuery::Range(Range::default()).into()));
     cluster.run(SOON);

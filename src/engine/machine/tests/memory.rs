@@ -40,8 +40,7 @@ impl Scene {
     fn measure(&mut self, limit: u64) {
         self.heap_bytes = self.heap_bytes.max(self.keys * VALUE_HEAP_BYTES);
         let used = self.heap_bytes;
-        self.log
-            .extend(self.cluster.measure_memory(self.short, Memory { limit, used }));
+        self.log.extend(self.cluster.measure_memory(self.short, Memory { limit, used }));
         self.cluster.run(SOON);
     }
 
@@ -87,10 +86,7 @@ fn any_voter_stops_writes_before_its_memory_runs_out_and_freed_memory_is_used_ag
     for is_leader_short in [false, true] {
         let mut scene = Scene::new(3, is_leader_short);
         let (detail, full) = (scene.fill(), scene.keys);
-        assert!(
-            detail.contains(&format!("{} is short of memory", scene.short)),
-            "{detail}"
-        );
+        assert!(detail.contains(&format!("{} is short of memory", scene.short)), "{detail}");
         assert!(scene.heap_bytes >= LIMIT_BYTES / 4 * 3, "refused too early");
         while scene.keys > 10 {
             scene.keys -= 1;
@@ -102,11 +98,7 @@ fn any_voter_stops_writes_before_its_memory_runs_out_and_freed_memory_is_used_ag
         scene.measure(100 * LIMIT_BYTES);
         scene.put().unwrap();
         let (first, last) = (&scene.log[0], &scene.log[scene.log.len() - 1]);
-        assert!(
-            first.starts_with("short of memory") && last.starts_with("no longer"),
-            "{:?}",
-            scene.log
-        );
+        assert!(first.starts_with("short of memory") && last.starts_with("no longer"), "{:?}", scene.log);
     }
 }
 
@@ -115,13 +107,7 @@ fn the_lowered_quota_of_an_absent_voter_lapses_and_its_configured_one_stays() {
     let mut scene = Scene::new(3, false);
     let (short, bytes) = (scene.short, 0x10_004d);
     assert!(is_quota_lowered(bytes), "a configured quota may look lowered");
-    scene.cluster.quotas.insert(
-        short,
-        Quota {
-            bytes,
-            is_explicit: true,
-        },
-    );
+    scene.cluster.quotas.insert(short, Quota { bytes, is_explicit: true });
     scene.cluster.stop_node(short);
     scene.cluster.start_node(short, 3);
     scene.cluster.run(SOON);

@@ -35,9 +35,6 @@ fn any_node_lists_the_members_also_without_a_quorum() {
     cluster.stop_node(other);
     cluster.run(std::time::Duration::from_secs(3));
     let found = list(&mut cluster, one);
-    assert!(
-        found.nodes.iter().all(|node| node.role != NodeRole::Leader),
-        "{found:?}"
-    );
+    assert!(found.nodes.iter().all(|node| node.role != NodeRole::Leader), "{found:?}");
     assert_eq!(found.nodes.len(), 3);
 }

@@ -141,15 +141,7 @@ fn ask(cluster: &mut Cluster, at: NodeId, op: RequestOp) -> Result<Answer, Code>
 }
 
 pub(super) fn hold_votes(cluster: &mut Cluster) {
-    let is_vote = |_, input: &Input| {
-        matches!(
-            input,
-            Input::Paxos {
-                message: Message::Accepted { .. },
-                ..
-            }
-        )
-    };
+    let is_vote = |_, input: &Input| matches!(input, Input::Paxos { message: Message::Accepted { .. }, .. });
     cluster.holds = Some(Box::new(is_vote));
 }
 
@@ -171,12 +163,7 @@ fn a_program_waits_for_a_native_write_of_its_key_and_later_writes_wait_behind_it
     for is_one_turn in [false, true] {
         let (mut cluster, leader) = started();
         hold_votes(&mut cluster);
-        let ops = [
-            put("k", "a"),
-            program("append other x"),
-            program("append k b"),
-            put("k", "c"),
-        ];
+        let ops = [put("k", "a"), program("append other x"), program("append k b"), put("k", "c")];
         let requests = ops.map(|op| cluster.write(leader, op));
         if is_one_turn {
             cluster.turn_with_all(leader, Duration::ZERO);
@@ -258,9 +245,7 @@ fn each_unit_sees_a_later_time_also_at_a_new_leader_whose_clocks_are_behind() {
 fn the_time_of_units_follows_clocks_that_were_set_back_by_far() {
     let (mut cluster, leader) = started();
     for error_ms in [3_600_000, 0] {
-        cluster
-            .wall_clock_errors
-            .extend((1..=3).map(|id| (NodeId(id), error_ms)));
+        cluster.wall_clock_errors.extend((1..=3).map(|id| (NodeId(id), error_ms)));
         cluster.run(SOON);
         let time_ms = times(&mut cluster, leader, 1)[0] / 1_000;
         assert!(time_ms.abs_diff(cluster.unix_ms() + error_ms as u64) < 5);
@@ -273,10 +258,7 @@ fn a_panic_fails_its_program_and_the_leader_stays() {
     assert_eq!(write(&mut cluster, leader, "append k a"), ";");
     assert_eq!(write(&mut cluster, leader, "panic k"), "Err(BadRequest)");
     assert!(write(&mut cluster, leader, "append k b; panic k").starts_with("Ok((ReplyLost"));
-    assert_eq!(
-        (write(&mut cluster, leader, "get k"), cluster.leader()),
-        ("ab;".into(), leader)
-    );
+    assert_eq!((write(&mut cluster, leader, "get k"), cluster.leader()), ("ab;".into(), leader));
 }
 
 #[test]
@@ -288,10 +270,7 @@ fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran()
         assert!(reply(&cluster, request) == format!("{};", "0123456789".repeat(450_000)));
         assert!(cluster.machine(leader).clients.is_idle());
     }
-    let op = RequestOp::WriteOnce {
-        valid_until: LogTime(9_000),
-        op: program("mark k 450000"),
-    };
+    let op = RequestOp::WriteOnce { valid_until: LogTime(9_000), op: program("mark k 450000") };
     assert!(matches!(ask(&mut cluster, leader, op.clone()), Ok(Answer::Program(_))));
     assert_eq!(ask(&mut cluster, leader, op), Ok(Answer::ReplyLost));
     assert_eq!(write(&mut cluster, leader, "get k"), "xxx;");
@@ -307,20 +286,9 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
 
     // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.
     let (text, valid_until) = ("take k 200000; fill a 1000000; fill b 1000000", LogTime(9_000));
-    let op = RequestOp::WriteOnce {
-        valid_until,
-        op: program(text),
-    };
-    let session = SessionRef {
-        id: 900,
-        ..SessionRef::default()
-    };
-    let request = Request {
-        session,
-        number: 1,
-        low: 1,
-        ..Request::without_session(op)
-    };
+    let op = RequestOp::WriteOnce { valid_until, op: program(text) };
+    let session = SessionRef { id: 900, ..SessionRef::default() };
+    let request = Request { session, number: 1, low: 1, ..Request::without_session(op) };
     let first = cluster.submit(leader, None, request.clone());
     cluster.run(SOON);
     let repeat = cluster.submit(leader, None, request);
@@ -333,10 +301,7 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
 fn copies_of_one_program_run_once_and_fail_no_other() {
     let (mut cluster, leader) = started();
     hold_votes(&mut cluster);
-    let op = RequestOp::WriteOnce {
-        valid_until: LogTime(5_000),
-        op: program("append k a"),
-    };
+    let op = RequestOp::WriteOnce { valid_until: LogTime(5_000), op: program("append k a") };
     let copies = [op.clone(), op].map(|op| cluster.request(leader, op));
     let other = cluster.write(leader, program("append k b"));
     cluster.deliver();
@@ -349,10 +314,7 @@ fn copies_of_one_program_run_once_and_fail_no_other() {
 #[test]
 fn a_full_queue_takes_no_element_and_can_drain() {
     let (mut cluster, _) = started();
-    let quota = Quota {
-        bytes: 4_000,
-        is_explicit: true,
-    };
+    let quota = Quota { bytes: 4_000, is_explicit: true };
     cluster.quotas.insert(NodeId(1), quota);
     cluster.stop_node(NodeId(1));
     cluster.start_node(NodeId(1), 3);
@@ -370,10 +332,7 @@ fn a_full_queue_takes_no_element_and_can_drain() {
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve / 2));
     cluster.run(SOON);
     let leader = cluster.leader();
-    assert_eq!(
-        write(&mut cluster, leader, "add q e; pop q"),
-        "the disks of a quorum are full;c;"
-    );
+    assert_eq!(write(&mut cluster, leader, "add q e; pop q"), "the disks of a quorum are full;c;");
 }
 
 #[test]
@@ -388,10 +347,7 @@ fn a_read_only_program_runs_at_a_follower_and_sees_no_key_that_is_due() {
     cluster.write(leader, program("append k a; expire k 100"));
     cluster.deliver();
     let applied = cluster.machine(leader).state().applied();
-    assert_eq!(
-        read(&mut cluster, "get k; append k b"),
-        "a;a read-only program cannot write;"
-    );
+    assert_eq!(read(&mut cluster, "get k; append k b"), "a;a read-only program cannot write;");
     assert_eq!(read(&mut cluster, ""), "");
     assert_eq!(cluster.machine(leader).state().applied(), applied);
     cluster.run(Duration::from_millis(120));
@@ -406,23 +362,13 @@ fn a_forwarded_read_only_program_whose_reply_fits_no_frame_is_refused() {
     let seen = Rc::clone(&replies);
     cluster.holds = Some(Box::new(move |_, input| {
         if let Input::ForwardReply { reply, .. } = input {
-            seen.borrow_mut()
-                .push(matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. }));
+            seen.borrow_mut().push(matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. }));
         }
         false
     }));
     for (relay, text) in [(1, "repeat k 300000"), (2, "repeat k 450000")] {
         let (request, heartbeat) = (Request::without_session(RequestOp::ReadProgram(text.into())), None);
-        cluster.send(
-            from,
-            leader,
-            Input::Forward {
-                from,
-                relay,
-                request,
-                heartbeat,
-            },
-        );
+        cluster.send(from, leader, Input::Forward { from, relay, request, heartbeat });
         cluster.run(SOON);
     }
     assert_eq!(*replies.borrow(), [false, true]);
@@ -437,15 +383,9 @@ fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
     let (leader, at) = (cluster.leader(), NodeId(1));
     cluster.run(SOON);
     write(&mut cluster, leader, "add q a; add q b; add q c; append s text");
-    assert_eq!(
-        ask(&mut cluster, at, RequestOp::Get { key: "q".into() }),
-        Err(Code::WrongType)
-    );
+    assert_eq!(ask(&mut cluster, at, RequestOp::Get { key: "q".into() }), Err(Code::WrongType));
     let mut list = |content| {
-        let range = Range {
-            content,
-            ..Range::default()
-        };
+        let range = Range { content, ..Range::default() };
         ask(&mut cluster, at, RequestOp::Query(Query::Range(range))).map(|answer| match answer {
             Answer::Page(page) => Vec::from_iter(page.entries.into_iter().map(|entry| entry.value.value)),
             other => panic!("{other:?}"),
@@ -455,14 +395,8 @@ fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
     assert_eq!(list(RangeContent::Keys).unwrap(), ["", ""]);
     assert_eq!(list(RangeContent::Tagged).unwrap(), ["\x01\x01", "\0text"]);
 
-    let elements = |key: &'static str, version, rank| RequestOp::Elements {
-        key: key.into(),
-        version,
-        rank,
-    };
-    let Ok(Answer::Elements(first)) = ask(&mut cluster, at, elements("q", 0, 0)) else {
-        panic!("no page")
-    };
+    let elements = |key: &'static str, version, rank| RequestOp::Elements { key: key.into(), version, rank };
+    let Ok(Answer::Elements(first)) = ask(&mut cluster, at, elements("q", 0, 0)) else { panic!("no page") };
     write(&mut cluster, leader, "pop q; pop q; pop q");
     let Ok(Answer::Elements(second)) = ask(&mut cluster, at, elements("q", first.version, 2)) else {
         panic!("no page")
@@ -470,10 +404,7 @@ fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
     let subkeys = first.elements.iter().chain(&second.elements).map(|(subkey, _)| subkey);
     assert_eq!(Vec::from_iter(subkeys), ["a", "b", "c"]);
     cluster.run(Duration::from_secs(31));
-    assert_eq!(
-        ask(&mut cluster, at, elements("q", first.version, 2)),
-        Ok(Answer::NotFound)
-    );
+    assert_eq!(ask(&mut cluster, at, elements("q", first.version, 2)), Ok(Answer::NotFound));
     assert_eq!(ask(&mut cluster, at, elements("s", 0, 0)), Err(Code::WrongType));
 }
 

@@ -14,12 +14,7 @@ const SOON: Duration = Duration::from_millis(200);
 const QUOTA_BYTES: u64 = 100_000;
 
 fn put(key: usize) -> Op {
-    Op::Put {
-        key: key.to_string().into(),
-        value: vec![0; 10_000].into(),
-        if_absent: false,
-        want_previous: false,
-    }
+    Op::Put { key: key.to_string().into(), value: vec![0; 10_000].into(), if_absent: false, want_previous: false }
 }
 
 fn txn(action: Action) -> Op {
@@ -63,10 +58,7 @@ fn fill(cluster: &mut Cluster) -> usize {
     let leader = cluster.leader();
     let requests: Vec<u64> = (0..20).map(|key| cluster.write(leader, put(key))).collect();
     cluster.run(SOON);
-    requests
-        .into_iter()
-        .filter(|request| is_done(cluster, *request))
-        .count()
+    requests.into_iter().filter(|request| is_done(cluster, *request)).count()
 }
 
 #[test]
@@ -101,10 +93,7 @@ fn a_node_above_its_quota_starts_and_deletes_renewals_and_settle_pass() {
         assert!(run(&mut cluster, txn(Action::Del { key })));
     }
     let (key, offset, part) = ("far".into(), 100_000, "x".into());
-    assert!(
-        !run(&mut cluster, txn(Action::SetRange { key, offset, part })),
-        "its offset counts"
-    );
+    assert!(!run(&mut cluster, txn(Action::SetRange { key, offset, part })), "its offset counts");
     assert!(run(&mut cluster, put(0)));
 }
 

@@ -23,10 +23,7 @@ fn lease_exists() -> Condition {
 
 fn answer(cluster: &Cluster, request: u64) -> TxnAnswer {
     match &cluster.reply(request).expect("it is answered").outcome {
-        Outcome::Done(Served::Done(Done {
-            answer: Answer::Txn(answer),
-            ..
-        })) => answer.clone(),
+        Outcome::Done(Served::Done(Done { answer: Answer::Txn(answer), .. })) => answer.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -57,11 +54,7 @@ fn any_node_answers_without_an_entry_or_a_record() {
 
 #[test]
 fn no_key_or_lease_is_seen_after_its_ttl() {
-    let reads = [
-        Txn::when([Condition::exists("k")]),
-        Txn::when([lease_exists()]),
-        Txn::of(Action::get("k")),
-    ];
+    let reads = [Txn::when([Condition::exists("k")]), Txn::when([lease_exists()]), Txn::of(Action::get("k"))];
     for txn in reads {
         let actions = [Action::grant("l", TTL), Action::put_with_ttl("k", "a", TTL)];
         let (mut cluster, leader) = after(op(Txn::default().then(actions)));

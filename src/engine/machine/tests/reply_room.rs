@@ -57,10 +57,7 @@ fn small() -> Op {
 fn write(cluster: &Cluster, id: u128, (number, low): (u64, u64), op: Op) -> Request {
     let valid_until = LogTime(cluster.machine(ALL[0]).state().log_time().0 + 20_000);
     Request {
-        session: SessionRef {
-            id,
-            ..SessionRef::default()
-        },
+        session: SessionRef { id, ..SessionRef::default() },
         number,
         low,
         ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
@@ -74,11 +71,7 @@ fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: 
     let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
         Outcome::Done(_) => true,
         Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::RepliesFull => false,
-        Outcome::NotDone {
-            code: Code::Busy,
-            detail,
-            ..
-        } if detail.starts_with(OTHERS_DETAIL) => false,
+        Outcome::NotDone { code: Code::Busy, detail, .. } if detail.starts_with(OTHERS_DETAIL) => false,
         other => panic!("{other:?}"),
     };
     requests.iter().filter(is_done).count()
@@ -109,11 +102,7 @@ fn large_replies_are_bounded_and_leave_room_for_data_and_other_writes() {
         assert_eq!(burst(&mut cluster, at, 21..22, KEYED, small()), 1);
         assert_eq!(burst(&mut cluster, at, 22..23, FIRST, program("append k b")), 1);
         assert_eq!(count_done(&mut cluster, at, vec![first]), 1, "a repeat");
-        assert_eq!(
-            burst(&mut cluster, at, 0..1, (2, 2), op.clone()),
-            1,
-            "it replaces a reply"
-        );
+        assert_eq!(burst(&mut cluster, at, 0..1, (2, 2), op.clone()), 1, "it replaces a reply");
         assert_eq!(burst(&mut cluster, at, 0..1, (3, 2), op.clone()), 0, "it adds one");
         cluster.run(Duration::from_secs(50));
         assert_eq!(burst(&mut cluster, at, 30..50, FIRST, op), 9, "they have expired");
@@ -124,22 +113,12 @@ fn large_replies_are_bounded_and_leave_room_for_data_and_other_writes() {
 fn a_user_who_fills_its_share_at_every_node_leaves_room_for_others_and_gets_it_back() {
     let (mut cluster, leader) = started();
     for (node, first) in ALL.into_iter().zip([0, 100, 200]) {
-        assert_eq!(
-            burst(&mut cluster, (node, Some(1)), first..first + 20, KEYED, fetch()),
-            2
-        );
-        assert_eq!(
-            burst(&mut cluster, (node, Some(1)), first + 20..first + 21, FIRST, small()),
-            1
-        );
+        assert_eq!(burst(&mut cluster, (node, Some(1)), first..first + 20, KEYED, fetch()), 2);
+        assert_eq!(burst(&mut cluster, (node, Some(1)), first + 20..first + 21, FIRST, small()), 1);
     }
     assert_eq!(burst(&mut cluster, (leader, Some(2)), 300..302, KEYED, fetch()), 2);
     cluster.run(Duration::from_secs(10));
-    assert_eq!(
-        burst(&mut cluster, (ALL[0], Some(1)), 0..20, KEYED, fetch()),
-        2,
-        "only the repeats"
-    );
+    assert_eq!(burst(&mut cluster, (ALL[0], Some(1)), 0..20, KEYED, fetch()), 2, "only the repeats");
     cluster.run(Duration::from_secs(90));
     assert_eq!(burst(&mut cluster, (ALL[0], Some(1)), 400..420, KEYED, fetch()), 2);
 }
@@ -173,25 +152,14 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_f
     exhaust(&mut cluster);
     for (at, id) in [(at, 30), (user, 40)] {
         assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, txn([Action::del("a")])), 1);
-        assert_eq!(
-            burst(&mut cluster, at, id + 1..id + 2, KEYED, txn([Action::del("b")])),
-            1
-        );
+        assert_eq!(burst(&mut cluster, at, id + 1..id + 2, KEYED, txn([Action::del("b")])), 1);
         assert_eq!(burst(&mut cluster, at, id + 2..id + 3, FIRST, program("pop list")), 1);
     }
     assert_eq!(burst(&mut cluster, at, 50..70, FIRST, fetch()), 2);
     exhaust(&mut cluster);
-    assert_eq!(
-        burst(&mut cluster, at, 70..90, FIRST, fetch()),
-        0,
-        "the room is granted once"
-    );
+    assert_eq!(burst(&mut cluster, at, 70..90, FIRST, fetch()), 0, "the room is granted once");
     cluster.run(Duration::from_secs(50));
-    assert_eq!(
-        burst(&mut cluster, at, 200..220, FIRST, fetch()),
-        9,
-        "nothing is carried"
-    );
+    assert_eq!(burst(&mut cluster, at, 200..220, FIRST, fetch()), 9, "nothing is carried");
 }
 
 #[test]
@@ -201,44 +169,24 @@ fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
     cluster.measure_memory(leader, Memory { limit, used });
     let (quota_bytes, _) = cluster.machine(leader).quota().lowest;
     let done = burst(&mut cluster, (leader, None), 0..20, FIRST, fetch());
-    assert!(
-        (1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)),
-        "{done}"
-    );
+    assert!((1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)), "{done}");
 }
 
 /// A write that fails, and so returns the value of `key`.
 fn failing_cas(key: &'static str) -> Op {
-    Op::Cas {
-        key: key.into(),
-        expect: Expect::Version(u64::MAX),
-        value: vec![0; 100].into(),
-        want_previous: false,
-    }
+    Op::Cas { key: key.into(), expect: Expect::Version(u64::MAX), value: vec![0; 100].into(), want_previous: false }
 }
 
 #[test]
 fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
-    let half = || Action::Append {
-        key: "k".into(),
-        suffix: vec![0; VALUE_BYTES / 2].into(),
-    };
+    let half = || Action::Append { key: "k".into(), suffix: vec![0; VALUE_BYTES / 2].into() };
     let put = || txn([Action::put("k", vec![0; VALUE_BYTES])]);
-    for (user, store, fitting) in [
-        (None, put(), 9),
-        (None, txn([half(), half()]), 9),
-        (None, program("fill k 1000000"), 9),
-        (Some(1), put(), 2),
-    ] {
+    for (user, store, fitting) in
+        [(None, put(), 9), (None, txn([half(), half()]), 9), (None, program("fill k 1000000"), 9), (Some(1), put(), 2)]
+    {
         let (mut cluster, leader) = started();
-        let ops = [store]
-            .into_iter()
-            .chain(vec![failing_cas("k"); 20])
-            .chain(vec![failing_cas("small"); 200]);
-        let writes = ops
-            .zip(1_000..)
-            .map(|(op, id)| write(&cluster, id, FIRST, op))
-            .collect();
+        let ops = [store].into_iter().chain(vec![failing_cas("k"); 20]).chain(vec![failing_cas("small"); 200]);
+        let writes = ops.zip(1_000..).map(|(op, id)| write(&cluster, id, FIRST, op)).collect();
         assert_eq!(count_done(&mut cluster, (leader, user), writes), 1 + fitting + 200);
     }
 }
@@ -258,13 +206,8 @@ fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
     let (mut cluster, leader) = started();
     let at = (leader, Some(1));
     assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
-    assert_eq!(
-        burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 2_000])])),
-        1
-    );
-    let writes = (1..=20)
-        .map(|number| write(&cluster, 2_000, (number, 1), failing_cas("k")))
-        .collect();
+    assert_eq!(burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 2_000])])), 1);
+    let writes = (1..=20).map(|number| write(&cluster, 2_000, (number, 1), failing_cas("k"))).collect();
     assert_eq!(count_done(&mut cluster, at, writes), 20);
 }
 
@@ -272,13 +215,8 @@ fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
 fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
     let (mut cluster, leader) = started();
     let at = (leader, Some(1));
-    assert_eq!(
-        burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])),
-        1
-    );
-    let later = (2..=21)
-        .map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k")))
-        .collect();
+    assert_eq!(burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])), 1);
+    let later = (2..=21).map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k"))).collect();
     assert!(count_done(&mut cluster, at, later) > 0);
     assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
 }

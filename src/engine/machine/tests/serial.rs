@@ -50,12 +50,7 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
                     true => Op::Program(format!("append {key} {value}").into()),
                     false => put_of(key.to_string(), value.to_string()),
                 };
-                writes.push(Write {
-                    request: cluster.write(leader, op),
-                    is_program,
-                    key,
-                    value,
-                });
+                writes.push(Write { request: cluster.write(leader, op), is_program, key, value });
             }
             cluster.turn_with_all(leader, Duration::ZERO);
             cluster.deliver();
@@ -71,10 +66,7 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
         for write in &writes {
             let value = model.entry(write.key).or_default();
             match write.is_program {
-                true => assert_eq!(
-                    done(&cluster, write).answer,
-                    Answer::Program(format!("{value};").into())
-                ),
+                true => assert_eq!(done(&cluster, write).answer, Answer::Program(format!("{value};").into())),
                 false => value.clear(),
             }
             value.push(write.value);

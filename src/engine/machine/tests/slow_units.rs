@@ -56,13 +56,7 @@ impl Flood {
         let at = if is_at_leader { leader } else { others(leader)[0] };
         let open = |index| (ask(index), send(&mut cluster, index, at, &ask(index)));
         let faulty = (0..connections).map(open).collect();
-        Flood {
-            cluster,
-            leader,
-            at,
-            faulty,
-            last: 10_000,
-        }
+        Flood { cluster, leader, at, faulty, last: 10_000 }
     }
 
     fn step(&mut self) {
@@ -85,10 +79,7 @@ impl Flood {
     /// Asserts that the first attempt of a request succeeds within `ms`.
     #[track_caller]
     fn assert_serves(&mut self, connection: u64, ask: &Ask, ms: u64) {
-        let (began, request) = (
-            self.cluster.unix_ms(),
-            send(&mut self.cluster, connection, self.at, ask),
-        );
+        let (began, request) = (self.cluster.unix_ms(), send(&mut self.cluster, connection, self.at, ask));
         while self.cluster.reply(request).is_none() {
             self.step();
         }
@@ -248,13 +239,8 @@ fn a_write_leaves_the_slow_queue_within_a_second_however_late_its_deadline() {
     }));
     cluster.turn_with_all(leader, Duration::ZERO);
     cluster.run(1_150 * MS);
-    let refused = requests
-        .iter()
-        .filter(|request| answer(&cluster, **request) == Err(Code::Busy));
-    assert_eq!(
-        refused.count() as u64 + cluster.machine(leader).clients.slow_units(),
-        20
-    );
+    let refused = requests.iter().filter(|request| answer(&cluster, **request) == Err(Code::Busy));
+    assert_eq!(refused.count() as u64 + cluster.machine(leader).clients.slow_units(), 20);
     assert!(cluster.machine(leader).clients.is_idle());
 }
 

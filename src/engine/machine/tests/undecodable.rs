@@ -6,12 +6,7 @@ use super::*;
 fn a_command_that_cannot_be_decoded_is_refused_and_its_batch_goes_on() {
     let mut alone = Alone::leading();
     alone.open_session();
-    let del = || {
-        RequestOp::Write(Op::Del {
-            key: Bytes::from_static(b"k"),
-            want_previous: false,
-        })
-    };
+    let del = || RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false });
     let ids = [1, u64::MAX, 2].map(|number| alone.take_request(number, 1_000, del()));
     alone.step(Input::Gathered);
     alone.sync();
@@ -19,12 +14,7 @@ fn a_command_that_cannot_be_decoded_is_refused_and_its_batch_goes_on() {
         let (_, reply) = alone.replies.iter().find(|(of, _)| *of == id).expect("a reply");
         &reply.outcome
     });
-    let [
-        Outcome::Done(_),
-        Outcome::NotDone { code, detail, .. },
-        Outcome::Done(_),
-    ] = outcomes
-    else {
+    let [Outcome::Done(_), Outcome::NotDone { code, detail, .. }, Outcome::Done(_)] = outcomes else {
         panic!("{outcomes:?}")
     };
     assert_eq!(*code, Code::BadRequest, "{detail}");
@@ -42,9 +32,7 @@ fn a_write_that_is_refused_as_too_early_stays_out_of_its_batch() {
     cluster.turn_with_all(leader, Duration::ZERO);
     cluster.run(Duration::from_millis(200));
     let outcomes = [refused, done].map(|request| &cluster.reply(request).expect("a reply").outcome);
-    let [Outcome::NotDone { code, .. }, Outcome::Done(_)] = outcomes else {
-        panic!("{outcomes:?}")
-    };
+    let [Outcome::NotDone { code, .. }, Outcome::Done(_)] = outcomes else { panic!("{outcomes:?}") };
     assert_eq!(*code, Code::TooEarly);
     assert_eq!(cluster.machine(leader).state().clients().len(), 1);
 }

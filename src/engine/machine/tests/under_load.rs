@@ -44,9 +44,7 @@ fn open_slots(cluster: &Cluster, leader: NodeId) -> usize {
 }
 
 fn is_done(cluster: &Cluster, request: u64) -> bool {
-    cluster
-        .reply(request)
-        .is_some_and(|reply| matches!(reply.outcome, Outcome::Done(_)))
+    cluster.reply(request).is_some_and(|reply| matches!(reply.outcome, Outcome::Done(_)))
 }
 
 #[test]

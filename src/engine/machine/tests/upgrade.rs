@@ -54,11 +54,7 @@ fn outcome(cluster: &Cluster, request: u64) -> &Outcome {
 /// The detail of a refusal as `not_supported`.
 fn refusal(cluster: &Cluster, request: u64) -> &str {
     match outcome(cluster, request) {
-        Outcome::NotDone {
-            code: Code::NotSupported,
-            detail,
-            ..
-        } => detail,
+        Outcome::NotDone { code: Code::NotSupported, detail, .. } => detail,
         outcome => panic!("{outcome:?}"),
     }
 }
@@ -114,10 +110,8 @@ fn a_leader_on_an_older_build_gets_no_request_that_it_does_not_know() {
     let [follower, _] = others(leader);
     restart(&mut cluster, follower, 2);
     assert_eq!(cluster.leader(), leader);
-    let write = RequestOp::WriteOnce {
-        valid_until: LogTime(1_000),
-        op: Op::Txn(Txn::of(crate::kv::Action::del("k")).into()),
-    };
+    let write =
+        RequestOp::WriteOnce { valid_until: LogTime(1_000), op: Op::Txn(Txn::of(crate::kv::Action::del("k")).into()) };
     for op in [RequestOp::FinishUpgrade, write] {
         let request = cluster.request(follower, op);
         cluster.run(SOON);
@@ -193,18 +187,11 @@ fn a_new_cluster_lets_reads_and_changes_of_members_wait_for_its_version() {
         cluster.run(Duration::from_millis(50));
         assert_eq!(versions(&cluster), [1; 3]);
         assert!(reads.iter().all(|read| cluster.reply(*read).is_none()));
-        assert!(matches!(
-            outcome(&cluster, change),
-            Outcome::NotDone { code: Code::Busy, .. }
-        ));
+        assert!(matches!(outcome(&cluster, change), Outcome::NotDone { code: Code::Busy, .. }));
         cluster.release();
         cluster.run(SOON);
         assert_eq!(versions(&cluster), [version; 3]);
-        assert!(
-            reads
-                .iter()
-                .all(|read| matches!(outcome(&cluster, *read), Outcome::Done(_)))
-        );
+        assert!(reads.iter().all(|read| matches!(outcome(&cluster, *read), Outcome::Done(_))));
     }
 }
 
@@ -244,11 +231,7 @@ fn a_second_request_waits_for_the_change_that_is_proposed() {
 
     cluster.start_node(others(leader)[0], 2);
     cluster.run(SOON);
-    assert_eq!(
-        versions(&cluster),
-        [2; 3],
-        "a node that was away learns it from the log"
-    );
+    assert_eq!(versions(&cluster), [2; 3], "a node that was away learns it from the log");
 }
 
 /// `queues-are-bounded`
@@ -324,10 +307,7 @@ fn the_change_of_a_leader_that_died_loses_its_slot_to_the_next_barrier() {
     assert_eq!(refusal(&cluster, request), format!("not connected: {first}"));
 
     cluster.start_node(first, 2);
-    assert!(
-        cluster.machine(first).has_open_upgrade(),
-        "for all it knows, it may be chosen yet"
-    );
+    assert!(cluster.machine(first).has_open_upgrade(), "for all it knows, it may be chosen yet");
     cluster.run(SOON);
     assert!(ALL.iter().all(|id| !cluster.machine(*id).has_open_upgrade()));
     assert_eq!(versions(&cluster), [1; 3]);
@@ -368,11 +348,7 @@ fn a_member_that_returns_to_the_old_build_during_the_change_is_refused_by_the_ot
     cluster.run(SOON);
     assert!(is_done(&cluster, request));
     let code = ErrorCode::BadVersion;
-    assert!(
-        cluster.refusals.contains(&(leader, other, code)),
-        "{:?}",
-        cluster.refusals
-    );
+    assert!(cluster.refusals.contains(&(leader, other, code)), "{:?}", cluster.refusals);
     assert!(cluster.refusals.contains(&(one, other, code)), "{:?}", cluster.refusals);
 
     cluster.refusals.clear();

@@ -20,11 +20,7 @@ pub(super) struct Contact {
 
 impl Contact {
     pub(super) fn new(election_timeout: Duration) -> Contact {
-        Contact {
-            stale_age: STALE_AGE.max(election_timeout),
-            stale_since: None,
-            is_lost: false,
-        }
+        Contact { stale_age: STALE_AGE.max(election_timeout), stale_since: None, is_lost: false }
     }
 
     /// Notes the age of the applied state. `None`: it is unknown.

@@ -221,11 +221,7 @@ impl Watches {
             let watch = &self.watches[&id];
             let revision = watch.position.unwrap_or(self.reported);
             if revision > watch.begun_after {
-                let progress = KeyChanges {
-                    revision,
-                    age_ms: AGE_UNKNOWN,
-                    changes: Vec::new(),
-                };
+                let progress = KeyChanges { revision, age_ms: AGE_UNKNOWN, changes: Vec::new() };
                 effects.push(answer(id, Outcome::Done(Served::Changes(progress))));
             }
             self.end(id);
@@ -268,9 +264,7 @@ impl Watches {
         }
         let mut reports = Reports {
             state,
-            age_ms: age.map_or(AGE_UNKNOWN, |age| {
-                u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)
-            }),
+            age_ms: age.map_or(AGE_UNKNOWN, |age| u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)),
             effects,
             has_room,
             connection: None,
@@ -382,10 +376,7 @@ impl Watches {
 
     /// Reports the next changes to a watch that is behind.
     fn advance(&mut self, id: RequestId, reports: &mut Reports<'_>) {
-        let (watch, now_at) = (
-            self.watches.get_mut(&id).expect("it is behind"),
-            reports.state.revision(),
-        );
+        let (watch, now_at) = (self.watches.get_mut(&id).expect("it is behind"), reports.state.revision());
         // A confirmation just before a refusal would reset the client's backoff.
         let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
         let position = watch.position.expect("it is behind");
@@ -400,9 +391,7 @@ impl Watches {
         match watch.next(position, reports) {
             Next::Compacted { after } => {
                 self.end(id);
-                reports
-                    .effects
-                    .push(answer(id, Outcome::Done(Served::Compacted { after })));
+                reports.effects.push(answer(id, Outcome::Done(Served::Compacted { after })));
             }
             Next::Report(news, revision) => {
                 if revision == now_at {
@@ -496,11 +485,7 @@ impl Reports<'_> {
         self.connection_bytes += bytes;
         self.bytes += bytes;
         let age_ms = self.age_ms;
-        let changes = KeyChanges {
-            revision,
-            age_ms,
-            changes,
-        };
+        let changes = KeyChanges { revision, age_ms, changes };
         let (outcome, leader) = (Outcome::Done(Served::Changes(changes)), None);
         let reply = Reply { outcome, leader };
         self.effects.push(Effect::WatchReply { id, reply });
@@ -511,10 +496,7 @@ impl Reports<'_> {
 const AGE_UNKNOWN: u32 = u32::MAX;
 
 /// Before the id of any watch.
-const FIRST: RequestId = RequestId {
-    connection: 0,
-    request: 0,
-};
+const FIRST: RequestId = RequestId { connection: 0, request: 0 };
 
 /// After the ids of all watches of a connection.
 fn last_of(connection: u64) -> RequestId {
@@ -538,17 +520,10 @@ fn key_change(change: &Recorded, range: &Range) -> KeyChange {
         RangeContent::Tagged => tagged(change.collection(), value),
         RangeContent::Keys | RangeContent::Count => Bytes::new(),
     });
-    KeyChange {
-        revision: change.revision(),
-        key: Bytes::copy_from_slice(change.key()),
-        value,
-    }
+    KeyChange { revision: change.revision(), key: Bytes::copy_from_slice(change.key()), value }
 }
 
 fn answer(id: RequestId, outcome: Outcome) -> Effect {
     let leader = None;
-    Effect::WatchReply {
-        id,
-        reply: Reply { outcome, leader },
-    }
+    Effect::WatchReply { id, reply: Reply { outcome, leader } }
 }

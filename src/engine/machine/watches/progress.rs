@@ -35,11 +35,7 @@ pub(super) struct Progress {
 impl Progress {
     /// Starts over for the first watch of a node.
     pub(super) fn begin(now: Time, revision: u64) -> Progress {
-        Progress {
-            round_at: now,
-            round_revision: revision,
-            ..Progress::default()
-        }
+        Progress { round_at: now, round_revision: revision, ..Progress::default() }
     }
 
     /// Schedules the next report to a watch, and returns its time.

@@ -74,11 +74,7 @@ mod tests {
     use super::*;
 
     fn range(start: &'static [u8], end: &'static [u8]) -> Range {
-        Range {
-            start: start.into(),
-            end: end.into(),
-            ..Range::default()
-        }
+        Range { start: start.into(), end: end.into(), ..Range::default() }
     }
 
     /// All keys of up to three bytes out of four against all ranges between two of them.
@@ -94,24 +90,15 @@ mod tests {
         let mut ranges = Ranges::default();
         let mut all = Vec::new();
         for (start, end) in keys.iter().flat_map(|start| keys.iter().map(move |end| (start, end))) {
-            let id = RequestId {
-                connection: 1,
-                request: all.len() as u64,
-            };
+            let id = RequestId { connection: 1, request: all.len() as u64 };
             let (start, end) = (start.clone(), end.clone());
-            let range = Range {
-                start,
-                end,
-                ..Range::default()
-            };
+            let range = Range { start, end, ..Range::default() };
             ranges.insert(&range, id);
             all.push((range, id));
         }
         for key in &keys[1..] {
             let found: BTreeSet<RequestId> = ranges.candidates(key).collect();
-            let missed = all
-                .iter()
-                .find(|(range, id)| range.contains(key) && !found.contains(id));
+            let missed = all.iter().find(|(range, id)| range.contains(key) && !found.contains(id));
             assert_eq!(missed, None, "{key:?}");
         }
         all.iter().for_each(|(range, id)| ranges.remove(range, *id));

@@ -46,11 +46,7 @@ fn all_changes(state: &State) -> Vec<(u64, Bytes, Option<Bytes>)> {
 }
 
 fn key(rng: &mut Rng) -> String {
-    format!(
-        "{}{}",
-        rng.choice(["a", "b", "ab", "ba"]).expect("a choice"),
-        rng.u8(0..4)
-    )
+    format!("{}{}", rng.choice(["a", "b", "ab", "ba"]).expect("a choice"), rng.u8(0..4))
 }
 
 fn transact(log: &mut ClientLog, then: Vec<Action>) {
@@ -60,16 +56,10 @@ fn transact(log: &mut ClientLog, then: Vec<Action>) {
 
 fn write(log: &mut ClientLog, rng: &mut Rng) {
     match rng.u8(0..4) {
-        0 => drop(log.write(Op::Del {
-            key: key(rng).into(),
-            want_previous: false,
-        })),
+        0 => drop(log.write(Op::Del { key: key(rng).into(), want_previous: false })),
         1 => {
-            let put = |rng: &mut Rng| Action::Put {
-                key: key(rng).into(),
-                value: "in a transaction".into(),
-                ttl: Ttl::Never,
-            };
+            let put =
+                |rng: &mut Rng| Action::Put { key: key(rng).into(), value: "in a transaction".into(), ttl: Ttl::Never };
             transact(log, (0..rng.usize(2..5)).map(|_| put(rng)).collect());
         }
         _ => drop(log.write(put_of(key(rng), vec![b'v'; rng.usize(0..9)]))),
@@ -80,11 +70,7 @@ fn some_range(rng: &mut Rng) -> Range {
     match rng.u8(0..3) {
         0 => Range::of_key(key(rng)),
         1 => Range::of_prefix(rng.choice(["", "a", "b", "ab"]).expect("a choice")),
-        _ => Range {
-            start: key(rng).into(),
-            end: key(rng).into(),
-            ..Range::default()
-        },
+        _ => Range { start: key(rng).into(), end: key(rng).into(), ..Range::default() },
     }
 }
 
@@ -104,29 +90,16 @@ fn each_watch_reports_each_change_of_its_range_once() {
                 let begun = watches.begin(Time::ZERO, id, (range.clone(), after), &log.state);
                 begun.expect("there is room");
                 let (told, told_to) = (Vec::new(), after);
-                watchers.push(Watcher {
-                    id,
-                    range,
-                    after,
-                    told,
-                    told_to,
-                });
+                watchers.push(Watcher { id, range, after, told, told_to });
             }
             let is_last = turn == 79;
             let mut has_room = |_| is_last || rng.u8(0..3) > 0;
             let mut effects = Vec::new();
             watches.report(Time::ZERO, &log.state, None, &mut has_room, &mut effects);
             for effect in effects {
-                let Effect::WatchReply { id, reply, .. } = effect else {
-                    panic!("{effect:?}")
-                };
-                let Outcome::Done(Served::Changes(mut changes)) = reply.outcome else {
-                    panic!("{reply:?}")
-                };
-                let watcher = watchers
-                    .iter_mut()
-                    .find(|watcher| watcher.id == id)
-                    .expect("it watches");
+                let Effect::WatchReply { id, reply, .. } = effect else { panic!("{effect:?}") };
+                let Outcome::Done(Served::Changes(mut changes)) = reply.outcome else { panic!("{reply:?}") };
+                let watcher = watchers.iter_mut().find(|watcher| watcher.id == id).expect("it watches");
                 if changes.revision < watcher.told_to && changes.changes.is_empty() {
                     changes.revision = watcher.told_to; // the node was behind
                 }
@@ -139,10 +112,7 @@ fn each_watch_reports_each_change_of_its_range_once() {
                 *revision > watcher.after && watcher.range.contains(key)
             };
             let expected: Vec<_> = all.iter().filter(is_its).cloned().collect();
-            let told = watcher
-                .told
-                .into_iter()
-                .map(|change| (change.revision, change.key, change.value));
+            let told = watcher.told.into_iter().map(|change| (change.revision, change.key, change.value));
             assert_eq!(told.collect::<Vec<_>>(), expected, "seed {seed}, {:?}", watcher.range);
         }
     }
@@ -153,14 +123,7 @@ fn report(watches: &mut Watches, at: Time, state: &State, age: Option<Duration>)
     let mut effects = Vec::new();
     watches.report(at, state, age, &mut |_| true, &mut effects);
     let told = effects.into_iter().map(|effect| match effect {
-        Effect::WatchReply {
-            id,
-            reply: Reply {
-                outcome: Outcome::Done(served),
-                ..
-            },
-            ..
-        } => (id.request, served),
+        Effect::WatchReply { id, reply: Reply { outcome: Outcome::Done(served), .. }, .. } => (id.request, served),
         other => panic!("{other:?}"),
     });
     told.collect()
@@ -168,11 +131,7 @@ fn report(watches: &mut Watches, at: Time, state: &State, age: Option<Duration>)
 
 fn progress(revision: u64, age_ms: u32) -> Served {
     let changes = Vec::new();
-    Served::Changes(KeyChanges {
-        revision,
-        age_ms,
-        changes,
-    })
+    Served::Changes(KeyChanges { revision, age_ms, changes })
 }
 
 /// Watch 7 of a key that never changes, at revision 10.
@@ -210,14 +169,8 @@ fn progress_is_reported_at_intervals() {
     let later = |times: u32| Time::ZERO + PROGRESS_EVERY * times;
     log.write(put_of("k", "v"));
     assert_eq!(report(&mut watches, Time::from_millis(9_999), &log.state, FRESH), []);
-    assert_eq!(
-        report(&mut watches, later(1), &log.state, FRESH),
-        [(7, progress(11, 5))]
-    );
-    assert_eq!(
-        report(&mut watches, later(2), &log.state, FRESH),
-        [(7, progress(11, 5))]
-    );
+    assert_eq!(report(&mut watches, later(1), &log.state, FRESH), [(7, progress(11, 5))]);
+    assert_eq!(report(&mut watches, later(2), &log.state, FRESH), [(7, progress(11, 5))]);
     watches.end_connection(1);
     assert_eq!(report(&mut watches, later(3), &log.state, FRESH), []);
     assert!(watches.len() == 0 && watches.deadline().is_none() && watches.bytes == 0);
@@ -227,13 +180,7 @@ fn progress_is_reported_at_intervals() {
 fn progress_that_finds_no_room_follows_soon() {
     let (log, mut watches) = quiet_watch();
     let mut effects = Vec::new();
-    watches.report(
-        Time::from_millis(10_000),
-        &log.state,
-        FRESH,
-        &mut |_| false,
-        &mut effects,
-    );
+    watches.report(Time::from_millis(10_000), &log.state, FRESH, &mut |_| false, &mut effects);
     assert!(effects.is_empty());
     assert_eq!(watches.deadline(), Some(Time::from_millis(10_500)));
     assert_eq!(replies_at(&mut watches, 10_500, &log.state, FRESH), ["7 at 10"]);
@@ -247,9 +194,7 @@ fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
     for step in 1..=60 {
         log.write(put_of("k", large.clone()));
         for (_, served) in report(&mut watches, Time::from_millis(100 * step), &log.state, FRESH) {
-            let Served::Changes(list) = served else {
-                panic!("{served:?}")
-            };
+            let Served::Changes(list) = served else { panic!("{served:?}") };
             (position, reports) = (list.revision, reports + 1);
         }
         assert!(position >= log.state.changes_known_after(), "step {step}");
@@ -292,13 +237,7 @@ fn a_node_that_is_cut_off_ends_its_watches_after_three_seconds() {
 fn an_election_or_a_stall_of_the_node_ends_no_watch() {
     let (log, mut watches) = quiet_watch();
     let stalled = Some(Duration::from_secs(5));
-    for (ms, age) in [
-        (100, None),
-        (2_000, None),
-        (2_050, FRESH),
-        (7_050, stalled),
-        (7_100, FRESH),
-    ] {
+    for (ms, age) in [(100, None), (2_000, None), (2_050, FRESH), (7_050, stalled), (7_100, FRESH)] {
         assert!(replies_at(&mut watches, ms, &log.state, age).is_empty(), "at {ms} ms");
     }
 }
@@ -308,9 +247,7 @@ fn a_watch_ends_when_its_changes_are_forgotten() {
     let (mut log, mut watches) = (ClientLog::new(), new_watches());
     let begin = |watches: &mut Watches, request, after, state: &State| {
         let range = Range::of_prefix("k");
-        watches
-            .begin(Time::ZERO, id(1, request), (range, after), state)
-            .expect("there is room");
+        watches.begin(Time::ZERO, id(1, request), (range, after), state).expect("there is room");
     };
     begin(&mut watches, 1, 0, &log.state);
     report(&mut watches, Time::ZERO, &log.state, None);
@@ -323,11 +260,7 @@ fn a_watch_ends_when_its_changes_are_forgotten() {
     assert!(known_after > 0);
     let told = report(&mut watches, Time::ZERO, &log.state, None);
     assert_eq!(told[0], (1, Served::Compacted { after: known_after }));
-    assert!(
-        matches!(&told[1], (2, Served::Changes(changes)) if changes.changes.len() == 1),
-        "{:?}",
-        told[1]
-    );
+    assert!(matches!(&told[1], (2, Served::Changes(changes)) if changes.changes.len() == 1), "{:?}", told[1]);
     assert_eq!(watches.len(), 1);
 }
 
@@ -338,19 +271,11 @@ fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
     log.write(put_of("k1", vec![b'v'; 1 << 20]));
     log.write(put_of("k2", vec![b'v'; 1 << 20]));
     log.write(put_of("k3", vec![b'v'; 1 << 20]));
-    let append = |key: &str| Action::Append {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        suffix: Bytes::new(),
-    };
+    let append = |key: &str| Action::Append { key: Bytes::copy_from_slice(key.as_bytes()), suffix: Bytes::new() };
     transact(&mut log, vec![append("k1"), append("k2"), append("k3")]);
-    watches
-        .begin(Time::ZERO, id(1, 1), (range, 2), &log.state)
-        .expect("there is room");
+    watches.begin(Time::ZERO, id(1, 1), (range, 2), &log.state).expect("there is room");
     let first = report(&mut watches, Time::ZERO, &log.state, None);
-    assert!(
-        matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 3),
-        "{first:?}"
-    );
+    assert!(matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 3), "{first:?}");
     assert!(watches.has_more());
     let second = report(&mut watches, Time::ZERO, &log.state, None);
     assert_eq!(second, [(1, Served::Compacted { after: 4 })]);
@@ -424,15 +349,10 @@ fn watches_with_much_news_fall_behind_and_others_do_not() {
         let told = report(&mut watches, Time::ZERO, &log.state, None);
         turns += 1;
         if turns == 1 {
-            assert!(
-                told.iter().any(|(request, _)| *request == 999),
-                "it waits for the busy ones"
-            );
+            assert!(told.iter().any(|(request, _)| *request == 999), "it waits for the busy ones");
         }
         for (request, served) in told {
-            let Served::Changes(changes) = served else {
-                panic!("{served:?}")
-            };
+            let Served::Changes(changes) = served else { panic!("{served:?}") };
             *received.entry(request).or_default() += changes.changes.len();
         }
     }

@@ -91,11 +91,7 @@ impl LogWalk {
                 header.segment
             }
             Err(HeaderFault::Newer(found)) => {
-                return Ok(give(
-                    path,
-                    0,
-                    Part::Damage(DamageKind::SegmentHeader, newer(found, DISK_FORMAT)),
-                )?);
+                return Ok(give(path, 0, Part::Damage(DamageKind::SegmentHeader, newer(found, DISK_FORMAT)))?);
             }
             Err(HeaderFault::Bad(what)) => {
                 self.header_damage(path, what, give)?;
@@ -251,13 +247,7 @@ impl LogWalk {
         // Only the first fault of a unit is reported. The others have the same cause, and their number is not bounded.
         if self.pending.last().is_none_or(|last| last.unit != unit) {
             let path = path.to_owned();
-            self.pending.push(Bad {
-                path,
-                offset,
-                kind,
-                what,
-                unit,
-            });
+            self.pending.push(Bad { path, offset, kind, what, unit });
         }
     }
 

@@ -51,9 +51,7 @@ impl<'a, F: File> Walk<'a, F> {
             return Ok(());
         };
         loop {
-            let magic = Reader::copying(self.window.read(at, 4)?)
-                .u32("magic")
-                .unwrap_or_default();
+            let magic = Reader::copying(self.window.read(at, 4)?).u32("magic").unwrap_or_default();
             if magic == TRAILER_MAGIC && self.window.length() - at >= TRAILER_BYTES as u64 {
                 return self.trailer(at, give);
             }
@@ -97,12 +95,7 @@ impl<'a, F: File> Walk<'a, F> {
                 let (slot, named) = (header.summary.slot, self.path.rsplit('/').next().and_then(snapshot_of));
                 give(self.path, 0, Part::Snapshot(Box::new(header), format))?;
                 if named.is_some_and(|named| named != slot) {
-                    self.damage(
-                        0,
-                        DamageKind::SnapshotHeader,
-                        format!("it is the snapshot of slot {slot}"),
-                        give,
-                    )?;
+                    self.damage(0, DamageKind::SnapshotHeader, format!("it is the snapshot of slot {slot}"), give)?;
                 }
             }
             Err(what) => self.damage(0, DamageKind::SnapshotHeader, what, give)?,
@@ -114,9 +107,7 @@ impl<'a, F: File> Walk<'a, F> {
         let left = self.window.length().saturating_sub(at);
         let bytes = self.window.read(at, BLOCK_HEAD_BYTES)?;
         if bytes.len() < BLOCK_HEAD_BYTES {
-            return Ok(Err(format!(
-                "{left} bytes left where a block or the trailer should stand"
-            )));
+            return Ok(Err(format!("{left} bytes left where a block or the trailer should stand")));
         }
         if !bytes.starts_with(&BLOCK_MAGIC.to_be_bytes()) {
             return Ok(Err("neither a block nor the trailer".into()));
@@ -136,11 +127,7 @@ impl<'a, F: File> Walk<'a, F> {
             let what = format!("block {} where block {} should stand", head.number, self.blocks + 1);
             self.damage(at, DamageKind::SnapshotBlock, what, give)?;
         }
-        let part = Part::Block {
-            number: head.number,
-            items: head.items,
-            bytes: head.length,
-        };
+        let part = Part::Block { number: head.number, items: head.items, bytes: head.length };
         give(self.path, at, part)?;
         let begin = at + BLOCK_HEAD_BYTES as u64;
         let bytes = self.window.read(at, BLOCK_HEAD_BYTES + head.length as usize)?.to_vec();
@@ -187,12 +174,7 @@ impl<'a, F: File> Walk<'a, F> {
             Ok(trailer) => trailer,
             Err(what) => return self.damage(at, DamageKind::SnapshotTrailer, what, give),
         };
-        let Trailer {
-            blocks,
-            items,
-            content,
-            crc,
-        } = trailer;
+        let Trailer { blocks, items, content, crc } = trailer;
         let part = Part::Trailer { blocks, items, content };
         give(self.path, at, part)?;
         self.crc.update(&bytes[..TRAILER_BYTES - 4]);
@@ -205,9 +187,7 @@ impl<'a, F: File> Walk<'a, F> {
             Some(format!("the file has crc {computed:08x}, its trailer says {crc:08x}"))
         } else if (blocks, items) != (self.blocks, self.items) {
             let (has_blocks, has_items) = (self.blocks, self.items);
-            Some(format!(
-                "{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"
-            ))
+            Some(format!("{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"))
         } else if behind > 0 {
             Some(format!("{behind} bytes behind the trailer"))
         } else {
@@ -223,9 +203,7 @@ impl<'a, F: File> Walk<'a, F> {
     fn next_good(&mut self, from: u64) -> Result<Option<u64>, Ended> {
         let length = self.window.length();
         let is_block = |_: u64, bytes: &[u8]| bytes.len() == BLOCK_HEAD_BYTES && BlockHead::parse(bytes).is_ok();
-        let block = self
-            .window
-            .find(from, BLOCK_MAGIC.to_be_bytes(), BLOCK_HEAD_BYTES, is_block)?;
+        let block = self.window.find(from, BLOCK_MAGIC.to_be_bytes(), BLOCK_HEAD_BYTES, is_block)?;
         let is_last = |at: u64, _: &[u8]| at + TRAILER_BYTES as u64 == length;
         let trailer = length.saturating_sub(TRAILER_BYTES as u64).max(from);
         let trailer = self.window.find(trailer, TRAILER_MAGIC.to_be_bytes(), 4, is_last)?;

@@ -138,10 +138,7 @@ fn a_record_of_a_newer_build_is_told_as_such_and_not_as_a_torn_tail() {
     let parts = log_parts(&disk);
     let is_told = |part: &Part| matches!(part, Part::Damage(_, what) if what.contains("a newer build"));
     assert!(parts.iter().any(|(_, part)| is_told(part)));
-    assert!(
-        torn(&parts).is_empty(),
-        "the next start refuses it, and cuts nothing off"
-    );
+    assert!(torn(&parts).is_empty(), "the next start refuses it, and cuts nothing off");
 }
 
 #[test]
@@ -186,9 +183,7 @@ fn a_snapshot_is_given_item_by_item_and_damage_costs_one_block() {
     let slot = snapshot::tests::write(&disk, &mut snapshot::tests::state(3000, 300));
     let name = snapshot_name(slot);
     let keys = |parts: &Parts| {
-        let keys = parts
-            .iter()
-            .filter(|(_, part)| matches!(part, Part::Item(Item::Key { .. })));
+        let keys = parts.iter().filter(|(_, part)| matches!(part, Part::Item(Item::Key { .. })));
         keys.count()
     };
     let whole = snapshot_parts(&disk, &name);
@@ -247,10 +242,7 @@ fn an_identity_and_a_newer_format_are_told_by_name() {
 #[test]
 fn a_unit_alone_that_no_segment_could_hold_is_damage() {
     let unit = UnitHeader {
-        at: Position {
-            segment: 1,
-            offset: u32::MAX - 10,
-        },
+        at: Position { segment: 1, offset: u32::MAX - 10 },
         length: 0,
         records: 0,
         synced: Position { segment: 1, offset: 0 },
@@ -282,18 +274,12 @@ fn an_unreadable_block_is_damage_and_never_a_torn_tail_and_the_rest_is_still_giv
         assert_eq!(damage(&log_parts(&disk)), [], "an error that passes");
         disk.make_unreadable(&segment_name(segment), first, u64::MAX);
         let parts = log_parts(&disk);
-        assert_eq!(
-            (unreadable(&parts), torn(&parts), records(&parts)),
-            (vec![first], vec![], rest)
-        );
+        assert_eq!((unreadable(&parts), torn(&parts), records(&parts)), (vec![first], vec![], rest));
     }
     let disk = SimDisk::new(1);
     let name = snapshot_name(snapshot::tests::write(&disk, &mut snapshot::tests::state(3000, 300)));
     disk.make_unreadable(&name, 0, u64::MAX);
-    assert_eq!(
-        Kind::of(&disk.open(&name).unwrap(), &name).unwrap(),
-        Some(Kind::Snapshot)
-    );
+    assert_eq!(Kind::of(&disk.open(&name).unwrap(), &name).unwrap(), Some(Kind::Snapshot));
     let parts = snapshot_parts(&disk, &name);
     assert_eq!(unreadable(&parts), [0]);
     assert!(parts.iter().any(|(_, part)| matches!(part, Part::Trailer { .. })));

@@ -114,8 +114,7 @@ impl Inode {
     pub(super) fn truncate(&mut self, length: usize) {
         let before = self.cache.len();
         // A later extension must show zeros, never old bytes.
-        self.unsynced
-            .extend(length / SECTOR_BYTES..before.div_ceil(SECTOR_BYTES));
+        self.unsynced.extend(length / SECTOR_BYTES..before.div_ceil(SECTOR_BYTES));
         resize(&mut self.cache, length);
         self.unreadable.retain(|block, _| block * BLOCK_BYTES < length as u64);
     }

@@ -147,9 +147,7 @@ impl SimDisk {
             calls: Cell::new(0),
             cut_at: None,
         };
-        SimDisk {
-            inner: Rc::new(RefCell::new(inner)),
-        }
+        SimDisk { inner: Rc::new(RefCell::new(inner)) }
     }
 
     /// The same disk with a name for logs.
@@ -161,9 +159,7 @@ impl SimDisk {
     /// An independent copy of the disk as it is now, without users and planned faults.
     pub fn fork(&self) -> SimDisk {
         let inner = self.inner.borrow().clone();
-        let copy = SimDisk {
-            inner: Rc::new(RefCell::new(inner)),
-        };
+        let copy = SimDisk { inner: Rc::new(RefCell::new(inner)) };
         copy.kill();
         copy
     }
@@ -181,9 +177,7 @@ impl SimDisk {
     pub fn crash(&self) {
         self.kill();
         let mut inner = self.inner.borrow_mut();
-        let Inner {
-            rng, inodes, renames, ..
-        } = &mut *inner;
+        let Inner { rng, inodes, renames, .. } = &mut *inner;
         inodes.iter_mut().for_each(|inode| inode.crash(rng));
         let kept = rng.usize(0..=renames.len());
         let in_order = rng.bool(); // a journal keeps names in order, other file systems do not
@@ -192,9 +186,7 @@ impl SimDisk {
             .enumerate()
             .filter_map(|(index, change)| (if in_order { index < kept } else { rng.bool() }).then_some(change))
             .collect();
-        changes
-            .into_iter()
-            .for_each(|change| change.apply(&mut inner.names_durable));
+        changes.into_iter().for_each(|change| change.apply(&mut inner.names_durable));
         inner.names = inner.names_durable.clone();
         inner.drop_unnamed();
     }
@@ -348,11 +340,7 @@ impl SimDisk {
     }
 
     fn file(&self, inode: usize) -> SimFile {
-        SimFile {
-            inner: Rc::clone(&self.inner),
-            inode,
-            life: self.inner.borrow().life,
-        }
+        SimFile { inner: Rc::clone(&self.inner), inode, life: self.inner.borrow().life }
     }
 }
 
@@ -370,10 +358,7 @@ impl Files for SimDisk {
             return Err(LockError::Held(None));
         }
         inner.locked = true;
-        Ok(SimLock {
-            life: inner.life,
-            inner: Rc::clone(&self.inner),
-        })
+        Ok(SimLock { life: inner.life, inner: Rc::clone(&self.inner) })
     }
 
     fn open(&self, name: &str) -> io::Result<SimFile> {
@@ -463,11 +448,7 @@ impl File for SimFile {
     fn write_at(&mut self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
         self.check_life()?;
         let mut inner = self.inner.borrow_mut();
-        let bytes = buffers
-            .iter()
-            .map(|buffer| &buffer[..])
-            .collect::<Vec<&[u8]>>()
-            .concat();
+        let bytes = buffers.iter().map(|buffer| &buffer[..]).collect::<Vec<&[u8]>>().concat();
         let fault = inner.begin(Op::Write);
         if fault.is_ok() && inner.inodes[self.inode].fails_write(offset..offset + bytes.len() as u64) {
             return Err(inner.fire(Op::Write));

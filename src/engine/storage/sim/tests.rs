@@ -19,11 +19,7 @@ fn a_crash_keeps_what_was_synced_and_any_sectors_of_the_rest() {
         disk.crash();
         let bytes = disk.contents("x").unwrap();
         let sectors: Vec<u8> = bytes.chunks(SECTOR_BYTES).map(|sector| sector[0]).collect();
-        assert!(
-            bytes
-                .chunks(SECTOR_BYTES)
-                .all(|sector| sector.iter().all(|&byte| byte == sector[0]))
-        );
+        assert!(bytes.chunks(SECTOR_BYTES).all(|sector| sector.iter().all(|&byte| byte == sector[0])));
         assert_eq!((sectors[0], sectors[3], sectors.len()), (1, 1, 4), "seed {seed}");
         lengths_seen.insert(sectors[1..3].to_vec());
         assert!(write(&mut file, &[3], 0).is_err(), "a dead process writes nothing");

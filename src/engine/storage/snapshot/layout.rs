@@ -130,9 +130,8 @@ impl Header {
         let config = from.count("config")?;
         let count = usize::from(from.u8("member count")?);
         let count = from.items(count, 2, "member count")?;
-        let members = (0..count)
-            .map(|_| NodeId::take(&mut from, "member"))
-            .collect::<Result<Vec<NodeId>, DecodeError>>()?;
+        let members =
+            (0..count).map(|_| NodeId::take(&mut from, "member")).collect::<Result<Vec<NodeId>, DecodeError>>()?;
         if format > FORMAT_1 {
             summary.clients = from.count("clients")?;
             summary.version = from.u16("version")?;
@@ -149,13 +148,7 @@ impl Header {
             taken_unix_ms = from.count("taken")?;
         }
         from.finish()?;
-        Ok(Header {
-            cluster_id,
-            summary,
-            config,
-            members,
-            taken_unix_ms,
-        })
+        Ok(Header { cluster_id, summary, config, members, taken_unix_ms })
     }
 }
 
@@ -166,33 +159,16 @@ pub(in crate::storage) fn check_prefix(bytes: &[u8], path: &str) -> Result<usize
     let mut from = Reader::copying(bytes);
     let magic = from.slice(SNAPSHOT_MAGIC.len(), "magic").map_err(words)?;
     if magic != SNAPSHOT_MAGIC {
-        return Err(damage_of(
-            path,
-            0,
-            DamageKind::SnapshotHeader,
-            "snapshot header without its magic".into(),
-        ));
+        return Err(damage_of(path, 0, DamageKind::SnapshotHeader, "snapshot header without its magic".into()));
     }
     let found = from.u32("format").map_err(words)?;
     let length = from.u32("length").map_err(words)? as usize;
     // Every format has the length at this place, and the checksum at the end of the header.
-    let Some(header) = bytes
-        .get(..length)
-        .filter(|header| header.len() > HEADER_PREFIX_BYTES + 4)
-    else {
-        return Err(damage_of(
-            path,
-            0,
-            DamageKind::SnapshotHeader,
-            format!("snapshot header of {length} bytes"),
-        ));
+    let Some(header) = bytes.get(..length).filter(|header| header.len() > HEADER_PREFIX_BYTES + 4) else {
+        return Err(damage_of(path, 0, DamageKind::SnapshotHeader, format!("snapshot header of {length} bytes")));
     };
     if found > SNAPSHOT_FORMAT && crc_holds(header) {
-        return Err(OpenError::NewerFormat {
-            file: path.into(),
-            found,
-            supported: SNAPSHOT_FORMAT,
-        });
+        return Err(OpenError::NewerFormat { file: path.into(), found, supported: SNAPSHOT_FORMAT });
     }
     Ok(length)
 }
@@ -246,10 +222,7 @@ impl BlockHead {
     pub(in crate::storage) fn parse(bytes: &[u8]) -> Result<BlockHead, String> {
         let words = |error: DecodeError| error.to_string();
         let (content, crc) = bytes.split_at(BLOCK_HEAD_BYTES - 4);
-        let (stated, computed) = (
-            Reader::copying(crc).u32("crc").map_err(words)?,
-            crc32fast::hash(content),
-        );
+        let (stated, computed) = (Reader::copying(crc).u32("crc").map_err(words)?, crc32fast::hash(content));
         if stated != computed {
             return Err(format!("block head has crc {computed:08x}, stated is {stated:08x}"));
         }
@@ -294,11 +267,5 @@ impl Trailer {
 
 pub(super) fn damage_of(path: &str, offset: u64, kind: DamageKind, what: String) -> OpenError {
     let file = path.into();
-    Damage {
-        file,
-        offset,
-        kind,
-        what,
-    }
-    .into()
+    Damage { file, offset, kind, what }.into()
 }

@@ -46,9 +46,7 @@ impl<F: File> Loading<F> {
         let begin = self.reader.at();
         let loader = &mut self.loader;
         let loaded = match self.reader.next_block()? {
-            Some(block) => block
-                .for_each(|item| loader.add(item).map_err(|error| error.to_string()))
-                .map(|()| None),
+            Some(block) => block.for_each(|item| loader.add(item).map_err(|error| error.to_string())).map(|()| None),
             None => {
                 let used = Loader::new(*loader.summary(), State::new());
                 let loader = std::mem::replace(loader, used);

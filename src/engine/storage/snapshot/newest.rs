@@ -43,15 +43,7 @@ impl<Fs: Files> Storage<Fs> {
                     let what = format!("it is the snapshot of slot {}", header.summary.slot);
                     let file = self.files.path(&name);
                     let kind = DamageKind::SnapshotHeader;
-                    restart.damaged.push((
-                        slot,
-                        Damage {
-                            file,
-                            offset: 0,
-                            kind,
-                            what,
-                        },
-                    ));
+                    restart.damaged.push((slot, Damage { file, offset: 0, kind, what }));
                 }
                 Ok((header, state)) => {
                     (restart.header, restart.state) = (Some(header), Some(state));
@@ -98,15 +90,11 @@ impl<Fs: Files> Storage<Fs> {
         for old in self.files.list().map_err(failed)? {
             let old_slot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of);
             if old_slot.is_some_and(|old_slot| old_slot < slot) {
-                self.files
-                    .remove(&old)
-                    .map_err(|source| Failure::new("remove", self.files.path(&old), source))?;
+                self.files.remove(&old).map_err(|source| Failure::new("remove", self.files.path(&old), source))?;
             }
         }
         self.files.rename(&name, &aside).map_err(failed)?;
-        self.files
-            .sync_directory()
-            .map_err(|source| Failure::new("sync", self.files.directory(), source))?;
+        self.files.sync_directory().map_err(|source| Failure::new("sync", self.files.directory(), source))?;
         log::warn!("{} was damaged, and is {aside} from now on", self.files.path(&name));
         Ok(())
     }

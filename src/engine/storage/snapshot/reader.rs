@@ -142,10 +142,7 @@ impl<F: File> SnapshotReader<F> {
         let offset = self.at;
         let left = self.length - offset;
         if left < TRAILER_BYTES as u64 {
-            return Err(self.damage(
-                offset,
-                format!("{left} bytes left where a block or the trailer should stand"),
-            ));
+            return Err(self.damage(offset, format!("{left} bytes left where a block or the trailer should stand")));
         }
         let mut bytes = [0; TRAILER_BYTES];
         self.read(&mut bytes, offset)?;
@@ -169,10 +166,7 @@ impl<F: File> SnapshotReader<F> {
         self.block = block;
         let computed = crc32fast::hash(&self.block);
         if computed != head.crc {
-            let what = format!(
-                "block {} has crc {computed:08x}, stated is {:08x}",
-                head.number, head.crc
-            );
+            let what = format!("block {} has crc {computed:08x}, stated is {:08x}", head.number, head.crc);
             return Err(self.damage(offset, what));
         }
         self.crc.update(head_bytes);
@@ -180,12 +174,7 @@ impl<F: File> SnapshotReader<F> {
         self.at += bytes;
         self.blocks = head.number;
         self.items += u64::from(head.items);
-        Ok(Block {
-            number: head.number,
-            offset,
-            items: head.items,
-            bytes: &self.block,
-        })
+        Ok(Block { number: head.number, offset, items: head.items, bytes: &self.block })
     }
 
     fn read_trailer(&mut self, bytes: &[u8; TRAILER_BYTES]) -> Result<(), OpenError> {
@@ -204,22 +193,13 @@ impl<F: File> SnapshotReader<F> {
     }
 
     fn check_trailer(&self, bytes: &[u8], computed: u32) -> Result<(), String> {
-        let Trailer {
-            blocks,
-            items,
-            content,
-            crc: stated,
-        } = Trailer::parse(bytes)?;
+        let Trailer { blocks, items, content, crc: stated } = Trailer::parse(bytes)?;
         if stated != computed {
-            return Err(format!(
-                "the file has crc {computed:08x}, its trailer says {stated:08x}"
-            ));
+            return Err(format!("the file has crc {computed:08x}, its trailer says {stated:08x}"));
         }
         if (blocks, items) != (self.blocks, self.items) {
             let (has_blocks, has_items) = (self.blocks, self.items);
-            return Err(format!(
-                "{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"
-            ));
+            return Err(format!("{has_blocks} blocks with {has_items} items, the trailer says {blocks} with {items}"));
         }
         if content != self.header.summary.content {
             return Err("header and trailer state different digests of the content".into());

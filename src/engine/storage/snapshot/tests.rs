@@ -17,22 +17,9 @@ use synod_proto::wire::bytes::COUNT_MAX;
 pub(in crate::storage) fn state(keys: u64, value_bytes: usize) -> State {
     let mut state = State::new();
     let session = SessionRef { id: 7, opened: Slot(1) };
-    let write = |number: u64, op| Command {
-        writer: session.into(),
-        number,
-        low: number,
-        op,
-    };
-    let open: Command = Command {
-        writer: SessionRef {
-            id: 7,
-            opened: Slot::ZERO,
-        }
-        .into(),
-        number: 0,
-        low: 0,
-        op: Op::Open,
-    };
+    let write = |number: u64, op| Command { writer: session.into(), number, low: number, op };
+    let open: Command =
+        Command { writer: SessionRef { id: 7, opened: Slot::ZERO }.into(), number: 0, low: 0, op: Op::Open };
     let mut applied = Vec::new();
     state.apply(Slot(1), LogTime(5), &[open], &mut applied);
     for number in 1..=keys {
@@ -56,34 +43,21 @@ pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> S
     state.apply_entry(state.applied().next(), LogTime(6), &version, &mut applied);
     let key = || Bytes::from_static(b"lease");
     let txn = Txn {
-        conditions: vec![Condition {
-            key: key(),
-            test: Test::Absent,
-        }],
+        conditions: vec![Condition { key: key(), test: Test::Absent }],
         then: vec![
-            Action::Put {
-                key: key(),
-                value: Bytes::from_static(b"7"),
-                ttl: Ttl::After(30_000),
-            },
+            Action::Put { key: key(), value: Bytes::from_static(b"7"), ttl: Ttl::After(30_000) },
             Action::Add { key: key(), by: 5 },
             Action::Get { key: key() },
         ],
         otherwise: Vec::new(),
     };
     let command = Command {
-        writer: Writer::Client {
-            id: 9,
-            valid_until: LogTime(5_000),
-        },
+        writer: Writer::Client { id: 9, valid_until: LogTime(5_000) },
         number: 3,
         low: 2,
         op: Op::Txn(Box::new(txn)),
     };
-    let content = EntryContent::Commands {
-        unix_ms: Some(1_700_000_000_000),
-        commands: vec![command],
-    };
+    let content = EntryContent::Commands { unix_ms: Some(1_700_000_000_000), commands: vec![command] };
     state.apply_entry(state.applied().next(), LogTime(7), &content, &mut applied);
     assert!(matches!(&applied[..], [_, Applied::Done(Done { answer: Answer::Txn(txn), .. })] if txn.held));
     assert_eq!((state.clients().len(), state.expiring_keys()), (1, 1));
@@ -95,27 +69,15 @@ pub(in crate::storage) fn state_of_version_3(keys: u64, value_bytes: usize) -> S
     let mut state = state_of_version_2(keys, value_bytes);
     let version = EntryContent::<Bytes>::Version(3);
     state.apply_entry(state.applied().next(), LogTime(8), &version, &mut Vec::new());
-    let stamp = Stamp {
-        time: LogTime(9),
-        ballot: Ballot {
-            round: 4,
-            node: NodeId(2),
-        },
-        latest_unix_ms: 1_700_000_000_009,
-    };
+    let stamp =
+        Stamp { time: LogTime(9), ballot: Ballot { round: 4, node: NodeId(2) }, latest_unix_ms: 1_700_000_000_009 };
     let noop = EntryContent::<Bytes>::default();
     state.apply_entry(state.applied().next(), stamp, &noop, &mut Vec::new());
     state
 }
 
 pub(in crate::storage) fn header(summary: Summary) -> Header {
-    Header {
-        cluster_id: 0xc1,
-        summary,
-        config: 1,
-        members: vec![NodeId(1), NodeId(2), NodeId(3)],
-        taken_unix_ms: 0,
-    }
+    Header { cluster_id: 0xc1, summary, config: 1, members: vec![NodeId(1), NodeId(2), NodeId(3)], taken_unix_ms: 0 }
 }
 
 /// Writes a whole snapshot of `state`.
@@ -187,10 +149,7 @@ fn a_header_that_states_another_number_of_keys_is_refused_and_no_more_room_is_ma
     for keys in [0, 19, 21, COUNT_MAX] {
         let disk = SimDisk::new(1);
         let mut state = state(20, 10);
-        let summary = Summary {
-            keys,
-            ..state.begin_snapshot()
-        };
+        let summary = Summary { keys, ..state.begin_snapshot() };
         let slot = write_under(&disk, &mut state, &header(summary));
         let error = load(&disk, slot).unwrap_err().to_string();
         assert!(error.contains(&format!("20 keys, stated are {keys}")), "{error}");
@@ -251,11 +210,7 @@ fn two_nodes_with_one_state_write_one_file() {
 #[test]
 fn only_a_snapshots_own_name_means_it() {
     assert_eq!(snapshot_of("snap-00000000000000000012.snap"), Some(Slot(12)));
-    for name in [
-        "snap-12.snap",
-        "snap-00000000000000000012.snap.tmp",
-        "wal-0000000001.log",
-    ] {
+    for name in ["snap-12.snap", "snap-00000000000000000012.snap.tmp", "wal-0000000001.log"] {
         assert_eq!(snapshot_of(name), None, "{name}");
     }
 }

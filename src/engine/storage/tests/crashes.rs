@@ -23,17 +23,10 @@ impl Model {
     fn live(&mut self, disk: &SimDisk, rng: &mut Rng) -> bool {
         let Ok((mut storage, identity, records)) = open(disk) else {
             // Only a power cut may fail the start: it must understand everything that a crash leaves.
-            assert!(
-                disk.is_cut(),
-                "an undamaged directory is refused: {:?}",
-                open(disk).err()
-            );
+            assert!(disk.is_cut(), "an undamaged directory is refused: {:?}", open(disk).err());
             return false;
         };
-        assert!(
-            self.starts.iter().all(|start| identity.past_starts().contains(start)),
-            "a start was forgotten"
-        );
+        assert!(self.starts.iter().all(|start| identity.past_starts().contains(start)), "a start was forgotten");
         assert!(!self.starts.contains(&identity.start()), "a start was handed out twice");
         self.starts.push(identity.start());
         let with_pending = [self.synced.as_slice(), &self.pending].concat();
@@ -105,46 +98,26 @@ fn a_crash_at_any_file_operation_loses_nothing_synced_and_invents_nothing() {
         }
         step += 1;
     }
-    assert!(
-        step > 40,
-        "the crash points of a life were all tried, but there were only {step}"
-    );
+    assert!(step > 40, "the crash points of a life were all tried, but there were only {step}");
 }
 
 #[test]
 fn a_failed_write_or_sync_is_final_and_nothing_is_written_after_it() {
-    for fault in [
-        (Op::Write, Fault::Io),
-        (Op::Sync, Fault::Io),
-        (Op::Sync, Fault::NoSpace),
-    ] {
+    for fault in [(Op::Write, Fault::Io), (Op::Sync, Fault::Io), (Op::Sync, Fault::NoSpace)] {
         let disk = SimDisk::new(3);
         let (mut storage, ..) = open(&disk).unwrap();
         storage.wal_mut().append(&[accepted(1, 10)]).unwrap();
         storage.wal_mut().sync().unwrap();
         disk.fail(fault.0, 1, fault.1);
-        let failed = storage
-            .wal_mut()
-            .append(&[accepted(2, 10)])
-            .and_then(|_| storage.wal_mut().sync());
+        let failed = storage.wal_mut().append(&[accepted(2, 10)]).and_then(|_| storage.wal_mut().sync());
         let error = failed.unwrap_err();
         assert!(matches!(error, StorageError::Failed(_)), "{fault:?}: {error}");
-        assert!(
-            error.to_string().contains("sim/wal-0000000001.log"),
-            "{fault:?}: {error}"
-        );
+        assert!(error.to_string().contains("sim/wal-0000000001.log"), "{fault:?}: {error}");
         let changes = disk.changes();
-        assert!(matches!(
-            storage.wal_mut().append(&[accepted(3, 10)]),
-            Err(StorageError::Broken)
-        ));
+        assert!(matches!(storage.wal_mut().append(&[accepted(3, 10)]), Err(StorageError::Broken)));
         assert!(matches!(storage.wal_mut().sync(), Err(StorageError::Broken)));
         assert!(matches!(storage.wal_mut().prepare_ahead(), Err(StorageError::Broken)));
-        assert_eq!(
-            disk.changes(),
-            changes,
-            "{fault:?}: something was written after the failure"
-        );
+        assert_eq!(disk.changes(), changes, "{fault:?}: something was written after the failure");
         assert_eq!(disk.fired()[&fault], 1);
     }
 }

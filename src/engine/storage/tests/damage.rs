@@ -53,10 +53,7 @@ fn refusal(disk: &SimDisk) -> Damage {
 #[test]
 fn the_test_log_spreads_over_three_segments() {
     let units = units(&disk_with(&log()));
-    assert_eq!(
-        units.iter().map(|(segment, _)| *segment).collect::<Vec<_>>(),
-        [1, 1, 2, 2, 3, 3]
-    );
+    assert_eq!(units.iter().map(|(segment, _)| *segment).collect::<Vec<_>>(), [1, 1, 2, 2, 3, 3]);
 }
 
 #[test]
@@ -87,11 +84,7 @@ fn a_tail_torn_at_any_byte_of_the_last_unit_is_cut_off_and_the_log_goes_on() {
             drop(storage);
             copy.crash();
             records.push(accepted(9, 20));
-            assert_eq!(
-                open(&copy).unwrap().2,
-                records,
-                "what is appended behind the cut is read back"
-            );
+            assert_eq!(open(&copy).unwrap().2, records, "what is appended behind the cut is read back");
         }
     }
 }
@@ -179,10 +172,7 @@ fn a_flipped_bit_anywhere_before_the_last_unit_is_refused_with_file_and_offset()
             let damage = refusal(&copy);
             assert_eq!(damage.file, format!("sim/{name}"), "bit in {offset}");
             let named = damage.offset as u32;
-            assert!(
-                (range.start..=offset).contains(&named),
-                "bit in {offset}, named {named}, unit {range:?}"
-            );
+            assert!((range.start..=offset).contains(&named), "bit in {offset}, named {named}, unit {range:?}");
         }
     }
 }
@@ -195,10 +185,7 @@ fn a_flipped_bit_in_a_segment_header_is_refused() {
             let copy = disk.fork();
             copy.flip_bit(&segment_name(segment), offset, 0);
             let damage = refusal(&copy);
-            assert_eq!(
-                (damage.file, damage.offset),
-                (format!("sim/{}", segment_name(segment)), 0)
-            );
+            assert_eq!((damage.file, damage.offset), (format!("sim/{}", segment_name(segment)), 0));
         }
     }
 }
@@ -226,10 +213,7 @@ fn a_proven_unit_that_is_zeros_is_damage_and_not_the_end_of_the_log() {
         let damage = refusal(&copy);
         assert!(damage.what.contains("says that the log was synced up to"), "{damage}");
         // The report names the position of the unit or, if it began a segment, the end of the previous unit.
-        assert!(
-            damage.offset <= range.start.into() || damage.file.contains(&segment_name(segment - 1)),
-            "{damage}"
-        );
+        assert!(damage.offset <= range.start.into() || damage.file.contains(&segment_name(segment - 1)), "{damage}");
     }
 }
 
@@ -243,10 +227,7 @@ fn whole_segments_that_are_zeros_are_damage() {
             copy.overwrite(&segment_name(segment), UNITS_BEGIN.into(), &zeros);
         }
         let damage = refusal(&copy);
-        assert!(
-            damage.what.contains("says that the log was synced up to"),
-            "{zeroed:?}: {damage}"
-        );
+        assert!(damage.what.contains("says that the log was synced up to"), "{zeroed:?}: {damage}");
     }
 }
 
@@ -261,10 +242,7 @@ fn damage_in_a_unit_is_not_taken_for_a_tear_if_the_header_of_another_follows() {
     let behind = last.start as usize + UNIT_HEADER_BYTES;
     disk.overwrite(&name, behind as u64, &vec![0; last.end as usize - behind]);
     let damage = refusal(&disk);
-    assert!(
-        (damaged.start.into()..damaged.end.into()).contains(&damage.offset),
-        "{damage}"
-    );
+    assert!((damaged.start.into()..damaged.end.into()).contains(&damage.offset), "{damage}");
 }
 
 #[test]
@@ -286,11 +264,7 @@ fn an_old_record_in_a_reused_place_never_reads_as_valid() {
     refusal(&copy_over(first, second));
     refusal(&copy_over(&body(first), &body(second)));
     for copy in [copy_over(first, last), copy_over(&body(first), &body(last))] {
-        assert_eq!(
-            open(&copy).unwrap().2,
-            log[..2].concat(),
-            "in the last unit it is a torn tail"
-        );
+        assert_eq!(open(&copy).unwrap().2, log[..2].concat(), "in the last unit it is a torn tail");
     }
 }
 
@@ -317,10 +291,7 @@ fn a_missing_segment_is_named() {
         let error = open(&copy).unwrap_err();
         assert!(matches!(error, OpenError::Missing { .. }));
         let text = error.to_string();
-        assert!(
-            text.contains(&format!("sim/{} is missing", segment_name(missing))),
-            "{text}"
-        );
+        assert!(text.contains(&format!("sim/{} is missing", segment_name(missing))), "{text}");
         assert!(text.contains("keep it as it is"), "the safe next step is told: {text}");
     }
 }
@@ -329,18 +300,9 @@ fn a_missing_segment_is_named() {
 fn a_unit_that_claims_more_than_its_segment_holds_is_refused_before_it_is_read() {
     let disk = disk_with(&log());
     let (_, second) = &units(&disk)[1];
-    let at = Position {
-        segment: 1,
-        offset: second.start,
-    };
+    let at = Position { segment: 1, offset: second.start };
     let log_id = u64::from_be_bytes(disk.contents(&segment_name(1)).unwrap()[24..32].try_into().unwrap());
-    let huge = UnitHeader {
-        at,
-        length: u32::MAX,
-        records: 1,
-        synced: at,
-        log_id,
-    };
+    let huge = UnitHeader { at, length: u32::MAX, records: 1, synced: at, log_id };
     disk.overwrite(&segment_name(1), second.start.into(), &huge.encode());
     assert!(refusal(&disk).what.contains("longer than its segment"));
 }
@@ -360,10 +322,7 @@ fn a_whole_record_of_an_unknown_kind_is_a_newer_builds_and_is_neither_damage_nor
             matches!(refused, OpenError::NewerRecord { offset, kind: 0x7f, .. } if offset == at as u64),
             "unit {place}: {refused}"
         );
-        assert!(
-            !refused.is_loss_of_memory(),
-            "unit {place}: what it promised is on disk"
-        );
+        assert!(!refused.is_loss_of_memory(), "unit {place}: what it promised is on disk");
         assert_eq!(disk.contents(&name), before, "unit {place}: nothing is cut off");
     }
 }
@@ -383,10 +342,7 @@ fn a_damaged_body_for_which_a_snapshot_stands_is_outlived_and_what_it_promised_i
     assert!(matches!(read_over(1), Err(OpenError::Damage(damage)) if damage.kind == DamageKind::RecordBody));
     let (outlived, records) = read_over(2).unwrap();
     assert_eq!(outlived.len(), 1);
-    assert_eq!(
-        (outlived[0].kind, outlived[0].offset),
-        (DamageKind::RecordBody, u64::from(second.start) + 40)
-    );
+    assert_eq!((outlived[0].kind, outlived[0].offset), (DamageKind::RecordBody, u64::from(second.start) + 40));
     let mut expected = log().concat();
     expected[2] = Record::Promised(ballot(1));
     assert_eq!(records, expected, "slot 2 was accepted at 1.1");
@@ -429,16 +385,10 @@ fn a_log_is_set_aside_and_no_crash_leaves_one_that_does_not_say_so() {
                 open(&copy).unwrap().2
             }
         };
-        assert!(
-            records.len() == 1 && is_mark(&records[0]),
-            "crash at {crash_at}: {records:?}"
-        );
+        assert!(records.len() == 1 && is_mark(&records[0]), "crash at {crash_at}: {records:?}");
         for segment in 1..=3 {
             let kept = copy.contents(&format!("{}.damaged", segment_name(segment)));
-            assert!(
-                kept.is_some() && kept == disk.contents(&segment_name(segment)),
-                "crash at {crash_at}"
-            );
+            assert!(kept.is_some() && kept == disk.contents(&segment_name(segment)), "crash at {crash_at}");
         }
         assert_eq!(
             copy.contents("IDENTITY.damaged").map(log_id),

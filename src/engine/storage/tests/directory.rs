@@ -20,16 +20,10 @@ fn refusal(disk: &SimDisk, options: &Options) -> OpenError {
 fn a_directory_of_another_node_or_cluster_is_refused_and_left_alone() {
     let disk = disk_with(&[vec![accepted(1, 10)]]);
     let before = disk.contents(IDENTITY_NAME);
-    let other_node = Options {
-        node: NodeId(2),
-        ..options()
-    };
+    let other_node = Options { node: NodeId(2), ..options() };
     let text = refusal(&disk, &other_node).to_string();
     assert!(text.contains("belongs to node 1, not to node 2"), "{text}");
-    let other_cluster = Options {
-        cluster_name: "prod".into(),
-        ..options()
-    };
+    let other_cluster = Options { cluster_name: "prod".into(), ..options() };
     let text = refusal(&disk, &other_cluster).to_string();
     assert!(text.contains("belongs to cluster \"test\", not to \"prod\""), "{text}");
     assert_eq!(disk.contents(IDENTITY_NAME), before);
@@ -59,10 +53,7 @@ fn each_start_is_counted_and_kept() {
     let disk = SimDisk::new(1);
     let mut seen = Vec::new();
     for counter in 1..5 {
-        let options = Options {
-            seed: counter,
-            ..options()
-        };
+        let options = Options { seed: counter, ..options() };
         let (_, identity) = Storage::open(disk.clone(), &options).unwrap();
         disk.crash();
         assert_eq!(identity.start().counter, counter);
@@ -96,10 +87,7 @@ fn a_start_is_noted_whole_or_not_at_all_whenever_the_power_fails() {
         copy.crash();
         let (_, identity, records) = open(&copy).unwrap();
         let counter = identity.start().counter;
-        assert!(
-            (2..=3).contains(&counter) && (cut || counter == 3),
-            "operation {nth}: start {counter}"
-        );
+        assert!((2..=3).contains(&counter) && (cut || counter == 3), "operation {nth}: start {counter}");
         assert_eq!(records, [accepted(1, 10)]);
     }
 }
@@ -120,23 +108,12 @@ fn a_lost_log_or_a_lost_identity_is_not_taken_for_a_new_directory() {
 #[test]
 fn what_a_crash_left_half_made_is_removed_and_other_files_are_not() {
     let disk = disk_with(&[vec![accepted(1, 10)]]);
-    for name in [
-        "IDENTITY.tmp",
-        "wal-0000000002.log.tmp",
-        "notes.tmp",
-        "wal-0000000009.log.old",
-    ] {
+    for name in ["IDENTITY.tmp", "wal-0000000002.log.tmp", "notes.tmp", "wal-0000000009.log.old"] {
         disk.create(name).unwrap();
     }
     let (.., records) = open(&disk).unwrap();
     assert_eq!(records, [accepted(1, 10)]);
-    let expected = [
-        IDENTITY_NAME,
-        "IDENTITY.spare",
-        "notes.tmp",
-        "wal-0000000001.log",
-        "wal-0000000009.log.old",
-    ];
+    let expected = [IDENTITY_NAME, "IDENTITY.spare", "notes.tmp", "wal-0000000001.log", "wal-0000000009.log.old"];
     assert_eq!(disk.list().unwrap(), expected);
 }
 
@@ -162,10 +139,7 @@ fn a_real_directory_keeps_what_was_synced_and_names_who_holds_it() {
     let mut read = Vec::new();
     storage.recover(|record| read.push(record)).unwrap();
     assert_eq!(read, records);
-    assert_eq!(
-        (second.incarnation, second.past_starts()),
-        (first.incarnation, first.starts.as_slice())
-    );
+    assert_eq!((second.incarnation, second.past_starts()), (first.incarnation, first.starts.as_slice()));
 }
 
 #[test]

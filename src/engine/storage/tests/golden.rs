@@ -25,9 +25,7 @@ use synod_proto::wire::{Record, RosterEntry, body};
 const LINE_BYTES: usize = 32;
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../../tests/golden", name]
-        .iter()
-        .collect()
+    [env!("CARGO_MANIFEST_DIR"), "../../tests/golden", name].iter().collect()
 }
 
 /// Offset and bytes in hex. Lines of zeros are left out, and the last line gives the length.
@@ -78,44 +76,21 @@ fn units() -> [Vec<Record>; 2] {
         Record::Promised(ballot(3)),
         Record::Used(ballot(4)),
         testing::accepted(5, 40),
-        Record::Learned {
-            slot: Slot(6),
-            entry: body::noop(LogTime(9)),
-        },
+        Record::Learned { slot: Slot(6), entry: body::noop(LogTime(9)) },
         Record::ChosenUpto(Slot(6)),
         Record::Roster(vec![RosterEntry {
             node: NodeId(1),
             incarnation: incarnation(1, 0x11),
-            base: Base {
-                slot: Slot(4),
-                digest: 0xd1,
-            },
+            base: Base { slot: Slot(4), digest: 0xd1 },
         }]),
         Record::Founded,
-        Record::Peer {
-            node: NodeId(2),
-            incarnation: incarnation(1, 0x22),
-            start: Start {
-                counter: 2,
-                token: 0x33,
-            },
-        },
+        Record::Peer { node: NodeId(2), incarnation: incarnation(1, 0x22), start: Start { counter: 2, token: 0x33 } },
     ];
     let second = vec![
         Record::Life(incarnation(2, 0x44)),
-        Record::Copied {
-            slot,
-            ballot: ballot(3),
-            entry: entry(7, 30),
-        },
+        Record::Copied { slot, ballot: ballot(3), entry: entry(7, 30) },
         Record::Recovered { config: 1 },
-        Record::Checkpoint {
-            segment: 1,
-            slot: Slot(5),
-            promised: ballot(3),
-            used: ballot(4),
-            chosen_upto: Slot(6),
-        },
+        Record::Checkpoint { segment: 1, slot: Slot(5), promised: ballot(3), used: ballot(4), chosen_upto: Slot(6) },
         Record::Installed { slot: Slot(6) },
     ];
     [first, second]
@@ -125,46 +100,28 @@ fn units() -> [Vec<Record>; 2] {
 fn unit_of_version_2() -> Vec<Record> {
     let (key, by) = (b"count".as_slice().into(), 3);
     let command = Command {
-        writer: Writer::Client {
-            id: 9,
-            valid_until: LogTime(5_000),
-        },
+        writer: Writer::Client { id: 9, valid_until: LogTime(5_000) },
         number: 3,
         low: 2,
         op: Op::Txn(Box::new(Txn::of(Action::Add { key, by }))),
     };
     let mut batch = body::Batch::new(LogTime(11), Some(1_700_000_000_000), body::command_bytes(&command));
     batch.push(&command);
-    let accepted = |slot, entry| Record::Accepted {
-        slot: Slot(slot),
-        ballot: ballot(4),
-        entry,
-    };
+    let accepted = |slot, entry| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
     vec![accepted(8, body::version(LogTime(10), 2)), accepted(9, batch.seal())]
 }
 
 /// The entries that the fifth format added: a barrier, a no-op and a batch that name their ballot.
 fn unit_of_version_3() -> Vec<Record> {
-    let barrier = Stamp {
-        ballot: ballot(4),
-        ..Stamp::default()
-    };
-    let stamp = Stamp {
-        time: LogTime(13),
-        latest_unix_ms: 1_700_000_000_009,
-        ..barrier
-    };
+    let barrier = Stamp { ballot: ballot(4), ..Stamp::default() };
+    let stamp = Stamp { time: LogTime(13), latest_unix_ms: 1_700_000_000_009, ..barrier };
     let entries = [
         body::version(LogTime(12), 3),
         body::stamped_noop(barrier, 0),
         body::stamped_noop(stamp, 1_700_000_000_002),
         body::Batch::new(stamp, Some(1_700_000_000_002), 0).seal(),
     ];
-    let accepted = |(slot, entry)| Record::Accepted {
-        slot: Slot(slot),
-        ballot: ballot(4),
-        entry,
-    };
+    let accepted = |(slot, entry)| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
     (10..).zip(entries).map(accepted).collect()
 }
 
@@ -275,10 +232,7 @@ fn directories_of_every_format_are_salvaged() {
             ..snapshot::tests::header(state.begin_snapshot())
         };
         snapshot::tests::write_under(&disk, &mut state, &header);
-        let options = salvage::Options {
-            after_gap: Some(AfterGap::Keep),
-            ..salvage::Options::default()
-        };
+        let options = salvage::Options { after_gap: Some(AfterGap::Keep), ..salvage::Options::default() };
         let salvaged = salvage::salvage(&[disk], &options, &mut |_, _| {});
         let salvaged = salvaged.unwrap_or_else(|error| panic!("format {format}: {error}"));
         let last = records.iter().filter_map(super::super::unit::slot_of).max();
@@ -307,10 +261,9 @@ fn a_newer_format_of_each_file_is_refused_by_name() {
         }
         other => panic!("{file}: {other}"),
     };
-    for (name, header_bytes) in [
-        (IDENTITY_NAME.to_string(), golden("format-4-IDENTITY.hex").len()),
-        (segment_name(1), SEGMENT_HEADER_BYTES),
-    ] {
+    for (name, header_bytes) in
+        [(IDENTITY_NAME.to_string(), golden("format-4-IDENTITY.hex").len()), (segment_name(1), SEGMENT_HEADER_BYTES)]
+    {
         let disk = directory(DISK_FORMAT);
         let bytes = with_format(&disk.contents(&name).unwrap(), header_bytes, DISK_FORMAT + 1);
         disk.overwrite(&name, 0, &bytes);
@@ -322,11 +275,7 @@ fn a_newer_format_of_each_file_is_refused_by_name() {
     let bytes = golden("snapshot-2.hex");
     let header_bytes = u32::from_be_bytes(bytes[12..16].try_into().unwrap()) as usize;
     disk.create(&name).unwrap();
-    disk.overwrite(
-        &name,
-        0,
-        &with_format(&bytes, header_bytes, snapshot::SNAPSHOT_FORMAT + 1),
-    );
+    disk.overwrite(&name, 0, &with_format(&bytes, header_bytes, snapshot::SNAPSHOT_FORMAT + 1));
     refused(&name, Loading::begin(&disk, &name, State::new()).unwrap_err());
 }
 
@@ -360,11 +309,7 @@ fn every_golden_file_is_shown_without_damage() {
             other => panic!("{name} is {other:?}"),
         }
         let stated: String = name.chars().filter(char::is_ascii_digit).take(1).collect();
-        assert_eq!(
-            formats.iter().map(u32::to_string).collect::<Vec<_>>(),
-            [stated],
-            "{name}"
-        );
+        assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
     assert_eq!(shown, 13, "files in tests/golden");

@@ -9,10 +9,7 @@ use synod_paxos::{Entry, Slot};
 use synod_proto::wire::Record;
 
 fn learned(slot: u64, stamp: u64) -> Record {
-    Record::Learned {
-        slot: Slot(slot),
-        entry: entry(stamp, 50),
-    }
+    Record::Learned { slot: Slot(slot), entry: entry(stamp, 50) }
 }
 
 /// The stamps of entries, which identify them.
@@ -22,20 +19,11 @@ fn stamps(entries: &[Entry]) -> Vec<u64> {
 
 #[test]
 fn chosen_entries_are_read_without_a_hole_and_within_the_bound() {
-    let log: Vec<Vec<Record>> = (1..=20)
-        .filter(|slot| *slot != 9)
-        .map(|slot| vec![accepted(slot, 500)])
-        .collect();
+    let log: Vec<Vec<Record>> = (1..=20).filter(|slot| *slot != 9).map(|slot| vec![accepted(slot, 500)]).collect();
     let disk = disk_with(&log);
     let (mut storage, ..) = open(&disk).unwrap();
-    let mut read = |first, last, bytes_max| {
-        stamps(
-            &storage
-                .wal_mut()
-                .read_chosen(Slot(first), Slot(last), bytes_max)
-                .unwrap(),
-        )
-    };
+    let mut read =
+        |first, last, bytes_max| stamps(&storage.wal_mut().read_chosen(Slot(first), Slot(last), bytes_max).unwrap());
     assert_eq!(read(1, 4, usize::MAX), [1, 2, 3, 4]);
     assert_eq!(read(3, 100, usize::MAX), [3, 4, 5, 6, 7, 8], "up to the hole");
     assert_eq!(read(10, 100, 1300), [10, 11], "within the bound");
@@ -48,16 +36,10 @@ fn chosen_entries_are_read_without_a_hole_and_within_the_bound() {
 fn the_last_record_of_a_slot_is_the_one_that_is_handed_out() {
     let disk = disk_with(&[vec![accepted(1, 50), accepted(2, 50)], vec![learned(1, 77)]]);
     let (mut storage, ..) = open(&disk).unwrap();
-    assert_eq!(
-        stamps(&storage.wal_mut().read_chosen(Slot(1), Slot(2), 10_000).unwrap()),
-        [77, 2]
-    );
+    assert_eq!(stamps(&storage.wal_mut().read_chosen(Slot(1), Slot(2), 10_000).unwrap()), [77, 2]);
     storage.wal_mut().append(&[learned(2, 88)]).unwrap();
     storage.wal_mut().sync().unwrap();
-    assert_eq!(
-        stamps(&storage.wal_mut().read_chosen(Slot(1), Slot(2), 10_000).unwrap()),
-        [77, 88]
-    );
+    assert_eq!(stamps(&storage.wal_mut().read_chosen(Slot(1), Slot(2), 10_000).unwrap()), [77, 88]);
 }
 
 /// A node voted for an entry that was not chosen, then fetched a snapshot of later slots. It must not report its old
@@ -66,10 +48,7 @@ fn the_last_record_of_a_slot_is_the_one_that_is_handed_out() {
 fn below_a_fetched_snapshot_no_vote_is_handed_out_as_chosen() {
     let disk = disk_with(&[vec![accepted(1, 50), accepted(2, 50), accepted(3, 50)]]);
     let (mut storage, ..) = open(&disk).unwrap();
-    storage
-        .wal_mut()
-        .append(&[Record::Installed { slot: Slot(2) }, learned(4, 44)])
-        .unwrap();
+    storage.wal_mut().append(&[Record::Installed { slot: Slot(2) }, learned(4, 44)]).unwrap();
     storage.wal_mut().sync().unwrap();
     let read = |storage: &mut Storage<SimDisk>, first| {
         stamps(&storage.wal_mut().read_chosen(Slot(first), Slot(9), 10_000).unwrap())
@@ -77,11 +56,7 @@ fn below_a_fetched_snapshot_no_vote_is_handed_out_as_chosen() {
     assert_eq!((read(&mut storage, 2), read(&mut storage, 3)), (vec![], vec![3, 44]));
     drop(storage);
     let (mut storage, ..) = open(&disk).unwrap();
-    assert_eq!(
-        (read(&mut storage, 1), read(&mut storage, 3)),
-        (vec![], vec![3, 44]),
-        "nor after a start"
-    );
+    assert_eq!((read(&mut storage, 1), read(&mut storage, 3)), (vec![], vec![3, 44]), "nor after a start");
 }
 
 #[test]
@@ -98,9 +73,8 @@ fn rot_is_found_when_an_entry_is_read_and_not_passed_on() {
 
 #[test]
 fn the_whole_log_is_read_again_in_slices() {
-    let log: Vec<Vec<Record>> = (1..=700)
-        .map(|slot| vec![accepted(slot, 3500), Record::Promised(ballot(slot))])
-        .collect();
+    let log: Vec<Vec<Record>> =
+        (1..=700).map(|slot| vec![accepted(slot, 3500), Record::Promised(ballot(slot))]).collect();
     let disk = disk_with(&log);
     let (mut storage, ..) = open(&disk).unwrap();
     for _ in 0..2 {
@@ -137,12 +111,7 @@ fn no_segment_goes_while_the_log_is_read_again() {
     storage.wal_mut().sync().unwrap();
     assert!(more, "the log is too short for this test");
     while more {
-        assert_eq!(
-            storage.wal_mut().remove_next().unwrap(),
-            None,
-            "after {} records",
-            read.len()
-        );
+        assert_eq!(storage.wal_mut().remove_next().unwrap(), None, "after {} records", read.len());
         let slice;
         (slice, more) = storage.wal_mut().reread(false).unwrap();
         read.extend(slice);
@@ -186,10 +155,7 @@ fn a_turn_is_one_write_and_one_sync() {
     let disk = SimDisk::new(1);
     let (mut storage, ..) = open(&disk).unwrap();
     let before = disk.changes();
-    storage
-        .wal_mut()
-        .append(&[accepted(1, 100), accepted(2, 100), Record::Promised(ballot(1))])
-        .unwrap();
+    storage.wal_mut().append(&[accepted(1, 100), accepted(2, 100), Record::Promised(ballot(1))]).unwrap();
     storage.wal_mut().sync().unwrap();
     storage.wal_mut().sync().unwrap();
     assert_eq!(disk.changes() - before, 2);
@@ -199,15 +165,9 @@ fn a_turn_is_one_write_and_one_sync() {
 fn the_segment_ahead_is_made_before_it_is_needed() {
     let disk = SimDisk::new(1);
     let (mut storage, ..) = open(&disk).unwrap();
-    assert_eq!(
-        disk.list().unwrap(),
-        ["IDENTITY", "IDENTITY.spare", "wal-0000000001.log"]
-    );
+    assert_eq!(disk.list().unwrap(), ["IDENTITY", "IDENTITY.spare", "wal-0000000001.log"]);
     storage.wal_mut().prepare_ahead().unwrap();
-    assert_eq!(
-        disk.list().unwrap(),
-        ["IDENTITY", "IDENTITY.spare", "wal-0000000001.log", "wal-0000000002.log"]
-    );
+    assert_eq!(disk.list().unwrap(), ["IDENTITY", "IDENTITY.spare", "wal-0000000001.log", "wal-0000000002.log"]);
     let before = disk.changes();
     storage.wal_mut().prepare_ahead().unwrap();
     assert_eq!(disk.changes(), before, "one is enough");
@@ -215,18 +175,11 @@ fn the_segment_ahead_is_made_before_it_is_needed() {
 
 #[test]
 fn a_large_segment_is_made_over_many_turns() {
-    let options = Options {
-        segment_bytes: 6 << 20,
-        ..options()
-    };
+    let options = Options { segment_bytes: 6 << 20, ..options() };
     let disk = SimDisk::new(1);
     let (mut storage, _) = Storage::open(disk.clone(), &options).unwrap();
     storage.recover(|_| {}).unwrap();
-    assert_eq!(
-        disk.contents(&segment_name(1)).unwrap().len(),
-        4 << 20,
-        "the first is no larger than it must be"
-    );
+    assert_eq!(disk.contents(&segment_name(1)).unwrap().len(), 4 << 20, "the first is no larger than it must be");
     storage.wal_mut().prepare_ahead().unwrap();
     let begun = |disk: &SimDisk| disk.contents("wal-0000000002.log.tmp").map_or(0, |bytes| bytes.len());
     assert!((1..=AHEAD_SLICE_BYTES as usize).contains(&begun(&disk)));
@@ -243,10 +196,7 @@ fn a_large_segment_is_made_over_many_turns() {
         appended += 1;
         assert!(begun(&disk) <= before + AHEAD_SLICE_BYTES as usize, "a slice a turn");
     }
-    assert!(
-        (31..=33).contains(&appended),
-        "there when the first is half full, 32 times 64 KiB, and not at {appended}"
-    );
+    assert!((31..=33).contains(&appended), "there when the first is half full, 32 times 64 KiB, and not at {appended}");
 }
 
 #[test]
@@ -268,11 +218,7 @@ fn a_full_disk_leaves_room_for_promises_and_is_used_again_when_it_has_space() {
         storage.wal_mut().sync().unwrap();
         storage.wal_mut().prepare_ahead().unwrap();
     }
-    assert_eq!(
-        storage.wal_mut().append(&[accepted(99, 3000)]).unwrap(),
-        0,
-        "there is no room for it"
-    );
+    assert_eq!(storage.wal_mut().append(&[accepted(99, 3000)]).unwrap(), 0, "there is no room for it");
     storage.wal_mut().append(&[Record::Promised(ballot(16))]).unwrap();
     storage.wal_mut().sync().unwrap();
     disk.set_capacity(1 << 20);

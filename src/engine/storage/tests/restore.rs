@@ -100,14 +100,7 @@ fn a_crash_at_any_step_of_a_restore_leaves_all_keys_or_a_refused_directory() {
 #[test]
 fn a_restore_can_be_repeated_after_any_failed_operation() {
     let backup = Backup::new(40);
-    for op in [
-        Op::Create,
-        Op::Write,
-        Op::Sync,
-        Op::Rename,
-        Op::Remove,
-        Op::SyncDirectory,
-    ] {
+    for op in [Op::Create, Op::Write, Op::Sync, Op::Rename, Op::Remove, Op::SyncDirectory] {
         for fault in [Fault::Io, Fault::NoSpace] {
             for nth in 1.. {
                 let target = SimDisk::new(nth);
@@ -156,10 +149,7 @@ fn a_node_refuses_a_restored_snapshot_that_is_damaged() {
     assert!(target.flip_bit(&backup.name, 1000, 0));
     for attempt in 1..=2 {
         let started = start(&target);
-        assert!(
-            matches!(started, Err(OpenError::DamagedRestore(_))),
-            "{attempt}: {started:?}"
-        );
+        assert!(matches!(started, Err(OpenError::DamagedRestore(_))), "{attempt}: {started:?}");
     }
 }
 
@@ -185,9 +175,6 @@ fn a_new_volume_counts_as_empty_and_other_files_are_named() {
     drop(open(&volume).unwrap());
     volume.create(MARKER_NAME).unwrap();
     let words = Backup::new(40).restore(&volume).unwrap_err().to_string();
-    assert!(
-        words.contains("data directory of a node") && words.contains(" more;"),
-        "{words}"
-    );
+    assert!(words.contains("data directory of a node") && words.contains(" more;"), "{words}");
     open(&volume).unwrap();
 }

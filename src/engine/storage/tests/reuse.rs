@@ -11,10 +11,7 @@ use synod_proto::wire::Record;
 
 /// Opens a directory whose segments have a few pages for units.
 fn open(disk: &SimDisk) -> (Storage<SimDisk>, Vec<Record>) {
-    let options = Options {
-        segment_bytes: 6 * UNITS_BEGIN,
-        ..testing::options()
-    };
+    let options = Options { segment_bytes: 6 * UNITS_BEGIN, ..testing::options() };
     let (storage, _, records) = testing::open_with(disk, &options).unwrap();
     (storage, records)
 }
@@ -41,13 +38,8 @@ fn tip(storage: &Storage<SimDisk>) -> u32 {
 
 /// Truncates the log to begin with `segment`, and keeps the earlier segments as spares.
 fn begin_with(storage: &mut Storage<SimDisk>, segment: u32, slot: u64) -> Result<(), StorageError> {
-    let checkpoint = Record::Checkpoint {
-        segment,
-        slot: Slot(slot),
-        promised: ballot(1),
-        used: ballot(1),
-        chosen_upto: Slot(slot),
-    };
+    let checkpoint =
+        Record::Checkpoint { segment, slot: Slot(slot), promised: ballot(1), used: ballot(1), chosen_upto: Slot(slot) };
     storage.wal_mut().append(&[checkpoint])?;
     storage.wal_mut().sync()?;
     storage.wal_mut().keep_spares(u64::MAX);

@@ -31,10 +31,7 @@ fn a_log_that_is_well_is_read_once_in_slices_of_any_size_and_nothing_is_found() 
     for slice_bytes in [1, 5000, SLICE_BYTES, usize::MAX] {
         let (findings, bytes) = pass(&storage, slice_bytes);
         assert_eq!(findings, [], "slices of {slice_bytes}");
-        assert!(
-            bytes < 4 * u64::from(SEGMENT_BYTES),
-            "{bytes} bytes read of three segments"
-        );
+        assert!(bytes < 4 * u64::from(SEGMENT_BYTES), "{bytes} bytes read of three segments");
     }
 }
 
@@ -52,16 +49,9 @@ fn a_flipped_bit_anywhere_in_what_was_synced_is_found_with_its_file_and_place() 
             assert_eq!(damage.file, format!("sim/{name}"));
             assert_eq!(*place, Place::Segment(segment));
             let named = damage.offset as u32;
-            assert!(
-                (range.start..=offset).contains(&named),
-                "bit in {offset}, named {named}, unit {range:?}"
-            );
+            assert!((range.start..=offset).contains(&named), "bit in {offset}, named {named}, unit {range:?}");
             let is_header = offset < range.start + UNIT_HEADER_BYTES as u32;
-            assert_eq!(
-                damage.kind == DamageKind::UnitHeader,
-                is_header,
-                "bit in {offset}: {damage}"
-            );
+            assert_eq!(damage.kind == DamageKind::UnitHeader, is_header, "bit in {offset}: {damage}");
             disk.flip_bit(&name, offset.into(), (offset % 8) as u8);
         }
     }
@@ -113,10 +103,7 @@ fn what_the_disk_does_not_give_is_damage_and_no_reason_to_end() {
     disk.make_unreadable(&segment_name(1), UNITS_BEGIN.into(), u64::MAX);
     let (findings, _) = pass(&storage, SLICE_BYTES);
     assert_eq!(findings.len(), 1, "{findings:?}");
-    assert_eq!(
-        (findings[0].place, findings[0].damage.kind),
-        (Place::Segment(1), DamageKind::Unreadable)
-    );
+    assert_eq!((findings[0].place, findings[0].damage.kind), (Place::Segment(1), DamageKind::Unreadable));
 }
 
 /// Bytes that the system has read from a disk for this thread; `None` where it does not count them.
@@ -131,10 +118,7 @@ fn fetched_bytes() -> Option<u64> {
 fn a_pass_reads_every_file_from_the_disk() {
     let temp = tempfile::tempdir().unwrap();
     let disk = Disk::new(temp.path());
-    let options = Options {
-        segment_bytes: 1 << 20,
-        ..options()
-    };
+    let options = Options { segment_bytes: 1 << 20, ..options() };
     let (mut storage, _) = Storage::open(disk.clone(), &options).unwrap();
     storage.recover(|_| {}).unwrap();
     for slot in 1..=30 {
@@ -169,20 +153,12 @@ fn a_pass_reads_every_file_from_the_disk() {
         }
     }
     let fetched = fetched_bytes().unwrap() - before;
-    assert!(
-        bytes > 3_000_000 && fetched >= bytes,
-        "{fetched} of {bytes} bytes came from the disk"
-    );
+    assert!(bytes > 3_000_000 && fetched >= bytes, "{fetched} of {bytes} bytes came from the disk");
 }
 
 fn lose_two_segments(storage: &mut Storage<SimDisk>) {
-    let checkpoint = Record::Checkpoint {
-        segment: 3,
-        slot: Slot(5),
-        promised: ballot(3),
-        used: ballot(4),
-        chosen_upto: Slot(5),
-    };
+    let checkpoint =
+        Record::Checkpoint { segment: 3, slot: Slot(5), promised: ballot(3), used: ballot(4), chosen_upto: Slot(5) };
     storage.wal_mut().append(&[checkpoint]).unwrap();
     storage.wal_mut().sync().unwrap();
     while storage.wal_mut().remove_next().unwrap() == Some(false) {}

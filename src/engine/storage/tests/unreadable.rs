@@ -16,10 +16,7 @@ const SEGMENT_BYTES: u32 = 128 << 10;
 const FOR_GOOD: u64 = u64::MAX;
 
 fn large_segments() -> Options {
-    Options {
-        segment_bytes: SEGMENT_BYTES,
-        ..options()
-    }
+    Options { segment_bytes: SEGMENT_BYTES, ..options() }
 }
 
 fn start(disk: &SimDisk) -> Result<Vec<Record>, OpenError> {
@@ -29,11 +26,7 @@ fn start(disk: &SimDisk) -> Result<Vec<Record>, OpenError> {
 
 /// Three units. The bodies of the first and the last cover whole blocks.
 fn log() -> Vec<Vec<Record>> {
-    vec![
-        vec![accepted(1, 3 * BLOCK)],
-        vec![Record::Promised(ballot(3))],
-        vec![accepted(2, 3 * BLOCK)],
-    ]
+    vec![vec![accepted(1, 3 * BLOCK)], vec![Record::Promised(ballot(3))], vec![accepted(2, 3 * BLOCK)]]
 }
 
 /// That log in one segment, and the segment ahead.

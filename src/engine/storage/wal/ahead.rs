@@ -124,19 +124,11 @@ impl<Fs: Files> Ahead<Fs> {
         if !matches!(self.progress, Progress::Creating(_)) {
             if !spares.is_any() && !self.disk_has_space()? {
                 let source = std::io::ErrorKind::StorageFull.into();
-                return Err(Failure::new(
-                    "preallocate",
-                    self.files.path(&segment_name(number)),
-                    source,
-                ));
+                return Err(Failure::new("preallocate", self.files.path(&segment_name(number)), source));
             }
             let spare = spares.take();
-            let header = SegmentHeader {
-                format: self.format,
-                segment: number,
-                size: self.segment_bytes,
-                log_id: self.log_id,
-            };
+            let header =
+                SegmentHeader { format: self.format, segment: number, size: self.segment_bytes, log_id: self.log_id };
             let segment = NewSegment::begin(&self.files, header, spare)?;
             self.progress = Progress::Creating(segment);
         }

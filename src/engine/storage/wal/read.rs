@@ -46,18 +46,10 @@ impl<Fs: Files> Wal<Fs> {
     ) -> Result<Vec<Damage>, OpenError> {
         let Scan { end, outlived, .. } = self.scan(covered, false, give)?;
         let name = segment_name(end.segment);
-        let file = self
-            .files
-            .open(&name)
-            .map_err(|source| Failure::new("open", self.files.path(&name), source))?;
+        let file = self.files.open(&name).map_err(|source| Failure::new("open", self.files.path(&name), source))?;
         let synced = end;
         let is_left = false;
-        self.state = State::Open(Tip {
-            file: Some(file),
-            end,
-            synced,
-            is_left,
-        });
+        self.state = State::Open(Tip { file: Some(file), end, synced, is_left });
         self.covered = covered;
         Ok(outlived)
     }
@@ -105,11 +97,7 @@ impl<Fs: Files> Wal<Fs> {
         let torn_tail = recovery.torn_tail;
         self.check_beginning(first)?;
         self.reader.close();
-        Ok(Scan {
-            end,
-            outlived,
-            torn_tail,
-        })
+        Ok(Scan { end, outlived, torn_tail })
     }
 
     /// The entries from `first` to at most `last` without a gap: about `bytes_max` bytes, but at least one entry if the
@@ -186,10 +174,7 @@ impl<Fs: Files> Wal<Fs> {
         let resumed = self.reread.take().filter(|_| !restart);
         let mut at = match resumed {
             Some(at) => at,
-            None => Reread {
-                end: self.reader.end_before_first(&self.segments, self.log_id)?,
-                unit: None,
-            },
+            None => Reread { end: self.reader.end_before_first(&self.segments, self.log_id)?, unit: None },
         };
         let mut records = Vec::new();
         let mut bytes = 0;

@@ -138,20 +138,13 @@ impl<Fs: Files> Wal<Fs> {
         let Some(end) = self.end() else { return 0 };
         let behind = self.segments.range(from.segment..end.segment);
         let whole: u64 = behind.map(|(_, size)| u64::from(*size)).sum();
-        let begun = if self.segments.contains_key(&from.segment) {
-            u64::from(from.offset)
-        } else {
-            0
-        };
+        let begun = if self.segments.contains_key(&from.segment) { u64::from(from.offset) } else { 0 };
         (whole + u64::from(end.offset)).saturating_sub(begun)
     }
 
     /// The position of the entry of `slot`, or the beginning of the log if it has none.
     pub fn place_of(&self, slot: Slot) -> Position {
-        let begin = Position {
-            segment: self.first_segment(),
-            offset: 0,
-        };
+        let begin = Position { segment: self.first_segment(), offset: 0 };
         self.index.get(slot).map_or(begin, |place| place.at)
     }
 
@@ -168,9 +161,7 @@ impl<Fs: Files> Wal<Fs> {
         let highest = |segment| self.truncation.highest.get(&segment).copied().unwrap_or_default();
         let tip = self.end().map_or(1, |end| end.segment);
         let mut older = self.segments.range(..tip);
-        let mut keep = older
-            .find(|(segment, _)| highest(**segment) > slot)
-            .map_or(tip, |(segment, _)| *segment);
+        let mut keep = older.find(|(segment, _)| highest(**segment) > slot).map_or(tip, |(segment, _)| *segment);
         let mut extra = 0;
         for (&segment, &size) in self.segments.range(..keep).rev() {
             extra += u64::from(size);

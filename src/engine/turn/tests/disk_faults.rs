@@ -133,10 +133,7 @@ fn whatever_file_operation_fails_in_whatever_way_nothing_acknowledged_is_lost_an
                     ended += 1;
                 }
                 // What is left of a segment for which there was no room stays until the next start.
-                None => assert!(
-                    fault == Fault::NoSpace || op == DiskOp::Remove,
-                    "{case}: the node goes on"
-                ),
+                None => assert!(fault == Fault::NoSpace || op == DiskOp::Remove, "{case}: the node goes on"),
             }
             match nth % 2 {
                 0 => disk.kill(),
@@ -144,10 +141,7 @@ fn whatever_file_operation_fails_in_whatever_way_nothing_acknowledged_is_lost_an
             }
             assert_kept(&disk, &life, &case);
         }
-        assert!(
-            ended > 0 || fault == Fault::NoSpace,
-            "no {op:?} that fails ends the node"
-        );
+        assert!(ended > 0 || fault == Fault::NoSpace, "no {op:?} that fails ends the node");
         let least = match op {
             DiskOp::Write | DiskOp::Sync => WRITES,
             DiskOp::Create | DiskOp::Rename | DiskOp::SyncDirectory => 3,

@@ -36,9 +36,7 @@ fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
             continues: NonZeroU64::new(turn.machine().state().revision()).filter(|_| part > 0),
             if_absent: false,
             ttl: Ttl::Never,
-            elements: numbers
-                .map(|number| (format!("{number:06}").into(), Bytes::new()))
-                .collect(),
+            elements: numbers.map(|number| (format!("{number:06}").into(), Bytes::new())).collect(),
         };
         write(&mut turn, &mut env, u64::from(part) + 1, Op::Load(load.into()));
     }

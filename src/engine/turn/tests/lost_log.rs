@@ -8,16 +8,10 @@ use synod_paxos::{Configuration, Incarnation, Member, MemberRole, Start};
 use synod_proto::wire::RosterEntry;
 
 const SEGMENT: &str = "wal-0000000001.log";
-const INCARNATION: Incarnation = Incarnation {
-    generation: 1,
-    token: 1,
-};
+const INCARNATION: Incarnation = Incarnation { generation: 1, token: 1 };
 
 fn options() -> Options {
-    Options {
-        segment_bytes: 64 << 10,
-        ..Options::new(NodeId(1), "test", 7)
-    }
+    Options { segment_bytes: 64 << 10, ..Options::new(NodeId(1), "test", 7) }
 }
 
 /// Starts node 1 with this `--cluster`, or with `--join`. Returns whether it has set its log aside.
@@ -59,27 +53,16 @@ fn append(disk: &SimDisk, records: &[Record], damaged: &[usize]) {
 }
 
 fn roster(nodes: &[u16]) -> Record {
-    let entry = |node: &u16| RosterEntry {
-        node: NodeId(*node),
-        incarnation: INCARNATION,
-        base: Default::default(),
-    };
+    let entry = |node: &u16| RosterEntry { node: NodeId(*node), incarnation: INCARNATION, base: Default::default() };
     Record::Roster(nodes.iter().map(entry).collect())
 }
 
 fn met(node: u16) -> Record {
-    Record::Peer {
-        node: NodeId(node),
-        incarnation: INCARNATION,
-        start: Start { counter: 1, token: 1 },
-    }
+    Record::Peer { node: NodeId(node), incarnation: INCARNATION, start: Start { counter: 1, token: 1 } }
 }
 
 fn ballot_in(config: u64) -> Ballot {
-    Ballot {
-        round: Ballot::floor(config).round + 1,
-        node: NodeId(1),
-    }
+    Ballot { round: Ballot::floor(config).round + 1, node: NodeId(1) }
 }
 
 fn promise(config: u64) -> Record {
@@ -97,11 +80,7 @@ fn change(number: u64, voters: &[u16]) -> Record {
         is_new: false,
         is_preferred: false,
     };
-    let next = Configuration {
-        number,
-        first: Slot(1000 * number),
-        members: voters.iter().map(member).collect(),
-    };
+    let next = Configuration { number, first: Slot(1000 * number), members: voters.iter().map(member).collect() };
     let (slot, ballot) = (Slot(100 * number), ballot_in(number - 1));
     let entry = body::config(ballot, &next);
     Record::Accepted { slot, ballot, entry }
@@ -129,31 +108,11 @@ fn the_records_around_the_damage_show_whether_the_node_is_the_only_voter() {
     let cases = [
         ("single", [roster(one), promise(1), promise(1), promise(1)], false),
         ("three", [roster(three), promise(1), promise(1), promise(1)], true),
-        (
-            "added to a single node",
-            [roster(&[2]), promise(1), promise(1), promise(1)],
-            true,
-        ),
-        (
-            "no voters are readable",
-            [promise(1), roster(one), promise(1), promise(1)],
-            true,
-        ),
-        (
-            "grown after the damage",
-            [roster(one), promise(1), change(2, three), promise(2)],
-            true,
-        ),
-        (
-            "grown in the damage",
-            [roster(one), change(2, three), met(2), promise(2)],
-            true,
-        ),
-        (
-            "moved in the damage",
-            [roster(one), change(2, one), promise(2), promise(2)],
-            false,
-        ),
+        ("added to a single node", [roster(&[2]), promise(1), promise(1), promise(1)], true),
+        ("no voters are readable", [promise(1), roster(one), promise(1), promise(1)], true),
+        ("grown after the damage", [roster(one), promise(1), change(2, three), promise(2)], true),
+        ("grown in the damage", [roster(one), change(2, three), met(2), promise(2)], true),
+        ("moved in the damage", [roster(one), change(2, one), promise(2), promise(2)], false),
         ("shrunk", [roster(three), met(2), change(2, one), promise(2)], false),
     ];
     for (name, records, recovers) in cases {

@@ -44,16 +44,10 @@ fn lead(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
 fn open_again(disk: &SimDisk) -> Turn<SimDisk> {
     let options = Options {
         segment_bytes: SEGMENT_BYTES,
-        scrub: Pace {
-            bytes_per_second: 64 << 20,
-            ..Pace::default()
-        },
+        scrub: Pace { bytes_per_second: 64 << 20, ..Pace::default() },
         ..Options::new(NodeId(1), "test", 7)
     };
-    let settings = Settings {
-        cluster_name: "test".into(),
-        ..Settings::new(NodeId(1), vec![NodeId(1)])
-    };
+    let settings = Settings { cluster_name: "test".into(), ..Settings::new(NodeId(1), vec![NodeId(1)]) };
     open_directory(disk.clone(), &options, settings, |_| {}).unwrap().0
 }
 
@@ -79,10 +73,7 @@ fn the_log_of_a_node_to_which_nobody_writes_is_written_again_at_once() {
         turn.run(&mut env).unwrap();
         assert!(env.now.since(found_at) < Duration::from_secs(1), "it waits for writes");
     }
-    assert!(
-        disk.contents("wal-0000000001.log").is_none(),
-        "what was damaged is gone"
-    );
+    assert!(disk.contents("wal-0000000001.log").is_none(), "what was damaged is gone");
     let before = snapshots::memory(&turn);
     drop(turn);
     disk.crash();

@@ -25,21 +25,9 @@ fn from(node: u16, message: Message) -> Input {
 }
 
 fn accept(leader: u16, slot: u64, entry: Entry) -> Input {
-    let ballot = Ballot {
-        round: 1,
-        node: NodeId(leader),
-    };
+    let ballot = Ballot { round: 1, node: NodeId(leader) };
     let (config, slot, chosen_upto) = (1, Slot(slot), Slot::ZERO);
-    from(
-        leader,
-        Message::Accept {
-            ballot,
-            config,
-            slot,
-            chosen_upto,
-            entry,
-        },
-    )
+    from(leader, Message::Accept { ballot, config, slot, chosen_upto, entry })
 }
 
 /// Node 2 of three.
@@ -53,10 +41,7 @@ fn slow_follower(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
 fn a_long_sync_moves_the_next_ones_off_the_loop() {
     let (mut turn, mut env) = one_leader(&SimDisk::new(1));
     env.sync_time = Duration::from_millis(50);
-    assert_eq!(
-        run(&mut turn, &mut env, vec![open(1)], false),
-        ["sync", "synced", "reply 1 done"]
-    );
+    assert_eq!(run(&mut turn, &mut env, vec![open(1)], false), ["sync", "synced", "reply 1 done"]);
     assert_eq!(run(&mut turn, &mut env, vec![open(2)], false), ["sync"]);
     assert_eq!(run(&mut turn, &mut env, vec![], true), ["synced", "reply 2 done"]);
 }
@@ -72,10 +57,7 @@ fn a_lone_node_answers_a_write_after_its_own_sync_and_reads_meanwhile() {
     assert_eq!(run(&mut turn, &mut env, inputs, false), ["reply 3 done"]);
     assert_eq!(disk.calls(), calls, "files-between-syncs");
     assert_ne!(turn.wait(env.now), Some(Duration::ZERO), "the poll sleeps");
-    assert_eq!(
-        run(&mut turn, &mut env, vec![], true),
-        ["synced", "reply 1 done", "sync"]
-    );
+    assert_eq!(run(&mut turn, &mut env, vec![], true), ["synced", "reply 1 done", "sync"]);
     assert_eq!(run(&mut turn, &mut env, vec![], true), ["synced", "reply 2 done"]);
 }
 
@@ -104,23 +86,13 @@ fn a_clean_end_waits_for_all_records() {
 fn an_acceptor_that_fails_during_a_sync_rereads_the_votes_that_were_waiting() {
     let (mut turn, mut env) = slow_follower(&SimDisk::new(5));
     for slot in 1..=2 {
-        run(
-            &mut turn,
-            &mut env,
-            vec![accept(1, slot, body::noop(LogTime(1)))],
-            false,
-        );
+        run(&mut turn, &mut env, vec![accept(1, slot, body::noop(LogTime(1)))], false);
     }
     run(&mut turn, &mut env, vec![Input::AcceptorDown, Input::AcceptorUp], false);
     let lines: Vec<String> = (0..4).flat_map(|_| run(&mut turn, &mut env, vec![], true)).collect();
     assert_eq!(
         lines,
-        [
-            "synced",
-            "sync",
-            "synced",
-            "note acceptor restarted, promised=1.1 accepted=2"
-        ],
+        ["synced", "sync", "synced", "note acceptor restarted, promised=1.1 accepted=2"],
         "its votes are kept, and never sent"
     );
 }
@@ -131,27 +103,10 @@ fn the_log_is_read_for_a_peer_after_the_chosen_entry_is_in_it() {
     let (lost, chosen) = (body::noop(LogTime(1)), body::noop(LogTime(2)));
     run(&mut turn, &mut env, vec![accept(1, 1, lost)], false);
     let (first, entries, chosen_upto) = (Slot(1), vec![chosen.clone()], Slot(1));
-    run(
-        &mut turn,
-        &mut env,
-        vec![from(
-            3,
-            Message::Chosen {
-                first,
-                entries,
-                chosen_upto,
-            },
-        )],
-        false,
-    );
+    run(&mut turn, &mut env, vec![from(3, Message::Chosen { first, entries, chosen_upto })], false);
     // The effect of a FETCH, once the entry has left the cache.
     let (to, last, bytes_max) = (NodeId(1), first, 1000);
-    turn.effects.push(Effect::ReadChosen {
-        to,
-        first,
-        last,
-        bytes_max,
-    });
+    turn.effects.push(Effect::ReadChosen { to, first, last, bytes_max });
     run(&mut turn, &mut env, vec![], true);
     assert_eq!(turn.inputs, [], "the log still ends with the vote that lost");
     run(&mut turn, &mut env, vec![], true);
@@ -180,10 +135,7 @@ fn a_snapshot_gets_its_name_after_its_watermark_is_synced() {
 #[test]
 fn a_node_whose_sync_hangs_takes_a_bounded_backlog_and_does_not_campaign() {
     let (mut turn, mut env) = slow_follower(&SimDisk::new(8));
-    let large = Entry {
-        body: vec![0; 1 << 20].into(),
-        ..body::noop(LogTime(1))
-    };
+    let large = Entry { body: vec![0; 1 << 20].into(), ..body::noop(LogTime(1)) };
     for slot in 1..=20 {
         run(&mut turn, &mut env, vec![accept(1, slot, large.clone())], false);
     }
@@ -195,9 +147,5 @@ fn a_node_whose_sync_hangs_takes_a_bounded_backlog_and_does_not_campaign() {
     }
     assert!(turn.machine().status(env.now).disk_stalled);
     assert_eq!(env.lines.iter().filter(|line| line.contains("for the disk")).count(), 1);
-    assert!(
-        !env.lines.iter().any(|line| line.contains("PREVOTE")),
-        "{:?}",
-        env.lines
-    );
+    assert!(!env.lines.iter().any(|line| line.contains("PREVOTE")), "{:?}", env.lines);
 }

@@ -58,11 +58,8 @@ fn begin(disk: &SimDisk) -> Result<(Turn<SimDisk>, RecordingEnvironment), Recove
         snapshot_bytes: 2 * u64::from(SEGMENT_BYTES),
         ..Options::new(NodeId(1), "test", 7)
     };
-    let settings = Settings {
-        cluster_name: "test".into(),
-        cache_bytes: 0,
-        ..Settings::new(NodeId(1), vec![NodeId(1)])
-    };
+    let settings =
+        Settings { cluster_name: "test".into(), cache_bytes: 0, ..Settings::new(NodeId(1), vec![NodeId(1)]) };
     let (turn, _) = recover::recover(disk.clone(), &options, settings, |_| {})?;
     Ok((turn, RecordingEnvironment::default()))
 }
@@ -114,9 +111,7 @@ impl Writer {
     }
 
     fn ask(&self, turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, input: Input) -> Result<(), Fatal> {
-        let Input::Client { id, .. } = &input else {
-            unreachable!("a client asks")
-        };
+        let Input::Client { id, .. } = &input else { unreachable!("a client asks") };
         let answer = format!("reply {} done", id.request);
         env.lines.clear();
         env.arrivals.push_back(vec![input]);
@@ -135,10 +130,7 @@ impl Writer {
         for (key, number) in &self.done {
             let found = turn.machine().state().get(key.as_bytes()).map(|found| found.value);
             let may_be = |number: u64| found == Some(value(number));
-            let is_open = self
-                .open
-                .as_ref()
-                .is_some_and(|(open, number)| open == key && may_be(*number));
+            let is_open = self.open.as_ref().is_some_and(|(open, number)| open == key && may_be(*number));
             assert!(may_be(*number) || is_open, "{key} was {number}, and is {found:?}");
         }
         if let Some((key, number)) = self.open.take()
@@ -257,10 +249,7 @@ fn without_a_whole_snapshot_a_truncated_log_is_refused_and_left_as_it_is() {
     };
     assert!(matches!(why, OpenError::NoSnapshot { newest: None, .. }), "{why}");
     let words = why.to_string();
-    assert!(
-        words.contains("there is none that is whole") && words.contains("offset"),
-        "{words}"
-    );
+    assert!(words.contains("there is none that is whole") && words.contains("offset"), "{words}");
     assert_eq!(snapshots(&disk).len(), 2);
 }
 
@@ -279,10 +268,7 @@ fn segments_that_were_taken_away_by_somebody_else_are_missed() {
     let Err(RecoverError::Directory(why)) = begin(&disk) else {
         panic!("it started on {:?}", segments(&disk));
     };
-    assert!(
-        matches!(why, OpenError::Missing { .. } | OpenError::NoSnapshot { .. }),
-        "{first}: {why}"
-    );
+    assert!(matches!(why, OpenError::Missing { .. } | OpenError::NoSnapshot { .. }), "{first}: {why}");
 }
 
 /// A node that has begun to write a requested snapshot.
@@ -303,11 +289,7 @@ fn without_room_for_it_a_snapshot_is_put_off_and_nothing_else_happens() {
     let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
     disk.fail(DiskOp::Write, 2, Fault::NoSpace); // the first is the log's
     turn.run(&mut env).unwrap();
-    assert!(
-        env.lines.iter().any(|line| line.contains("put off")),
-        "{:#?}",
-        env.lines
-    );
+    assert!(env.lines.iter().any(|line| line.contains("put off")), "{:#?}", env.lines);
     turn.run(&mut env).unwrap();
     assert!(snapshots(&disk).is_empty() && disk.list().unwrap().iter().all(|name| !name.ends_with(".tmp")));
     env.requests.push(TurnInput::TakeSnapshot);
@@ -315,12 +297,7 @@ fn without_room_for_it_a_snapshot_is_put_off_and_nothing_else_happens() {
     while env.now < until {
         turn.run(&mut env).unwrap();
     }
-    assert_eq!(
-        snapshots(&disk).len(),
-        1,
-        "with room again it is taken: {:#?}",
-        env.lines
-    );
+    assert_eq!(snapshots(&disk).len(), 1, "with room again it is taken: {:#?}", env.lines);
 }
 
 #[test]
@@ -349,12 +326,7 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
 #[test]
 fn any_other_failure_to_write_or_sync_or_name_a_snapshot_ends_the_process_and_names_the_file() {
     // The first write and the first sync are the log's.
-    let first_of_snapshot = [
-        (DiskOp::Write, 2),
-        (DiskOp::Sync, 2),
-        (DiskOp::Rename, 1),
-        (DiskOp::SyncDirectory, 1),
-    ];
+    let first_of_snapshot = [(DiskOp::Write, 2), (DiskOp::Sync, 2), (DiskOp::Rename, 1), (DiskOp::SyncDirectory, 1)];
     for (op, nth) in first_of_snapshot {
         let disk = SimDisk::new(7);
         let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
@@ -364,11 +336,7 @@ fn any_other_failure_to_write_or_sync_or_name_a_snapshot_ends_the_process_and_na
             panic!("{op:?}: {ended:?}");
         };
         let words = error.to_string();
-        let names = if op == DiskOp::SyncDirectory {
-            "sim"
-        } else {
-            ".snap.tmp"
-        };
+        let names = if op == DiskOp::SyncDirectory { "sim" } else { ".snap.tmp" };
         assert!(words.contains(names), "{op:?}: {words}");
         drop(turn);
         disk.crash();
@@ -384,10 +352,8 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
     let floor = turn.machine().state().applied();
     env.lines.clear();
     let mut ask = |slot: Slot, offset, length| {
-        env.requests.push(TurnInput::Transfer {
-            from: Remote::Client(5),
-            transfer: Transfer::Ask { slot, offset, length },
-        });
+        env.requests
+            .push(TurnInput::Transfer { from: Remote::Client(5), transfer: Transfer::Ask { slot, offset, length } });
         for _ in 0..50 {
             turn.run(&mut env).unwrap();
         }
@@ -397,25 +363,13 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
         told
     };
     let nothing: [String; 0] = [];
-    assert_eq!(
-        ask(Slot(floor.0 + 1), OFFSET_OF_NO_BYTE, 1),
-        nothing,
-        "it has not applied that"
-    );
+    assert_eq!(ask(Slot(floor.0 + 1), OFFSET_OF_NO_BYTE, 1), nothing, "it has not applied that");
     assert!(snapshots(&disk).is_empty(), "and takes none for it");
-    assert_eq!(
-        ask(floor, OFFSET_OF_NO_BYTE, 1),
-        nothing,
-        "there is none yet, so one is taken"
-    );
+    assert_eq!(ask(floor, OFFSET_OF_NO_BYTE, 1), nothing, "there is none yet, so one is taken");
     let bytes = disk.contents(&snapshot_name(floor)).expect("it was taken").len();
     let offer = format!("hand 5 SNAPSHOT_OFFER slot={floor} bytes={bytes}");
     assert_eq!(ask(floor, OFFSET_OF_NO_BYTE, 1), [offer.as_str()]);
-    assert_eq!(
-        ask(Slot(1), 0, 100),
-        [offer.as_str()],
-        "of a snapshot that is not kept, a later one"
-    );
+    assert_eq!(ask(Slot(1), 0, 100), [offer.as_str()], "of a snapshot that is not kept, a later one");
     let piece = format!("hand 5 SNAPSHOT_CHUNK slot={floor} offset=7 length=100");
     assert_eq!(ask(floor, 7, 100), [piece]);
 }

@@ -34,11 +34,7 @@ impl Leader {
 
     /// A block of each kind of file that holds data.
     fn blocks(&self) -> [(String, u64); 3] {
-        [
-            (SEGMENT.into(), 4096),
-            (snapshot_name(self.slot), 0),
-            ("IDENTITY".into(), 0),
-        ]
+        [(SEGMENT.into(), 4096), (snapshot_name(self.slot), 0), ("IDENTITY".into(), 0)]
     }
 
     fn run_until(&mut self, is_done: impl Fn(&Leader) -> bool) {
@@ -92,10 +88,7 @@ fn a_running_node_replaces_a_file_with_an_unreadable_block_before_it_ends() {
         leader.env.requests.push(TurnInput::Scrub);
         leader.run_until(|leader| leader.turn.scrub.has_suspect());
         leader.turn.finish(&mut leader.env).unwrap();
-        assert!(
-            leader.has_found_damage() && !leader.disk.is_unreadable(&name, offset),
-            "{name}"
-        );
+        assert!(leader.has_found_damage() && !leader.disk.is_unreadable(&name, offset), "{name}");
         leader.disk.crash();
         assert_all_there(&leader.disk);
     }
@@ -108,10 +101,7 @@ fn a_running_node_gives_up_no_file_for_an_error_that_passes() {
     for (name, offset) in leader.blocks() {
         leader.disk.make_unreadable(&name, offset, 10);
         leader.scrub();
-        assert!(
-            !leader.disk.is_unreadable(&name, offset),
-            "{name} was read often enough"
-        );
+        assert!(!leader.disk.is_unreadable(&name, offset), "{name} was read often enough");
     }
     leader.disk.fail_all_reads(FOR_GOOD);
     leader.run_for(30);
@@ -138,15 +128,7 @@ fn a_read_for_a_peer_or_a_backup_that_meets_an_unreadable_block_does_not_end_the
         leader.disk.make_unreadable(&name, offset, reads);
         let (to, first, last, bytes_max) = (NodeId(2), Slot(1), slot, 1 << 20);
         match place {
-            0 => leader.turn.reads.push(
-                0,
-                Read::Chosen {
-                    to,
-                    first,
-                    last,
-                    bytes_max,
-                },
-            ),
+            0 => leader.turn.reads.push(0, Read::Chosen { to, first, last, bytes_max }),
             _ => leader.ask_for_piece(5, 7),
         }
         leader.run_for(5);
@@ -208,14 +190,9 @@ fn small_files_do_not_show_that_the_disk_works() {
 /// Starts a node of three whose founding is not recorded, so that only its files matter.
 fn start_with_peers(disk: &SimDisk, on_record: impl Fn()) -> Result<Turn<SimDisk>, RecoverError> {
     disk.kill();
-    let options = Options {
-        segment_bytes: 16 << 10,
-        ..Options::new(NodeId(1), "test", 7)
-    };
-    let settings = Settings {
-        cluster_name: "test".into(),
-        ..Settings::new(NodeId(1), vec![NodeId(1), NodeId(2), NodeId(3)])
-    };
+    let options = Options { segment_bytes: 16 << 10, ..Options::new(NodeId(1), "test", 7) };
+    let settings =
+        Settings { cluster_name: "test".into(), ..Settings::new(NodeId(1), vec![NodeId(1), NodeId(2), NodeId(3)]) };
     recover(disk.clone(), &options, settings, |_| on_record()).map(|(turn, _)| turn)
 }
 
@@ -256,10 +233,7 @@ fn a_start_sets_an_unreadable_log_aside_and_knows_its_loss_after_any_crash_or_la
         let copy = disk.fork();
         copy.set_capacity(copy.used_bytes() + free);
         if let Err(error) = start_with_peers(&copy, || {}) {
-            assert!(
-                matches!(&error, RecoverError::Directory(error) if error.is_no_space()),
-                "{error}"
-            );
+            assert!(matches!(&error, RecoverError::Directory(error) if error.is_no_space()), "{error}");
         }
         assert_lost(&copy, &format!("{free} bytes free"));
     }
@@ -290,10 +264,7 @@ fn a_start_sets_a_snapshot_aside_only_if_it_stays_unreadable_on_a_working_disk()
     for reads in [10, FOR_GOOD] {
         let copy = disk.fork();
         copy.make_unreadable(&name, 0, reads);
-        let settings = Settings {
-            cluster_name: "test".into(),
-            ..Settings::new(NodeId(1), vec![NodeId(1)])
-        };
+        let settings = Settings { cluster_name: "test".into(), ..Settings::new(NodeId(1), vec![NodeId(1)]) };
         let (turn, _) = recover(copy.clone(), &options, settings, |_| {}).unwrap();
         assert_eq!(turn.machine().restored() == slot, reads != FOR_GOOD);
         assert_eq!(copy.contents(&format!("{name}.damaged")).is_some(), reads == FOR_GOOD);
@@ -307,19 +278,10 @@ fn a_running_node_on_a_full_copy_on_write_disk_waits_and_then_writes_and_repairs
     leader.disk.set_capacity(0);
     leader.disk.flip_bit("IDENTITY", 20, 0);
     leader.scrub();
-    let session = SessionRef {
-        id: 1,
-        opened: leader.env.opened,
-    };
-    let delete = RequestOp::Write(Op::Del {
-        key: "absent".into(),
-        want_previous: false,
-    });
+    let session = SessionRef { id: 1, opened: leader.env.opened };
+    let delete = RequestOp::Write(Op::Del { key: "absent".into(), want_previous: false });
     leader.env.lines.clear();
-    leader
-        .env
-        .arrivals
-        .push_back(vec![from_client(99, session, 99, delete)]);
+    leader.env.arrivals.push_back(vec![from_client(99, session, 99, delete)]);
     leader.run_for(2);
     let is_done = |leader: &Leader| leader.turn.machine().state().applied() > leader.slot;
     assert!(!is_done(&leader) && leader.turn.records.retry_at().is_some());

@@ -54,12 +54,7 @@ pub fn json(served: &Served) -> Value {
             object.insert("slot".into(), done.slot.0.into());
             object.insert("revision".into(), done.revision.into());
         }
-        Served::Stale {
-            slot,
-            revision,
-            age_ms,
-            found,
-        } => {
+        Served::Stale { slot, revision, age_ms, found } => {
             if let Some(found) = found {
                 put_versioned(&mut object, found);
             }
@@ -137,19 +132,11 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
         Answer::Opened { opened } => {
             object.insert("opened".into(), opened.0.into());
         }
-        Answer::Written {
-            previous: Previous::NotAsked,
-        }
-        | Answer::Closed
-        | Answer::NotFound => {}
-        Answer::Written {
-            previous: Previous::Absent,
-        } => {
+        Answer::Written { previous: Previous::NotAsked } | Answer::Closed | Answer::NotFound => {}
+        Answer::Written { previous: Previous::Absent } => {
             object.insert("previous".into(), Value::Null);
         }
-        Answer::Written {
-            previous: Previous::Was(was),
-        } => {
+        Answer::Written { previous: Previous::Was(was) } => {
             object.insert("previous".into(), versioned_json(was));
         }
         Answer::Exists { current } => {

@@ -56,15 +56,8 @@ pub fn lines(served: &Served) -> Vec<String> {
             lines.push(format!("revision {revision}"));
             lines
         }
-        Served::Stale {
-            slot,
-            revision,
-            age_ms,
-            found,
-        } => {
-            let mut lines = found
-                .as_ref()
-                .map_or_else(Vec::new, |found| versioned_lines("value", found));
+        Served::Stale { slot, revision, age_ms, found } => {
+            let mut lines = found.as_ref().map_or_else(Vec::new, |found| versioned_lines("value", found));
             lines.push(format!("slot {slot}"));
             lines.push(format!("revision {revision}"));
             lines.push(age_line(*age_ms));
@@ -95,13 +88,7 @@ pub fn change_name(change: &KeyChange) -> &'static str {
 /// One change of a watched key.
 pub fn change_line(change: &KeyChange) -> String {
     let value = change.value.as_ref().map(|value| value_field(value));
-    format!(
-        "{} {}{} revision={}",
-        change_name(change),
-        quote(&change.key),
-        value.unwrap_or_default(),
-        change.revision
-    )
+    format!("{} {}{} revision={}", change_name(change), quote(&change.key), value.unwrap_or_default(), change.revision)
 }
 
 /// The same for a watch of a range with types. A collection has its type at the end.
@@ -130,11 +117,7 @@ fn value_field(value: &[u8]) -> String {
 fn node_lines(list: &NodeList) -> Vec<String> {
     let nodes = list.nodes.iter().map(|node| {
         let or_none = |address: &str| {
-            if address.is_empty() {
-                "-".into()
-            } else {
-                address.to_owned()
-            }
+            if address.is_empty() { "-".into() } else { address.to_owned() }
         };
         let (role, advertise, debug) = (node.role.name(), or_none(&node.advertise), or_none(&node.debug));
         let redis = match node.redis.is_empty() {
@@ -194,12 +177,7 @@ fn lease_lines(reply: &LeaseReply) -> Vec<String> {
         ],
         LeaseReply::Page(leases, next) => {
             let row = |lease: &LeaseInfo| {
-                let LeaseInfo {
-                    ttl_ms,
-                    remaining_ms,
-                    keys,
-                    ..
-                } = lease;
+                let LeaseInfo { ttl_ms, remaining_ms, keys, .. } = lease;
                 let id = quote(&lease.id);
                 format!("lease {id} ttl_ms={ttl_ms} remaining_ms={remaining_ms} key_count={keys}")
             };
@@ -265,11 +243,7 @@ mod tests {
         Served::Done(Done {
             slot: Slot(7),
             revision: 5,
-            answer: Answer::Found(Versioned {
-                value: Bytes::from_static(value),
-                created: 3,
-                version: 4,
-            }),
+            answer: Answer::Found(Versioned { value: Bytes::from_static(value), created: 3, version: 4 }),
         })
     }
 
@@ -301,11 +275,7 @@ mod tests {
     #[test]
     fn no_is_an_answer() {
         assert!(!is_no(&found(b"x")));
-        let served = Served::Done(Done {
-            slot: Slot(7),
-            revision: 5,
-            answer: Answer::CasFailed { current: None },
-        });
+        let served = Served::Done(Done { slot: Slot(7), revision: 5, answer: Answer::CasFailed { current: None } });
         assert!(is_no(&served));
         assert_eq!(lines(&served), ["current absent", "slot 7", "revision 5"]);
         assert_eq!(json(&served)["current"], Value::Null);
@@ -313,12 +283,7 @@ mod tests {
 
     #[test]
     fn a_stale_answer_says_how_old_it_may_be() {
-        let stale = |age_ms| Served::Stale {
-            slot: Slot(7),
-            revision: 5,
-            age_ms,
-            found: None,
-        };
+        let stale = |age_ms| Served::Stale { slot: Slot(7), revision: 5, age_ms, found: None };
         assert_eq!(lines(&stale(40))[2], "age_ms 40");
         assert_eq!(json(&stale(40))["age_ms"], 40);
         assert_eq!(json(&stale(u32::MAX))["age_ms"], Value::Null);

@@ -72,9 +72,6 @@ mod tests {
         let cumulative: Vec<(f64, u64)> = histogram.cumulative().collect();
         assert_eq!(cumulative[..2], [(0.0001, 2), (0.0002, 3)]);
         assert_eq!(cumulative[14..], [(5.0, 4), (10.0, 5)]);
-        assert_eq!(
-            (histogram.count(), histogram.sum()),
-            (6, Duration::from_micros(25_000_202))
-        );
+        assert_eq!((histogram.count(), histogram.sum()), (6, Duration::from_micros(25_000_202)));
     }
 }

@@ -49,18 +49,10 @@ fn process(page: &mut Page, now: &Observation<'_>) {
         ("cluster", now.config.cluster_name.clone()),
         ("version", env!("CARGO_PKG_VERSION").to_string()),
     ];
-    page.family(
-        "synod_node_info",
-        Kind::Gauge,
-        "The node, its cluster and its build; always 1.",
-    );
+    page.family("synod_node_info", Kind::Gauge, "The node, its cluster and its build; always 1.");
     page.sample("synod_node_info", &info, 1);
     let name = "synod_turn_duration_seconds";
-    page.family(
-        name,
-        Kind::Histogram,
-        "Time for which the event loop was busy at once, syncs of the log left out.",
-    );
+    page.family(name, Kind::Histogram, "Time for which the event loop was busy at once, syncs of the log left out.");
     page.histogram(name, None, &now.metrics.turn_times);
     let started = now.started_unix_ms as f64 / 1000.0;
     page.gauge("process_start_time_seconds", "Unix time of the start.", started);
@@ -70,11 +62,7 @@ fn process(page: &mut Page, now: &Observation<'_>) {
         now.gauges.users_file,
     );
     let cpu = usage::cpu_time().as_secs_f64();
-    page.counter(
-        "process_cpu_seconds_total",
-        "CPU time of all threads, user and system.",
-        cpu,
-    );
+    page.counter("process_cpu_seconds_total", "CPU time of all threads, user and system.", cpu);
     if let Some(bytes) = usage::resident_bytes() {
         page.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
@@ -88,13 +76,7 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
     let status = now.status;
     let roles = ["leader", "candidate", "follower", "learner", "removed"];
     let roles = roles.map(|role| (role, u8::from(role == status.role)));
-    page.labelled(
-        "synod_role",
-        Kind::Gauge,
-        "1 for the present role of the node.",
-        "role",
-        roles,
-    );
+    page.labelled("synod_role", Kind::Gauge, "1 for the present role of the node.", "role", roles);
     page.gauge("synod_ready", "Whether /readyz answers 200.", u8::from(now.is_ready));
     page.gauge(
         "synod_voter",
@@ -107,26 +89,14 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
         status.config,
     );
     page.gauge("synod_voters", "Voters in that configuration.", status.voters.len());
-    page.gauge(
-        "synod_learners",
-        "Learners in that configuration, including read replicas.",
-        status.learners.len(),
-    );
+    page.gauge("synod_learners", "Learners in that configuration, including read replicas.", status.learners.len());
     page.gauge(
         "synod_ballot_round",
         "Round of the ballot at which the node leads or follows. It restarts in each configuration.",
         status.ballot.round - Ballot::floor(status.ballot.config()).round,
     );
-    page.gauge(
-        "synod_chosen_slot",
-        "Last slot of the prefix that the node knows as chosen.",
-        status.chosen,
-    );
-    page.gauge(
-        "synod_applied_slot",
-        "Last slot that is applied to the store.",
-        status.applied,
-    );
+    page.gauge("synod_chosen_slot", "Last slot of the prefix that the node knows as chosen.", status.chosen);
+    page.gauge("synod_applied_slot", "Last slot that is applied to the store.", status.applied);
     let lags = status.followers.iter();
     let lags = lags.map(|(peer, chosen, _)| (peer.0, status.chosen.0.saturating_sub(chosen.0)));
     page.labelled(
@@ -139,35 +109,13 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
     let members = status.voters.iter().chain(&status.learners);
     let peers = members.copied().filter(|node| *node != status.id);
     let peers = peers.map(|node| (node.0, u8::from(status.peers_up.contains(&node))));
-    page.labelled(
-        "synod_peer_connected",
-        Kind::Gauge,
-        "Whether the node can send to a peer.",
-        "peer",
-        peers,
-    );
+    page.labelled("synod_peer_connected", Kind::Gauge, "Whether the node can send to a peer.", "peer", peers);
     let differs = u8::from(status.diverged.is_some());
-    page.gauge(
-        "synod_diverged",
-        "Whether the data differs from that of another node.",
-        differs,
-    );
+    page.gauge("synod_diverged", "Whether the data differs from that of another node.", differs);
     let (compared, differing) = now.gauges.digests;
-    page.counter(
-        "synod_digests_compared_total",
-        "Digests of peers compared with the node's own.",
-        compared,
-    );
-    page.counter(
-        "synod_digests_differing_total",
-        "Digests of peers that differed.",
-        differing,
-    );
-    page.gauge(
-        "synod_protocol_version",
-        "Version of the protocol that the cluster uses.",
-        status.version,
-    );
+    page.counter("synod_digests_compared_total", "Digests of peers compared with the node's own.", compared);
+    page.counter("synod_digests_differing_total", "Digests of peers that differed.", differing);
+    page.gauge("synod_protocol_version", "Version of the protocol that the cluster uses.", status.version);
 }
 
 fn store(page: &mut Page, now: &Observation<'_>) {
@@ -190,46 +138,18 @@ fn store(page: &mut Page, now: &Observation<'_>) {
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one.",
         u8::from(is_quota_lowered(now.status.quota.lowest.0)),
     );
-    page.gauge(
-        "synod_expiring_keys",
-        "Keys that have a time to live.",
-        status.expiring_keys,
-    );
-    page.gauge(
-        "synod_leases",
-        "Leases that clients have granted, and that have not ended.",
-        status.leases,
-    );
-    page.counter(
-        "synod_expired_keys_total",
-        "Keys that expired.",
-        now.gauges.expired_keys,
-    );
-    page.gauge(
-        "synod_watches",
-        "Ranges that clients of the node watch.",
-        status.watches,
-    );
-    page.gauge(
-        "synod_client_records",
-        "Clients whose last writes are remembered.",
-        status.client_records,
-    );
-    page.gauge(
-        "synod_sessions",
-        "Open sessions of clients of protocol 1.",
-        status.sessions,
-    );
+    page.gauge("synod_expiring_keys", "Keys that have a time to live.", status.expiring_keys);
+    page.gauge("synod_leases", "Leases that clients have granted, and that have not ended.", status.leases);
+    page.counter("synod_expired_keys_total", "Keys that expired.", now.gauges.expired_keys);
+    page.gauge("synod_watches", "Ranges that clients of the node watch.", status.watches);
+    page.gauge("synod_client_records", "Clients whose last writes are remembered.", status.client_records);
+    page.gauge("synod_sessions", "Open sessions of clients of protocol 1.", status.sessions);
 }
 
 fn requests(page: &mut Page, now: &Observation<'_>) {
     let metrics = now.metrics;
     let name = "synod_request_duration_seconds";
-    page.family(
-        name,
-        Kind::Histogram,
-        "Time from the arrival of a client's request to its reply, refusals included.",
-    );
+    page.family(name, Kind::Histogram, "Time from the arrival of a client's request to its reply, refusals included.");
     page.histogram(name, Some(("kind", "read")), &metrics.reads);
     page.histogram(name, Some(("kind", "write")), &metrics.writes);
     let outcomes = std::iter::once("done").chain(Code::ALL.into_iter().map(Code::name));
@@ -240,26 +160,10 @@ fn requests(page: &mut Page, now: &Observation<'_>) {
         "outcome",
         outcomes.map(|name| (name, metrics.outcomes.get(name))),
     );
-    page.gauge(
-        "synod_requests_in_flight",
-        "Requests of clients without a reply yet.",
-        now.gauges.in_flight,
-    );
-    page.gauge(
-        "synod_queued_writes",
-        "Writes that wait to be proposed.",
-        now.status.queued_writes,
-    );
-    page.gauge(
-        "synod_queued_write_bytes",
-        "Bytes of these writes.",
-        now.status.queued_bytes,
-    );
-    page.gauge(
-        "synod_waiting_reads",
-        "Reads that wait for confirmation.",
-        now.status.waiting_reads,
-    );
+    page.gauge("synod_requests_in_flight", "Requests of clients without a reply yet.", now.gauges.in_flight);
+    page.gauge("synod_queued_writes", "Writes that wait to be proposed.", now.status.queued_writes);
+    page.gauge("synod_queued_write_bytes", "Bytes of these writes.", now.status.queued_bytes);
+    page.gauge("synod_waiting_reads", "Reads that wait for confirmation.", now.status.waiting_reads);
 }
 
 fn connections(page: &mut Page, now: &Observation<'_>) {
@@ -273,23 +177,9 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
         ("redis", gauges.redis),
         ("new", gauges.fresh),
     ];
-    page.labelled(
-        "synod_connections",
-        Kind::Gauge,
-        "Open connections, by kind.",
-        "kind",
-        open,
-    );
-    page.counter(
-        "synod_connections_accepted_total",
-        "Accepted connections.",
-        metrics.accepted,
-    );
-    page.counter(
-        "synod_redis_commands_total",
-        "Commands of clients of Redis.",
-        gauges.redis_counts.commands,
-    );
+    page.labelled("synod_connections", Kind::Gauge, "Open connections, by kind.", "kind", open);
+    page.counter("synod_connections_accepted_total", "Accepted connections.", metrics.accepted);
+    page.counter("synod_redis_commands_total", "Commands of clients of Redis.", gauges.redis_counts.commands);
     page.labelled(
         "synod_redis_errors_total",
         Kind::Counter,
@@ -304,32 +194,12 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
         "code",
         ErrorCode::ALL.map(|code| (code, metrics.errors(code))),
     );
-    page.gauge(
-        "synod_clients_stalled",
-        "Clients that are not read because of --buffer-bytes.",
-        gauges.stalled,
-    );
+    page.gauge("synod_clients_stalled", "Clients that are not read because of --buffer-bytes.", gauges.stalled);
     let buffered = gauges.input_bytes + gauges.output_bytes;
-    page.gauge(
-        "synod_buffered_bytes",
-        "Unfinished input and unsent output of all connections.",
-        buffered,
-    );
-    page.counter(
-        "synod_received_bytes_total",
-        "Bytes read from all connections.",
-        metrics.bytes_in,
-    );
-    page.counter(
-        "synod_sent_bytes_total",
-        "Bytes written to all connections.",
-        metrics.bytes_out,
-    );
-    page.counter(
-        "synod_peer_frames_dropped_total",
-        "Frames to peers that were dropped.",
-        metrics.frames_dropped.sum(),
-    );
+    page.gauge("synod_buffered_bytes", "Unfinished input and unsent output of all connections.", buffered);
+    page.counter("synod_received_bytes_total", "Bytes read from all connections.", metrics.bytes_in);
+    page.counter("synod_sent_bytes_total", "Bytes written to all connections.", metrics.bytes_out);
+    page.counter("synod_peer_frames_dropped_total", "Frames to peers that were dropped.", metrics.frames_dropped.sum());
 }
 
 fn security(page: &mut Page, now: &Observation<'_>) {
@@ -350,11 +220,7 @@ fn security(page: &mut Page, now: &Observation<'_>) {
         "1 while the users file on disk cannot be used, so that an older one is in force.",
         u8::from(security.users_problem.is_some()),
     );
-    page.gauge(
-        "synod_tls_connections",
-        "Open connections that use TLS.",
-        now.gauges.tls,
-    );
+    page.gauge("synod_tls_connections", "Open connections that use TLS.", now.gauges.tls);
     let plain = [("client", security.plain_clients), ("peer", security.plain_links)];
     page.labelled(
         "synod_plain_connections",
@@ -373,22 +239,10 @@ fn security(page: &mut Page, now: &Observation<'_>) {
 fn disk(page: &mut Page, now: &Observation<'_>) {
     let (metrics, storage) = (now.metrics, now.storage);
     let name = "synod_log_sync_duration_seconds";
-    page.family(
-        name,
-        Kind::Histogram,
-        "Time to append records to the log and to sync it.",
-    );
+    page.family(name, Kind::Histogram, "Time to append records to the log and to sync it.");
     page.histogram(name, None, &metrics.syncs);
-    page.counter(
-        "synod_log_records_total",
-        "Records appended to the log.",
-        metrics.records,
-    );
-    page.gauge(
-        "synod_disk_free_bytes",
-        "Free space on the disk of the data directory.",
-        now.status.free_bytes,
-    );
+    page.counter("synod_log_records_total", "Records appended to the log.", metrics.records);
+    page.gauge("synod_disk_free_bytes", "Free space on the disk of the data directory.", now.status.free_bytes);
     let snapshots = &storage.snapshots;
     let newest = snapshots.kept.first();
     page.gauge(
@@ -396,41 +250,17 @@ fn disk(page: &mut Page, now: &Observation<'_>) {
         "Last slot of the newest snapshot; 0: none.",
         newest.map_or(0, |kept| kept.slot.0),
     );
-    page.gauge(
-        "synod_snapshot_size_bytes",
-        "Size of the newest snapshot.",
-        newest.map_or(0, |kept| kept.bytes),
-    );
+    page.gauge("synod_snapshot_size_bytes", "Size of the newest snapshot.", newest.map_or(0, |kept| kept.bytes));
     page.gauge(
         "synod_backup_timestamp_seconds",
         "Unix time of the last backup that was copied from this node, verified and stored; 0: none since its start.",
         metrics.backup_unix_s,
     );
-    page.gauge(
-        "synod_log_since_snapshot_bytes",
-        "Growth of the log since the newest snapshot.",
-        snapshots.log_bytes,
-    );
-    page.gauge(
-        "synod_damage",
-        "Damaged places in files that are not repaired yet.",
-        storage.damage.findings().len(),
-    );
-    page.counter(
-        "synod_damage_found_total",
-        "Damaged places found in files.",
-        storage.damage.found(),
-    );
-    page.counter(
-        "synod_damage_repaired_total",
-        "Damaged places repaired.",
-        storage.damage.repaired(),
-    );
-    page.counter(
-        "synod_scrub_passes_total",
-        "Complete checks of all files.",
-        storage.scrub.passes,
-    );
+    page.gauge("synod_log_since_snapshot_bytes", "Growth of the log since the newest snapshot.", snapshots.log_bytes);
+    page.gauge("synod_damage", "Damaged places in files that are not repaired yet.", storage.damage.findings().len());
+    page.counter("synod_damage_found_total", "Damaged places found in files.", storage.damage.found());
+    page.counter("synod_damage_repaired_total", "Damaged places repaired.", storage.damage.repaired());
+    page.counter("synod_scrub_passes_total", "Complete checks of all files.", storage.scrub.passes);
 }
 
 #[derive(Clone, Copy)]
@@ -458,12 +288,7 @@ impl Page {
     fn sample(&mut self, name: &str, labels: &[(&str, impl Display)], value: impl Display) {
         self.0.push_str(name);
         for (place, (label, of)) in labels.iter().enumerate() {
-            let _ = write!(
-                self.0,
-                "{}{label}=\"{}\"",
-                if place == 0 { '{' } else { ',' },
-                Escaped(of)
-            );
+            let _ = write!(self.0, "{}{label}=\"{}\"", if place == 0 { '{' } else { ',' }, Escaped(of));
         }
         let end = if labels.is_empty() { "" } else { "}" };
         let _ = writeln!(self.0, "{end} {value}");

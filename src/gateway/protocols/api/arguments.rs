@@ -26,11 +26,7 @@ impl<'a> Arguments<'a> {
         for part in query.split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             let Some(name) = known.iter().find(|known| **known == name) else {
-                let known = if known.is_empty() {
-                    "none".into()
-                } else {
-                    known.join(", ")
-                };
+                let known = if known.is_empty() { "none".into() } else { known.join(", ") };
                 let message = format!("unknown parameter {}; this request takes: {known}", shown(name));
                 return Err(ApiError::bad_request(message));
             };
@@ -39,11 +35,7 @@ impl<'a> Arguments<'a> {
             }
             parameters.push((name, percent_decoded(value, b' ')?));
         }
-        Ok(Arguments {
-            subject: percent_decoded(subject, b'+')?,
-            headers,
-            parameters,
-        })
+        Ok(Arguments { subject: percent_decoded(subject, b'+')?, headers, parameters })
     }
 
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
@@ -81,11 +73,7 @@ impl<'a> Arguments<'a> {
 
 /// A number that consists of digits only.
 pub(super) fn decimal(text: &[u8]) -> Option<u64> {
-    let add = |number: u64, byte: &u8| {
-        number
-            .checked_mul(10)?
-            .checked_add(char::from(*byte).to_digit(10)?.into())
-    };
+    let add = |number: u64, byte: &u8| number.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
     text.iter().try_fold(0, add).filter(|_| !text.is_empty())
 }
 

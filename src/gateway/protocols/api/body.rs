@@ -51,12 +51,7 @@ impl Body {
         match framing {
             Framing::Length(length) if length > bytes_max as u64 => Err(too_large(bytes_max)),
             Framing::Length(length) => Ok(Body::Length(length as usize)),
-            Framing::Chunked => Ok(Body::Chunked(Chunks {
-                bytes_max,
-                scanned: 0,
-                content: 0,
-                has_last: false,
-            })),
+            Framing::Chunked => Ok(Body::Chunked(Chunks { bytes_max, scanned: 0, content: 0, has_last: false })),
         }
     }
 
@@ -116,10 +111,7 @@ impl Chunks {
                 continue;
             }
             let chunk = chunk_at(encoded, self.scanned, self.bytes_max)?;
-            if chunk
-                .as_ref()
-                .is_some_and(|it| self.content + it.content.len() > self.bytes_max)
-            {
+            if chunk.as_ref().is_some_and(|it| self.content + it.content.len() > self.bytes_max) {
                 return Err(too_large(self.bytes_max));
             }
             let Some(chunk) = chunk.filter(|chunk| chunk.end <= encoded.len()) else {

@@ -37,10 +37,7 @@ impl Draft {
             return Ok(None);
         };
         // The IETF draft quotes the key, and most clients do not.
-        let key = key
-            .strip_prefix('"')
-            .and_then(|key| key.strip_suffix('"'))
-            .unwrap_or(key);
+        let key = key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key);
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             let message = format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes");
             return Err(ApiError::bad_request(message));
@@ -48,10 +45,7 @@ impl Draft {
         let [if_match, if_none_match] =
             [head.headers.if_match, head.headers.if_none_match].map(Option::unwrap_or_default);
         let parts = [head.method, head.path, head.query, if_match, if_none_match];
-        Ok(Some(Draft {
-            key: key.into(),
-            head_hash: hash(&parts.map(str::as_bytes)),
-        }))
+        Ok(Some(Draft { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }
 
     pub(super) fn finish(self, user: &str, body: &[u8]) -> WriteName {
@@ -66,10 +60,7 @@ impl Draft {
 impl WriteName {
     /// Replaces the name that the local client has given an attempt. The attempt keeps its own time limit.
     pub(super) fn apply(self, request: &mut Request) {
-        assert!(
-            matches!(request.op, RequestOp::WriteOnce { .. }),
-            "run-writes-once: a keyed write has no session"
-        );
+        assert!(matches!(request.op, RequestOp::WriteOnce { .. }), "run-writes-once: a keyed write has no session");
         (request.session.id, request.number, request.low) = (self.id, self.number, 0);
     }
 

@@ -175,10 +175,7 @@ impl Call for Get {
             return Err(ApiError::of_code(code, detail));
         }
         self.step = GetStep::Type;
-        let range = Range {
-            content: RangeContent::Tagged,
-            ..Range::of_key(self.key.clone())
-        };
+        let range = Range { content: RangeContent::Tagged, ..Range::of_key(self.key.clone()) };
         Ok(Progress::read(Query::Range(range), self.freshness))
     }
 }
@@ -228,11 +225,7 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
     };
     let condition = |test| Condition { key: key.clone(), test };
     let conditions = matches.into_iter().chain(is_absent).map(condition).collect();
-    Ok(Box::new(Write {
-        key,
-        conditions,
-        expiry,
-    }))
+    Ok(Box::new(Write { key, conditions, expiry }))
 }
 
 impl Call for Write {
@@ -241,21 +234,15 @@ impl Call for Write {
         let want_previous = false;
         let op = match self.expiry.clone() {
             None if conditions.is_empty() => Op::Del { key, want_previous },
-            Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => Op::Put {
-                key,
-                value,
-                if_absent: false,
-                want_previous,
-            },
+            Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => {
+                Op::Put { key, value, if_absent: false, want_previous }
+            }
             expiry => {
                 let action = match expiry {
                     Some(expiry) => expiry.put(key, value),
                     None => Action::Del { key },
                 };
-                return Ok(Progress::txn(Txn {
-                    conditions,
-                    ..Txn::of(action)
-                }));
+                return Ok(Progress::txn(Txn { conditions, ..Txn::of(action) }));
             }
         };
         Ok(Progress::Ask(RequestOp::Write(op)))
@@ -276,8 +263,6 @@ impl Call for Write {
             object.optional("version", version);
             object.value("revision", &revision);
         });
-        Ok(Progress::Respond(
-            version.into_iter().fold(response, Response::with_version),
-        ))
+        Ok(Progress::Respond(version.into_iter().fold(response, Response::with_version)))
     }
 }

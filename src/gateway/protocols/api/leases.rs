@@ -43,9 +43,7 @@ pub(super) fn revoke(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 
 fn id_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
     match arguments.subject.is_empty() {
-        true => Err(ApiError::bad_request(
-            "the path names no lease; GET /v1/leases lists them",
-        )),
+        true => Err(ApiError::bad_request("the path names no lease; GET /v1/leases lists them")),
         false => Ok(arguments.subject.clone()),
     }
 }
@@ -54,13 +52,9 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
     let body: GrantBody = json::read(body)?;
     let prefix = bytes_field("prefix", body.prefix, body.prefix_base64).map_err(ApiError::bad_request)?;
     // A repeat gets the first answer, which does not contain the id.
-    let bits = facts
-        .name
-        .map_or_else(|| facts.context.shared.random_id() as u64, WriteName::bits);
+    let bits = facts.name.map_or_else(|| facts.context.shared.random_id() as u64, WriteName::bits);
     Ok(Action::Grant {
-        lease: [&prefix.unwrap_or_default(), format!("{bits:016x}").as_bytes()]
-            .concat()
-            .into(),
+        lease: [&prefix.unwrap_or_default(), format!("{bits:016x}").as_bytes()].concat().into(),
         ttl_ms: body.ttl_ms,
     })
 }
@@ -111,10 +105,7 @@ fn write_end(object: &mut Object<'_>, next: Option<Bytes>, revision: u64) {
 struct List(Range);
 
 pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    Ok(Box::new(List(Range {
-        limit: limit_of(arguments)? as u32 + 1,
-        ..arguments.range()
-    })))
+    Ok(Box::new(List(Range { limit: limit_of(arguments)? as u32 + 1, ..arguments.range() })))
 }
 
 impl Call for List {
@@ -146,11 +137,7 @@ struct Show {
 }
 
 pub(super) fn show(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    Ok(Box::new(Show {
-        id: id_of(arguments)?,
-        start: arguments.bytes("start").unwrap_or_default(),
-        found: None,
-    }))
+    Ok(Box::new(Show { id: id_of(arguments)?, start: arguments.bytes("start").unwrap_or_default(), found: None }))
 }
 
 impl Call for Show {

@@ -11,17 +11,8 @@ use bytes::Bytes;
 use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, end_of_prefix};
 use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
 
-pub(super) const PARAMETERS: &[&str] = &[
-    "prefix",
-    "start",
-    "end",
-    "limit",
-    "keys_only",
-    "count_only",
-    "reverse",
-    "delimiter",
-    "stale",
-];
+pub(super) const PARAMETERS: &[&str] =
+    &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "stale"];
 const LIMIT_DEFAULT: u64 = 1000;
 /// Keys in one read of a grouped page. Those after the first of a group are read in vain.
 const GROUPED_READ_KEYS: usize = 32;
@@ -69,17 +60,9 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         let message = "count_only cannot be combined with delimiter, reverse or limit";
         return Err(ApiError::bad_request(message));
     }
-    let content = if is_counting {
-        RangeContent::Count
-    } else {
-        RangeContent::Tagged
-    };
+    let content = if is_counting { RangeContent::Count } else { RangeContent::Tagged };
     Ok(Box::new(List {
-        range: Range {
-            content,
-            reverse,
-            ..arguments.range()
-        },
+        range: Range { content, reverse, ..arguments.range() },
         prefix_bytes: arguments.bytes("prefix").map_or(0, |prefix| prefix.len()),
         delimiter,
         limit: limit_of(arguments)?,
@@ -149,11 +132,7 @@ impl List {
         }
         if page.entries.len() == self.range.limit as usize {
             let beyond = page.entries.pop();
-            let first_outside = if self.range.reverse {
-                page.entries.last()
-            } else {
-                beyond.as_ref()
-            };
+            let first_outside = if self.range.reverse { page.entries.last() } else { beyond.as_ref() };
             page.next = first_outside.map(|entry| entry.key.clone());
         }
         for entry in page.entries {
@@ -197,9 +176,7 @@ impl List {
 
     fn response(&self, next: Option<Bytes>, revision: u64) -> Response {
         Response::json(|object| {
-            object.array("entries", &self.items, |object, item| {
-                item.write(object, self.has_values)
-            });
+            object.array("entries", &self.items, |object, item| item.write(object, self.has_values));
             if self.delimiter.is_some() {
                 object.array("prefixes", &self.groups, |object, group| object.bytes("prefix", group));
             }

@@ -195,12 +195,7 @@ impl Session for ApiSession {
     }
 
     fn limits(&self) -> Limits {
-        Limits {
-            typed_bytes: 0,
-            linger: HTTP_TIMEOUT,
-            counts_while_lingering: true,
-            ..Limits::TEXT
-        }
+        Limits { typed_bytes: 0, linger: HTTP_TIMEOUT, counts_while_lingering: true, ..Limits::TEXT }
     }
 }
 
@@ -274,12 +269,7 @@ impl ApiSession {
         }
         let accepted = self.authenticate(context, head).and_then(|()| {
             let (call, body) = routes::resolve(head)?;
-            Ok(Received {
-                call,
-                head_bytes: head.bytes,
-                body,
-                name: idempotency::Draft::of(head)?,
-            })
+            Ok(Received { call, head_bytes: head.bytes, body, name: idempotency::Draft::of(head)? })
         });
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
@@ -354,22 +344,13 @@ impl ApiSession {
         let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
         let cluster = cluster_view(context, node, name);
         self.cluster.set_cluster(cluster);
-        let facts = &mut Facts {
-            version: node.machine.cluster_version(),
-            name,
-            context,
-        };
+        let facts = &mut Facts { version: node.machine.cluster_version(), name, context };
         let progress = call.begin(body, facts);
         let reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => reply_bytes(context, Some(node), op),
             _ => 0,
         };
-        let running = Running {
-            call,
-            name,
-            is_write: false,
-            reply_bytes,
-        };
+        let running = Running { call, name, is_write: false, reply_bytes };
         self.advance(context, running, progress);
     }
 
@@ -423,10 +404,7 @@ impl ApiSession {
         let progress = match outcome {
             Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => running.call.on_done(done),
             Outcome::Done(_) => Err(ApiError::unexpected()),
-            Outcome::NotDone {
-                code: Code::NumberReused,
-                ..
-            } if running.name.is_some() => Err(ApiError::key_reused()),
+            Outcome::NotDone { code: Code::NumberReused, .. } if running.name.is_some() => Err(ApiError::key_reused()),
             Outcome::NotDone { code, detail, .. } => running.call.on_refused(code, detail),
             Outcome::Unknown { code } => Err(ApiError::of_code(code, String::new())),
         };
@@ -454,10 +432,7 @@ impl ApiSession {
 /// behind: the leader decides whether the cluster supports it.
 fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>) -> ClusterView {
     let view = ClusterView::of(node.machine, context.now);
-    ClusterView {
-        version: name.map_or(view.version, |_| view.version.max(2)),
-        ..view
-    }
+    ClusterView { version: name.map_or(view.version, |_| view.version.max(2)), ..view }
 }
 
 /// The memory to reserve for the reply to an operation. Most reads are far smaller than the largest page.

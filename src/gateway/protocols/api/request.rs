@@ -82,10 +82,7 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
     }
     let headers = Headers::of(request.headers)?;
     // A foreign page sends no Origin for an image or a script, and could learn from the status whether a key exists.
-    if headers
-        .fetch_site
-        .is_some_and(|site| !matches!(site, "same-origin" | "none"))
-    {
+    if headers.fetch_site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return Err(ApiError::foreign_site("web pages of other sites get nothing here"));
     }
     let (method, is_http_1_1) = (request.method.unwrap_or_default(), request.version == Some(1));
@@ -100,9 +97,8 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
             is_head: method == "HEAD",
             is_last: headers.wants_close || !is_http_1_1,
             is_http_1_1,
-            event_source: (headers.accepts_events && path == "/v1/watch").then(|| EventSource {
-                last_id: headers.last_event_id.and_then(|id| decimal(id.as_bytes())),
-            }),
+            event_source: (headers.accepts_events && path == "/v1/watch")
+                .then(|| EventSource { last_id: headers.last_event_id.and_then(|id| decimal(id.as_bytes())) }),
         },
         expects_continue: expects_continue && is_http_1_1,
         headers,
@@ -160,9 +156,9 @@ impl<'a> Headers<'a> {
                 .ok_or_else(|| ApiError::bad_request("Content-Length is not a number")),
             (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") => Ok(Framing::Chunked),
             (None, Some(_)) => Err(ApiError::bad_request("the only supported Transfer-Encoding is chunked")),
-            (Some(_), Some(_)) => Err(ApiError::bad_request(
-                "the request has both Content-Length and Transfer-Encoding",
-            )),
+            (Some(_), Some(_)) => {
+                Err(ApiError::bad_request("the request has both Content-Length and Transfer-Encoding"))
+            }
         }
     }
 }

@@ -48,12 +48,8 @@ pub(super) struct EventSource {
 }
 
 impl Delivery {
-    pub(super) const LAST: Delivery = Delivery {
-        is_head: false,
-        is_last: true,
-        is_http_1_1: false,
-        event_source: None,
-    };
+    pub(super) const LAST: Delivery =
+        Delivery { is_head: false, is_last: true, is_http_1_1: false, event_source: None };
 }
 
 #[derive(Debug)]
@@ -81,13 +77,7 @@ pub(super) struct ApiError {
 
 impl Response {
     fn new(content_type: &'static str, body: Bytes) -> Response {
-        Response {
-            status: "200 OK",
-            content_type: Some(content_type),
-            version: None,
-            headers: String::new(),
-            body,
-        }
+        Response { status: "200 OK", content_type: Some(content_type), version: None, headers: String::new(), body }
     }
 
     /// An object with the fields that `fill` writes.
@@ -108,11 +98,7 @@ impl Response {
     }
 
     pub(super) fn not_modified() -> Response {
-        Response {
-            status: "304 Not Modified",
-            content_type: None,
-            ..Response::raw(Bytes::new())
-        }
+        Response { status: "304 Not Modified", content_type: None, ..Response::raw(Bytes::new()) }
     }
 
     pub(super) fn created(self) -> Response {
@@ -148,13 +134,7 @@ impl Response {
     /// An error as a stream that ends at once. An event without an id would make the client forget its position.
     fn into_end_event(self, source: EventSource) -> Response {
         let id = source.last_id.map(|id| format!("id: {id}\n")).unwrap_or_default();
-        let event = [
-            b"retry: 1000\nevent: end\n",
-            id.as_bytes(),
-            b"data: ",
-            &self.body,
-            b"\n",
-        ];
+        let event = [b"retry: 1000\nevent: end\n", id.as_bytes(), b"data: ", &self.body, b"\n"];
         Response::new("text/event-stream", event.concat().into())
     }
 
@@ -188,23 +168,13 @@ impl Response {
 impl From<ApiError> for Response {
     fn from(error: ApiError) -> Response {
         let body = Response::json(|object| error.write(object));
-        Response {
-            status: error.status,
-            headers: error.headers,
-            ..body
-        }
+        Response { status: error.status, headers: error.headers, ..body }
     }
 }
 
 impl ApiError {
     fn new(status: &'static str, code: &'static str, message: impl Into<String>) -> ApiError {
-        ApiError {
-            status,
-            code,
-            message: message.into(),
-            revision: None,
-            headers: String::new(),
-        }
+        ApiError { status, code, message: message.into(), revision: None, headers: String::new() }
     }
 
     fn with_header(self, name: &str, value: &str) -> ApiError {

@@ -41,18 +41,11 @@ pub(super) enum Content {
 /// The most frequent requests come first.
 pub(super) const ROUTES: [Route; 13] = [
     Route::new("GET", "/v1/keys/{key}", &["raw", "stale"], keys::get).conditional(),
-    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put)
-        .conditional()
-        .with(Content::Value),
+    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put).conditional().with(Content::Value),
     Route::new("DELETE", "/v1/keys/{key}", &[], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
     Route::new("POST", "/v1/txn", &[], txn::txn).with(Content::Json),
-    Route::new(
-        "GET",
-        "/v1/watch",
-        &["key", "prefix", "after", "keys_only"],
-        watch::watch,
-    ),
+    Route::new("GET", "/v1/watch", &["key", "prefix", "after", "keys_only"], watch::watch),
     Route::new("POST", "/v1/leases", &[], leases::grant).with(Content::Json),
     Route::new("GET", "/v1/leases", &["prefix", "start", "limit"], leases::list),
     Route::new("GET", "/v1/leases/{id}", &["start"], leases::show),
@@ -64,14 +57,7 @@ pub(super) const ROUTES: [Route; 13] = [
 
 impl Route {
     const fn new(method: &'static str, path: &'static str, parameters: &'static [&'static str], new: NewCall) -> Route {
-        Route {
-            method,
-            path,
-            parameters,
-            content: Content::Nothing,
-            is_conditional: false,
-            new,
-        }
+        Route { method, path, parameters, content: Content::Nothing, is_conditional: false, new }
     }
 
     const fn with(self, content: Content) -> Route {
@@ -79,10 +65,7 @@ impl Route {
     }
 
     const fn conditional(self) -> Route {
-        Route {
-            is_conditional: true,
-            ..self
-        }
+        Route { is_conditional: true, ..self }
     }
 
     /// The key or id in `path`, if that is the path of this route.
@@ -103,10 +86,7 @@ impl Route {
             let message = "an upload cannot be sent in parts or resumed: send the whole body, without Content-Range";
             return Err(ApiError::bad_request(message));
         }
-        if headers
-            .content_encoding
-            .is_some_and(|coding| !coding.eq_ignore_ascii_case("identity"))
-        {
+        if headers.content_encoding.is_some_and(|coding| !coding.eq_ignore_ascii_case("identity")) {
             return Err(ApiError::unsupported_type("the body must not have a Content-Encoding"));
         }
         let media_type = || headers.content_type?.split(';').next().map(str::trim);
@@ -139,15 +119,8 @@ pub(super) fn resolve(head: &Head<'_>) -> Result<(Box<dyn Call>, Body), ApiError
 
 fn no_route(head: &Head<'_>) -> ApiError {
     let on_path = ROUTES.iter().filter(|route| route.subject(head.path).is_some());
-    let methods: Vec<&str> = on_path
-        .map(|route| {
-            if route.method == "GET" {
-                "GET, HEAD"
-            } else {
-                route.method
-            }
-        })
-        .collect();
+    let methods: Vec<&str> =
+        on_path.map(|route| if route.method == "GET" { "GET, HEAD" } else { route.method }).collect();
     if methods.is_empty() {
         let path = shown(head.path);
         return ApiError::no_route(format!(

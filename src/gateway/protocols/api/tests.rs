@@ -62,26 +62,12 @@ fn the_routes_are_those_of_the_openapi_file() {
         let names = |place: &str| -> BTreeSet<String> {
             let all = operation["parameters"].as_array().into_iter().flatten();
             let all = all.map(|it| it["$ref"].as_str().map_or(it, |to| document.pointer(&to[1..]).unwrap()));
-            all.filter(|it| it["in"] == place)
-                .map(|it| it["name"].as_str().unwrap().into())
-                .collect()
+            all.filter(|it| it["in"] == place).map(|it| it["name"].as_str().unwrap().into()).collect()
         };
-        assert_eq!(
-            names("query"),
-            route.parameters.iter().map(|it| it.to_string()).collect(),
-            "{path}"
-        );
+        assert_eq!(names("query"), route.parameters.iter().map(|it| it.to_string()).collect(), "{path}");
         assert_eq!(names("header").contains("If-Match"), route.is_conditional, "{path}");
-        assert_eq!(
-            names("header").contains("Idempotency-Key"),
-            route.method != "GET",
-            "{path}"
-        );
-        assert_eq!(
-            operation["requestBody"].is_null(),
-            route.content == Content::Nothing,
-            "{path}"
-        );
+        assert_eq!(names("header").contains("Idempotency-Key"), route.method != "GET", "{path}");
+        assert_eq!(operation["requestBody"].is_null(), route.content == Content::Nothing, "{path}");
     }
 }
 
@@ -95,11 +81,7 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         ("*1\r\n$4\r\nPING\r\n".into(), 400, "not an HTTP/1.1 request"),
         (get("/metrics"), 404, "keys are at /v1/keys/KEY"),
         (get("/v1/txn"), 405, "Allow: POST"),
-        (
-            request("POST /v1/keys/k", "", ""),
-            405,
-            "Allow: GET, HEAD, PUT, DELETE\r\n",
-        ),
+        (request("POST /v1/keys/k", "", ""), 405, "Allow: GET, HEAD, PUT, DELETE\r\n"),
         (put("Content-Range: bytes 7-7/8\r\n"), 400, "cannot be sent in parts"),
         (put("Content-Range: bytes 0-0/8\r\n"), 400, "cannot be sent in parts"),
         (put("Upload-Complete: ?0\r\n"), 400, "cannot be sent in parts"),
@@ -111,18 +93,10 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (get("/v1/keys?limit=1&limit=2"), 400, "limit is repeated"),
         (get("/v1/watch"), 400, "either key or prefix"),
         (get(&format!("/v1/keys/{}", "k".repeat(40_000))), 431, "32768 bytes"),
-        (
-            request("PUT /v1/keys/k?ttl=5s", "", "v"),
-            400,
-            "takes: ttl_ms, keep_ttl, lease",
-        ),
+        (request("PUT /v1/keys/k?ttl=5s", "", "v"), 400, "takes: ttl_ms, keep_ttl, lease"),
         (request("PUT /v1/keys/k?ttl_ms=5&lease=l", "", "v"), 400, "only one of"),
         (request("DELETE /v1/keys/k", "", "v"), 400, "takes no body"),
-        (
-            request("DELETE /v1/leases/l", "If-Match: 5\r\n", ""),
-            400,
-            "apply only to",
-        ),
+        (request("DELETE /v1/leases/l", "If-Match: 5\r\n", ""), 400, "apply only to"),
         (put("If-Match: blue\r\n"), 400, "If-Match must be"),
         (put("If-Match: 1, 2\r\n"), 400, "one ETag"),
         (put("Idempotency-Key: \r\n"), 400, "1 to 255 bytes"),
@@ -137,58 +111,24 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (chunked("\r\n\r\n"), 400, "malformed"),
         (txn("[]"), 400, "must be a JSON object"),
         (txn(r#"{"than":[]}"#), 400, "unknown field `than`"),
-        (
-            txn(r#"{"then":[{"op":"put","key":"k"}]}"#),
-            400,
-            "then[0]: this op needs the field value",
-        ),
-        (
-            txn(r#"{"else":[{"op":"incr","key":"k","ttl_ms":1}]}"#),
-            400,
-            "else[0]: this op takes no ttl_ms",
-        ),
-        (
-            txn(r#"{"if":[{"key":"k","exists":true,"version":1}]}"#),
-            400,
-            "if[0]: a condition has",
-        ),
+        (txn(r#"{"then":[{"op":"put","key":"k"}]}"#), 400, "then[0]: this op needs the field value"),
+        (txn(r#"{"else":[{"op":"incr","key":"k","ttl_ms":1}]}"#), 400, "else[0]: this op takes no ttl_ms"),
+        (txn(r#"{"if":[{"key":"k","exists":true,"version":1}]}"#), 400, "if[0]: a condition has"),
         (txn(r#"{"if":[{"key_base64":"?","exists":true}]}"#), 400, "not base64"),
-        (
-            txn(r#"{"if":[{"key":"k","number":{">":1,"<":5}}]}"#),
-            400,
-            "one comparison",
-        ),
+        (txn(r#"{"if":[{"key":"k","number":{">":1,"<":5}}]}"#), 400, "one comparison"),
         (txn(&too_many), 400, "more than 1024 items"),
         // What a page of another site can make a browser send.
-        (
-            request("POST /v1/txn", "Content-Type: text/plain\r\n", "{}"),
-            415,
-            "application/json",
-        ),
+        (request("POST /v1/txn", "Content-Type: text/plain\r\n", "{}"), 415, "application/json"),
         (put("Origin: http://site.example\r\n"), 403, "other sites"),
         (put("Origin: null\r\n"), 403, "other sites"),
-        (
-            request("GET /v1/keys/k", "Sec-Fetch-Site: same-site\r\n", ""),
-            403,
-            "other sites",
-        ),
-        (
-            get("/v1/keys/k").replace("localhost", "rebound.example"),
-            403,
-            "--http-host",
-        ),
+        (request("GET /v1/keys/k", "Sec-Fetch-Site: same-site\r\n", ""), 403, "other sites"),
+        (get("/v1/keys/k").replace("localhost", "rebound.example"), 403, "--http-host"),
     ] {
         let (mut bench, id) = connected(None);
         bench.send(id, request.as_bytes());
         let (text, line) = (bench.text(id), &request[..request.len().min(150)]);
-        assert!(
-            text.starts_with(&format!("HTTP/1.1 {status} ")) && text.contains(words),
-            "{line}: {text}"
-        );
-        assert!(
-            text.matches("HTTP/1.1 4").count() == 1 && text.contains("\"not_done\""),
-            "{line}: {text}"
-        );
+        assert!(text.starts_with(&format!("HTTP/1.1 {status} ")) && text.contains(words), "{line}: {text}");
+        assert!(text.matches("HTTP/1.1 4").count() == 1 && text.contains("\"not_done\""), "{line}: {text}");
         assert_eq!(bench.requests().len(), 0, "{line}");
     }
 }
@@ -211,15 +151,7 @@ fn pipelined_requests_run_in_order_however_their_bytes_arrive() {
             match &bench.requests()[..] {
                 [] if pieces.len() == 0 => break,
                 [] => bench.send(id, pieces.next().unwrap()),
-                [
-                    (
-                        asked,
-                        RequestOp::WriteOnce {
-                            op: Op::Put { value, .. },
-                            ..
-                        },
-                    ),
-                ] => {
+                [(asked, RequestOp::WriteOnce { op: Op::Put { value, .. }, .. })] => {
                     values.push(value.clone());
                     bench.reply(*asked, written());
                 }
@@ -237,11 +169,7 @@ fn pipelined_requests_run_in_order_however_their_bytes_arrive() {
 
 #[test]
 fn a_lost_attempt_is_unknown_and_a_refused_one_is_not_done() {
-    let refused = Outcome::NotDone {
-        code: Code::NoLeader,
-        retry_after_ms: 50,
-        detail: String::new(),
-    };
+    let refused = Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new() };
     let lost = Outcome::Unknown { code: Code::LeaderLost };
     for (first, expected) in [(refused.clone(), ["503 ", "not_done"]), (lost, ["504 ", "unknown"])] {
         let (mut bench, id) = connected(None);
@@ -307,10 +235,7 @@ fn idle_and_slow_connections_end_and_their_number_is_limited() {
         let surplus = bench.connect(Port::Api, "alice");
         bench.send(surplus, request("GET /v1/watch?key=k", headers, "").as_bytes());
         let text = bench.text(surplus);
-        assert!(
-            text.starts_with(start) && text.contains("too_many_connections"),
-            "{text}"
-        );
+        assert!(text.starts_with(start) && text.contains("too_many_connections"), "{text}");
     }
     let silent = [(); HTTP_CONNECTIONS_MAX + 1].map(|()| bench.connect(Port::Api, "alice"));
     assert!(!bench.is_open(silent[0]) && bench.requests().is_empty());
@@ -318,24 +243,13 @@ fn idle_and_slow_connections_end_and_their_number_is_limited() {
 
 #[test]
 fn an_event_source_gets_a_status_only_for_errors_that_last() {
-    let passing = [
-        Code::NoLeader,
-        Code::NoQuorum,
-        Code::NotFounded,
-        Code::Busy,
-        Code::ShuttingDown,
-        Code::Diverged,
-    ];
+    let passing = [Code::NoLeader, Code::NoQuorum, Code::NotFounded, Code::Busy, Code::ShuttingDown, Code::Diverged];
     let cases = passing.map(|code| (code, EVENTS, 200)).into_iter();
     for (code, headers, status) in cases.chain([(Code::NoLeader, "", 503), (Code::Forbidden, EVENTS, 403)]) {
         // The read of the revision is refused, or the watch itself.
         for is_read_served in [false, true] {
             let (mut bench, id) = connected(None);
-            let refusal = reply(Outcome::NotDone {
-                code,
-                retry_after_ms: 0,
-                detail: String::new(),
-            });
+            let refusal = reply(Outcome::NotDone { code, retry_after_ms: 0, detail: String::new() });
             bench.send(id, request("GET /v1/watch?key=k", headers, "").as_bytes());
             let [(read, _)] = bench.requests().try_into().unwrap();
             if is_read_served {
@@ -350,15 +264,8 @@ fn an_event_source_gets_a_status_only_for_errors_that_last() {
             }
             let text = bench.text(id);
             assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");
-            let event = format!(
-                "\r\n\r\nretry: 1000\nevent: end\nid: 3\ndata: {{\"error\":\"{}\"",
-                code.name()
-            );
-            assert_eq!(
-                text.contains(&event) && text.ends_with("}\n\n"),
-                status == 200,
-                "{text}"
-            );
+            let event = format!("\r\n\r\nretry: 1000\nevent: end\nid: 3\ndata: {{\"error\":\"{}\"", code.name());
+            assert_eq!(text.contains(&event) && text.ends_with("}\n\n"), status == 200, "{text}");
         }
     }
 }
@@ -380,10 +287,7 @@ fn a_watch_that_ends_before_its_first_event_has_a_status_and_later_an_event() {
     let progress = reply(Outcome::Done(Served::Changes(Default::default())));
     for (replies, expected) in [
         (vec![compacted()], "HTTP/1.1 410 "),
-        (
-            vec![progress, compacted()],
-            "event: end\ndata: {\"error\":\"compacted\"",
-        ),
+        (vec![progress, compacted()], "event: end\ndata: {\"error\":\"compacted\""),
     ] {
         let (mut bench, id) = connected(None);
         bench.send(id, request("GET /v1/watch?key=k&after=0", "", "").as_bytes());
@@ -414,16 +318,10 @@ fn with_tls_and_without_users_the_debug_port_serves_data_only_for_a_certificate(
     let mut bench = Bench::with(None, |config| {
         config.api_listen = Some("127.0.0.1:1".into());
         let (ca, own, mode) = (Default::default(), None, TlsMode::Require);
-        config.tls = Some(TlsConfig {
-            files: Files { ca, own },
-            mode,
-        });
+        config.tls = Some(TlsConfig { files: Files { ca, own }, mode });
     });
     let (plain, get) = (5, request("GET /v1/keys/k", "", ""));
-    bench
-        .gateway
-        .open((plain, ([127, 0, 0, 1], 9).into()), Port::Debug, true, bench.now)
-        .unwrap();
+    bench.gateway.open((plain, ([127, 0, 0, 1], 9).into()), Port::Debug, true, bench.now).unwrap();
     bench.send(plain, get.as_bytes());
     assert!(bench.text(plain).contains("tls_required") && bench.requests().is_empty());
     let known = bench.connect(Port::Debug, "alice");

@@ -120,8 +120,7 @@ fn convert<T, U>(name: &str, items: Bounded<T>, convert: fn(T) -> Result<U, Stri
 impl ConditionBody {
     fn into_condition(self) -> Result<Condition, String> {
         let tests = [
-            self.exists
-                .map(|exists| if exists { Test::Exists } else { Test::Absent }),
+            self.exists.map(|exists| if exists { Test::Exists } else { Test::Absent }),
             bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
             self.version.map(Test::of_version),
             self.number.map(NumberTest::into_test).transpose()?,
@@ -148,9 +147,7 @@ impl NumberTest {
             (Comparison::GreaterOrEqual, self.greater_or_equal),
             (Comparison::Greater, self.greater),
         ];
-        let mut given = all
-            .into_iter()
-            .filter_map(|(comparison, value)| Some((comparison, value?)));
+        let mut given = all.into_iter().filter_map(|(comparison, value)| Some((comparison, value?)));
         match (given.next(), given.next()) {
             (Some((comparison, value)), None) => Ok(Test::Number { comparison, value }),
             _ => Err("number takes one comparison; use two conditions for a range"),
@@ -165,12 +162,8 @@ impl ActionBody {
         let mut value = bytes_field("value", self.value, self.value_base64)?;
         let mut lease = bytes_field("lease", self.lease, self.lease_base64)?;
         let action = match self.op {
-            Verb::Get => Action::Get {
-                key: required("key", &mut key)?,
-            },
-            Verb::Delete => Action::Del {
-                key: required("key", &mut key)?,
-            },
+            Verb::Get => Action::Get { key: required("key", &mut key)? },
+            Verb::Delete => Action::Del { key: required("key", &mut key)? },
             Verb::Put => Expiry::new(self.ttl_ms.take(), self.keep_ttl.take() == Some(true), lease.take())?
                 .put(required("key", &mut key)?, required("value", &mut value)?),
             Verb::Expire => {
@@ -180,24 +173,13 @@ impl ActionBody {
                     Expiry::Lease(lease) => Action::Attach { key, lease },
                 }
             }
-            Verb::Incr => Action::Add {
-                key: required("key", &mut key)?,
-                by: self.by.take().unwrap_or(1),
-            },
-            Verb::Append => Action::Append {
-                key: required("key", &mut key)?,
-                suffix: required("value", &mut value)?,
-            },
-            Verb::Grant => Action::Grant {
-                lease: required("lease", &mut lease)?,
-                ttl_ms: required("ttl_ms", &mut self.ttl_ms)?,
-            },
-            Verb::KeepAlive => Action::KeepAlive {
-                lease: required("lease", &mut lease)?,
-            },
-            Verb::Revoke => Action::Revoke {
-                lease: required("lease", &mut lease)?,
-            },
+            Verb::Incr => Action::Add { key: required("key", &mut key)?, by: self.by.take().unwrap_or(1) },
+            Verb::Append => Action::Append { key: required("key", &mut key)?, suffix: required("value", &mut value)? },
+            Verb::Grant => {
+                Action::Grant { lease: required("lease", &mut lease)?, ttl_ms: required("ttl_ms", &mut self.ttl_ms)? }
+            }
+            Verb::KeepAlive => Action::KeepAlive { lease: required("lease", &mut lease)? },
+            Verb::Revoke => Action::Revoke { lease: required("lease", &mut lease)? },
         };
         let fields = [
             ("key", key.is_some()),

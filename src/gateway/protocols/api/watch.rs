@@ -42,11 +42,7 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
 
 impl Call for Start {
     fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        let range = Range {
-            limit: 1,
-            content: RangeContent::Count,
-            ..self.range.clone()
-        };
+        let range = Range { limit: 1, content: RangeContent::Count, ..self.range.clone() };
         Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
     }
 
@@ -75,10 +71,7 @@ impl Stream {
     pub(super) fn new(range: &Range, after: u64, delivery: Delivery) -> Stream {
         Stream {
             has_values: range.content == RangeContent::Tagged,
-            delivery: Delivery {
-                is_last: true,
-                ..delivery
-            },
+            delivery: Delivery { is_last: true, ..delivery },
             position: after,
             has_begun: false,
         }
@@ -153,11 +146,7 @@ impl Stream {
     /// Without chunks, many HTTP libraries would wait for a full buffer before they pass an event on.
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
-        let chunked = if self.delivery.is_http_1_1 {
-            "Transfer-Encoding: chunked\r\n"
-        } else {
-            ""
-        };
+        let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };
         let date = DateHeader(context.unix_us());
         let head = format!(
             "HTTP/1.1 200 OK\r\n{date}{COMMON_HEADERS}Content-Type: text/event-stream\r\n{chunked}X-Accel-Buffering: no\r\n\
@@ -176,9 +165,7 @@ impl Stream {
 }
 
 fn push_progress(out: &mut Vec<u8>, revision: u64) {
-    push_event(out, "progress", Some(revision), |object| {
-        object.value("revision", &revision)
-    });
+    push_event(out, "progress", Some(revision), |object| object.value("revision", &revision));
 }
 
 /// JSON has no line break, so no key or value can end the event or add a field.

@@ -142,49 +142,22 @@ const HELP: [(&str, &str); 20] = [
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
     ("status", "role, ballots, slots, queues, faults of this node"),
-    (
-        "ready",
-        "whether the node is alive, has a quorum and can write: OK only if all hold",
-    ),
+    ("ready", "whether the node is alive, has a quorum and can write: OK only if all hold"),
     ("peers", "connections to the other nodes, and the progress of each"),
     ("ballots", "the ballots that this node has promised, used and seen"),
-    (
-        "slots [FROM] [N]",
-        "N slots of the log (20; at most 1000) beginning with FROM, or the newest",
-    ),
-    (
-        "digests [FROM] [N]",
-        "digests of N applied slots (20; at most 1000) beginning with FROM, or the newest",
-    ),
-    (
-        "sessions [N]",
-        "N sessions (at most 1000), the one idle for longest first",
-    ),
+    ("slots [FROM] [N]", "N slots of the log (20; at most 1000) beginning with FROM, or the newest"),
+    ("digests [FROM] [N]", "digests of N applied slots (20; at most 1000) beginning with FROM, or the newest"),
+    ("sessions [N]", "N sessions (at most 1000), the one idle for longest first"),
     ("timers", "timers of this node, and when they are due"),
     ("config", "flags, addresses and versions"),
     ("metrics", "counters since the start, as NAME VALUE"),
     ("snapshot", "take a snapshot soon; status shows its progress"),
-    (
-        "scrub [now]",
-        "progress of the check for damaged files, and its results; now: begin a pass",
-    ),
-    (
-        "tail [N]",
-        "the last N events (20; at most 1000): messages, syncs, elections",
-    ),
+    ("scrub [now]", "progress of the check for damaged files, and its results; now: begin a pass"),
+    ("tail [N]", "the last N events (20; at most 1000): messages, syncs, elections"),
     ("tail -f", "events as they happen, until another line arrives"),
-    (
-        "tail --after N",
-        "the events after the first N since the start, and the N for the next call",
-    ),
-    (
-        "report [N]",
-        "status, and the last N events, requests and slots with their times (1000; at most 4096)",
-    ),
-    (
-        "trace [N]",
-        "what all nodes did lately, with the last N events of each (400; at most 4096)",
-    ),
+    ("tail --after N", "the events after the first N since the start, and the N for the next call"),
+    ("report [N]", "status, and the last N events, requests and slots with their times (1000; at most 4096)"),
+    ("trace [N]", "what all nodes did lately, with the last N events of each (400; at most 4096)"),
 ];
 
 const ON_FORM: &str = "on ID COMMAND";
@@ -207,10 +180,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
         Some(first) => first == "json",
     };
     let (words, line) = match json {
-        true => (
-            &words[1..],
-            line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line),
-        ),
+        true => (&words[1..], line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line)),
         false => (&words[..], line),
     };
     let command = match words.first() {
@@ -231,10 +201,7 @@ fn parse_on(line: &[u8], json: bool) -> Result<Command, ParseError> {
         return Err(usage(ON_FORM));
     };
     let prefix: &[u8] = if json { b"json " } else { b"" };
-    Ok(Command::On {
-        node: NodeId(id),
-        line: [prefix, command].concat(),
-    })
+    Ok(Command::On { node: NodeId(id), line: [prefix, command].concat() })
 }
 
 /// Checks that `line` is one command that the page may have a node run: a data command or a fault.
@@ -247,9 +214,7 @@ pub(crate) fn parse_for_page(line: &[u8]) -> Result<(), ParseError> {
     }
     match parse(line)? {
         Some(Line { json: false, command }) if command.is_for_page() => Ok(()),
-        _ => Err(ParseError::usage(
-            "the page sends data commands, except watch, and faults",
-        )),
+        _ => Err(ParseError::usage("the page sends data commands, except watch, and faults")),
     }
 }
 
@@ -298,22 +263,13 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
         ("tail", []) => Ok(Command::Tail { count: ROWS_DEFAULT }),
         ("tail", ["-f"]) => Ok(Command::Follow),
         ("tail", ["--after", seen]) => Ok(Command::TailAfter { seen: number(seen)? }),
-        ("report", []) => Ok(Command::Report {
-            events: ROWS_MAX,
-            rows: (ROWS_MAX, ROWS_MAX),
-        }),
-        ("report", [count]) => Ok(Command::Report {
-            events: events(count)?,
-            rows: (ROWS_MAX, ROWS_MAX),
-        }),
+        ("report", []) => Ok(Command::Report { events: ROWS_MAX, rows: (ROWS_MAX, ROWS_MAX) }),
+        ("report", [count]) => Ok(Command::Report { events: events(count)?, rows: (ROWS_MAX, ROWS_MAX) }),
         ("tail", [count]) => Ok(Command::Tail { count: rows(count)? }),
-        ("report", [count, requests, slots]) => Ok(Command::Report {
-            events: events(count)?,
-            rows: (rows(requests)?, rows(slots)?),
-        }),
-        ("trace", []) => Ok(Command::Trace {
-            events: TRACE_EVENTS_DEFAULT,
-        }),
+        ("report", [count, requests, slots]) => {
+            Ok(Command::Report { events: events(count)?, rows: (rows(requests)?, rows(slots)?) })
+        }
+        ("trace", []) => Ok(Command::Trace { events: TRACE_EVENTS_DEFAULT }),
         ("trace", [count]) => Ok(Command::Trace { events: events(count)? }),
         _ => Err(wrong(verb, words)),
     }
@@ -341,9 +297,8 @@ fn events(text: &str) -> Result<usize, ParseError> {
 }
 
 fn number(text: &str) -> Result<u64, ParseError> {
-    let bad = |_| ParseError::Usage {
-        message: format!("{} is not a whole number", command::render::quote(text.as_bytes())),
-    };
+    let bad =
+        |_| ParseError::Usage { message: format!("{} is not a whole number", command::render::quote(text.as_bytes())) };
     text.parse().map_err(bad)
 }
 
@@ -352,16 +307,12 @@ fn wrong(verb: &str, words: &[OsString]) -> ParseError {
     let form = help().find(|(form, _)| form.split(' ').next() == Some(verb));
     match form {
         Some((form, _)) => usage(form),
-        None => ParseError::UnknownCommand {
-            verb: words[0].to_string_lossy().into_owned(),
-        },
+        None => ParseError::UnknownCommand { verb: words[0].to_string_lossy().into_owned() },
     }
 }
 
 fn usage(form: &str) -> ParseError {
-    ParseError::Usage {
-        message: format!("write {form}"),
-    }
+    ParseError::Usage { message: format!("write {form}") }
 }
 
 /// The form and description of every command.
@@ -410,44 +361,27 @@ mod tests {
         assert_eq!(command("slots"), slots(None, 20));
         assert_eq!(command("slots 7"), slots(Some(7), 20));
         assert_eq!(command("slots 7 5"), slots(Some(7), 5));
-        let digests = Command::Digests {
-            from: Some(7),
-            count: 1,
-        };
+        let digests = Command::Digests { from: Some(7), count: 1 };
         assert_eq!(command("digests 7 1"), digests);
         assert_eq!(command("slots 7 99999999999"), slots(Some(7), 1000));
         assert_eq!(command("tail -f"), Command::Follow);
         assert_eq!(command("tail 3"), Command::Tail { count: 3 });
-        assert_eq!(
-            command("report 5000"),
-            Command::Report {
-                events: EVENTS_MAX,
-                rows: (ROWS_MAX, ROWS_MAX)
-            }
-        );
+        assert_eq!(command("report 5000"), Command::Report { events: EVENTS_MAX, rows: (ROWS_MAX, ROWS_MAX) });
     }
 
     #[test]
     fn json_and_the_shared_definitions_go_together() {
         let line = parse(b"json get 'my key'").unwrap().unwrap();
         assert!(line.json);
-        let Command::Data(DataCommand::Get { key, .. }) = line.command else {
-            panic!("{line:?}")
-        };
+        let Command::Data(DataCommand::Get { key, .. }) = line.command else { panic!("{line:?}") };
         assert_eq!(key, Bytes::from_static(b"my key"));
         assert!(matches!(command("fault clear"), Command::Fault(FaultCommand::Clear)));
-        let relayed = Command::On {
-            node: NodeId(2),
-            line: b"json get 'my  key'".into(),
-        };
+        let relayed = Command::On { node: NodeId(2), line: b"json get 'my  key'".into() };
         assert_eq!(command(" json on  2 get 'my  key'"), relayed);
         assert_eq!(parse(b"  # a comment").unwrap(), None);
         let line = b" json  txn if a absent; put a 'b;c'; get a";
         let txn = parse(line).unwrap().unwrap();
-        assert_eq!(
-            (txn.json, txn.command),
-            (true, command("txn if a absent; put a b\\;c; get a"))
-        );
+        assert_eq!((txn.json, txn.command), (true, command("txn if a absent; put a b\\;c; get a")));
     }
 
     #[test]

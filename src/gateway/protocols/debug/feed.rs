@@ -57,31 +57,18 @@ mod tests {
             slot: Some(synod_paxos::Slot(7)),
             last_slot: None,
             request: 0,
-            place: Some(Place {
-                dialled_by: NodeId(1),
-                number: 9,
-            }),
+            place: Some(Place { dialled_by: NodeId(1), number: 9 }),
             delayed: Duration::ZERO,
             gist: None,
         };
         event_log.push(Time::from_millis(3), Event::Sent(NodeId(2), summary));
-        let synced = Event::Synced {
-            records: 1,
-            up_to: 4,
-            took: Duration::from_micros(90),
-        };
+        let synced = Event::Synced { records: 1, up_to: 4, took: Duration::from_micros(90) };
         event_log.push(Time::from_millis(4), synced);
         let mut out = Vec::new();
-        let all = |json| Follower {
-            position: event_log.last(9),
-            json,
-        };
+        let all = |json| Follower { position: event_log.last(9), json };
         write_since(&event_log, all(false), &mut out);
         let text = String::from_utf8(out.clone()).unwrap();
-        assert_eq!(
-            text,
-            "3.000ms -> n2 ACCEPT slot=7\n4.000ms synced records=1 up_to=4 took=90us\n"
-        );
+        assert_eq!(text, "3.000ms -> n2 ACCEPT slot=7\n4.000ms synced records=1 up_to=4 took=90us\n");
         out.clear();
         write_since(&event_log, all(true), &mut out);
         let first = String::from_utf8(out).unwrap().lines().next().unwrap().to_string();

@@ -172,10 +172,7 @@ impl Interpreter {
                 Err((code, message)) => reply::err(&mut self.out, code, &message),
             },
             Command::Report { events, rows } if json => {
-                push_line(
-                    &mut self.out,
-                    &report(context, node, events, rows).to_text(REPORT_BYTES_MAX),
-                );
+                push_line(&mut self.out, &report(context, node, events, rows).to_text(REPORT_BYTES_MAX));
                 reply::ok(&mut self.out, "");
             }
             Command::Report { events, rows } => return Some(report(context, node, events, rows).to_json()),
@@ -265,9 +262,7 @@ impl Interpreter {
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
         self.data.keep_unknown_writes();
         let timeout = context.shared.config.request_timeout;
-        let next = self
-            .data
-            .begin(context.now, task, timeout, || context.shared.random_id());
+        let next = self.data.begin(context.now, task, timeout, || context.shared.random_id());
         self.go_on(context, next);
     }
 
@@ -378,12 +373,7 @@ impl Interpreter {
         } else if self.json {
             push_line(&mut self.out, &trace::reports_json(&answers));
             self.show_trace(Ok(""));
-        } else if !context
-            .shared
-            .queries
-            .joiner
-            .begin(context.client.id, answers, TraceForm::Text)
-        {
+        } else if !context.shared.queries.joiner.begin(context.client.id, answers, TraceForm::Text) {
             self.show_trace(Err(TOO_MANY_QUESTIONS));
         }
     }
@@ -403,22 +393,14 @@ impl Interpreter {
     /// Sends the new events for `tail -f`.
     pub(super) fn follow(&mut self, context: &mut Context<'_>) {
         let event_log = &context.shared.monitor.event_log;
-        let Some(follower) = self
-            .follower
-            .as_mut()
-            .filter(|follower| follower.position != event_log.end())
-        else {
+        let Some(follower) = self.follower.as_mut().filter(|follower| follower.position != event_log.end()) else {
             return;
         };
-        let events = context
-            .shared
-            .feeds
-            .entry((follower.position, follower.json))
-            .or_insert_with(|| {
-                let mut out = Vec::new();
-                feed::write_since(event_log, *follower, &mut out);
-                out.into()
-            });
+        let events = context.shared.feeds.entry((follower.position, follower.json)).or_insert_with(|| {
+            let mut out = Vec::new();
+            feed::write_since(event_log, *follower, &mut out);
+            out.into()
+        });
         follower.position = event_log.end();
         context.client.buffers.output.push(events.clone());
     }
@@ -434,9 +416,7 @@ fn task_of(command: DataCommand, cluster_id: u64) -> Result<(Task, Form), ParseE
         .parse()
         .map_err(|error| ParseError::usage(format!("{}: {error}", render::quote(token))))?;
     if write.cluster != cluster_id {
-        return Err(ParseError::usage(
-            "the write went to another cluster, and only that one can decide it",
-        ));
+        return Err(ParseError::usage("the write went to another cluster, and only that one can decide it"));
     }
     Ok((Task::Settle(write), Form::Plain))
 }

@@ -41,10 +41,7 @@ pub(super) const LINE_BYTES_MAX: usize = 5 << 20;
 /// A follower receives no events while it has this many unsent bytes. Events that it misses are counted.
 const FOLLOW_OUTPUT_MAX_BYTES: usize = 64 * 1024;
 
-pub(super) const LIMITS: Limits = Limits {
-    requests_per_turn: DEBUG_LINES_PER_TURN,
-    ..Limits::TEXT
-};
+pub(super) const LIMITS: Limits = Limits { requests_per_turn: DEBUG_LINES_PER_TURN, ..Limits::TEXT };
 
 /// A connection that sends commands.
 #[derive(Debug, Default)]
@@ -95,11 +92,7 @@ impl DebugSession {
 
 impl Session for DebugSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
-        let Client {
-            buffers,
-            has_input_ended,
-            ..
-        } = &mut *context.client;
+        let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let line = match self.lines.take(&mut buffers.input) {
             Some(line) => line,
             None if buffers.input.len() > LINE_BYTES_MAX => {
@@ -122,8 +115,7 @@ impl Session for DebugSession {
             }
         };
         self.interpreter.end_follow(context);
-        self.interpreter
-            .execute(context, node, line.strip_suffix(b"\r").unwrap_or(&line));
+        self.interpreter.execute(context, node, line.strip_suffix(b"\r").unwrap_or(&line));
         self.flush(context);
         Step::Taken
     }
@@ -193,10 +185,6 @@ impl Session for DebugSession {
     }
 
     fn standing_right(&self) -> Right<'static> {
-        if self.interpreter.follows_events() {
-            Right::Admin
-        } else {
-            Right::Nothing
-        }
+        if self.interpreter.follows_events() { Right::Admin } else { Right::Nothing }
     }
 }

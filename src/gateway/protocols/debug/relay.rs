@@ -25,29 +25,16 @@ pub(super) fn begin(
 ) -> Result<(), (&'static str, String)> {
     let own = context.shared.config.node;
     if line.len() > DEBUG_LINE_BYTES_MAX {
-        let message = format!(
-            "a relayed command has at most {DEBUG_LINE_BYTES_MAX} bytes: connect to node {}",
-            to.0
-        );
+        let message = format!("a relayed command has at most {DEBUG_LINE_BYTES_MAX} bytes: connect to node {}", to.0);
         return Err((Code::TooLarge.name(), message));
     }
-    let link = node
-        .host
-        .peers()
-        .get(&to)
-        .map_or(Err("no such node"), |peer| peer.debug_link());
+    let link = node.host.peers().get(&to).map_or(Err("no such node"), |peer| peer.debug_link());
     if let (Err(reason), false) = (link, to == own) {
-        return Err((
-            "unreachable",
-            format!("node {} cannot reach node {}: {reason}", own.0, to.0),
-        ));
+        return Err(("unreachable", format!("node {} cannot reach node {}: {reason}", own.0, to.0)));
     }
     // A question to a silent node takes one of the few places, so only commands that wait for consensus get long.
     let timeout = match command::parse(line) {
-        Ok(Some(Line {
-            command: Command::Data(_),
-            ..
-        })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
+        Ok(Some(Line { command: Command::Data(_), .. })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
     };
     match context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {

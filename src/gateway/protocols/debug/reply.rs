@@ -78,9 +78,7 @@ fn word(value: &Value) -> String {
         Value::String(text) => text_word(text),
         Value::Array(items) if items.is_empty() => NONE.into(),
         Value::Array(items) => {
-            let bare = items
-                .iter()
-                .map(|item| item.as_str().map_or_else(|| word(item), String::from));
+            let bare = items.iter().map(|item| item.as_str().map_or_else(|| word(item), String::from));
             text_word(&bare.collect::<Vec<String>>().join(","))
         }
         Value::Object(_) => quote(value.to_string().as_bytes()),

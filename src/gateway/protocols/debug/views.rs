@@ -25,9 +25,7 @@ const ACCEPTED_MAX: usize = 100;
 const OPS_MAX: usize = 4;
 
 pub(super) fn help() -> Value {
-    let commands: Vec<Value> = command::help()
-        .map(|(form, about)| json!({ "form": form, "about": about }))
-        .collect();
+    let commands: Vec<Value> = command::help().map(|(form, about)| json!({ "form": form, "about": about })).collect();
     json!({ "commands": commands })
 }
 
@@ -53,24 +51,13 @@ pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
 /// The progress of snapshots at the time of the command.
 pub(super) fn snapshot(context: &Context<'_>, node: &Node<'_>) -> Value {
     let state = node.machine.state();
-    let newest = context
-        .shared
-        .monitor
-        .storage
-        .snapshots
-        .kept
-        .first()
-        .map(|newest| newest.slot.0);
+    let newest = context.shared.monitor.storage.snapshots.kept.first().map(|newest| newest.slot.0);
     json!({ "applied": state.applied().0, "newest": newest })
 }
 
 pub(super) fn peers(context: &Context<'_>, node: &Node<'_>) -> Value {
     let status = node.machine.status(context.now);
-    let rows = node
-        .host
-        .peers()
-        .values()
-        .map(|peer| peer_row(context, node, peer, &status));
+    let rows = node.host.peers().values().map(|peer| peer_row(context, node, peer, &status));
     json!({ "peers": rows.collect::<Vec<Value>>() })
 }
 
@@ -100,10 +87,7 @@ pub(super) fn ballots(node: &Node<'_>) -> Value {
     let replica = node.machine.replica();
     let accepted = replica.acceptor().map_or_else(Vec::new, |acceptor| {
         let votes = acceptor.votes_from(replica.learner().chosen_upto().next());
-        votes
-            .take(ACCEPTED_MAX)
-            .map(|(slot, vote)| json!({ "slot": slot.0, "ballot": ballot(vote.ballot) }))
-            .collect()
+        votes.take(ACCEPTED_MAX).map(|(slot, vote)| json!({ "slot": slot.0, "ballot": ballot(vote.ballot) })).collect()
     });
     json!({
         "promised": ballot(replica.promised()),
@@ -193,22 +177,14 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     let mut timers: Vec<(String, Time)> = Vec::new();
     let own = node.machine.timers();
     timers.extend(own.into_iter().map(|(name, due)| (name.to_string(), due)));
-    let dials = node
-        .host
-        .peers()
-        .values()
-        .filter_map(|peer| Some((peer, peer.dial_at()?)));
+    let dials = node.host.peers().values().filter_map(|peer| Some((peer, peer.dial_at()?)));
     timers.extend(dials.map(|(peer, due)| (format!("dial_{}", peer.node), due)));
     timers.extend(context.shared.faults.deadline().map(|due| ("fault".to_string(), due)));
-    let connection = [node.host.deadline(), context.shared.timers.next()]
-        .into_iter()
-        .flatten()
-        .min();
+    let connection = [node.host.deadline(), context.shared.timers.next()].into_iter().flatten().min();
     timers.extend(connection.map(|due| ("connection".to_string(), due)));
     timers.sort_by_key(|(_, due)| *due);
-    let rows = timers
-        .into_iter()
-        .map(|(name, due)| json!({ "name": name, "due_in_ms": millis(due.since(context.now)) }));
+    let rows =
+        timers.into_iter().map(|(name, due)| json!({ "name": name, "due_in_ms": millis(due.since(context.now)) }));
     json!({ "timers": rows.collect::<Vec<Value>>() })
 }
 
@@ -274,11 +250,8 @@ pub(super) fn config(context: &Context<'_>) -> Value {
 
 /// The progress of the scrub, and unrepaired damage.
 pub(super) fn scrub(context: &Context<'_>) -> Value {
-    let (scrub, damage, now) = (
-        &context.shared.monitor.storage.scrub,
-        &context.shared.monitor.storage.damage,
-        context.now,
-    );
+    let (scrub, damage, now) =
+        (&context.shared.monitor.storage.scrub, &context.shared.monitor.storage.damage, context.now);
     let state = match (scrub.bytes_per_second, scrub.under_way) {
         (0, _) => "off",
         (_, Some(_)) => "reads",

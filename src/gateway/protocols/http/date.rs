@@ -18,9 +18,7 @@ impl DateHeader {
 impl fmt::Display for DateHeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-        const MONTHS: [&str; 12] = [
-            "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb",
-        ];
+        const MONTHS: [&str; 12] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
         let (days, second) = (self.0 / 86_400_000_000, self.0 / 1_000_000 % 86_400);
         // Years begin in March here, so that a leap day comes last. The calendar repeats after an era of 400 years.
         let (era, day_of_era) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
@@ -31,10 +29,7 @@ impl fmt::Display for DateHeader {
         let year = 400 * era + year_of_era + u64::from(month >= 10);
         let (weekday, month) = (WEEKDAYS[(days % 7) as usize], MONTHS[month as usize]);
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        write!(
-            f,
-            "Date: {weekday}, {day:02} {month} {year} {hour:02}:{minute:02}:{second:02} GMT\r\n"
-        )
+        write!(f, "Date: {weekday}, {day:02} {month} {year} {hour:02}:{minute:02}:{second:02} GMT\r\n")
     }
 }
 
@@ -50,10 +45,7 @@ mod tests {
             (951_868_799, "Tue, 29 Feb 2000 23:59:59"),
             (4_107_542_400, "Mon, 01 Mar 2100 00:00:00"),
         ] {
-            assert_eq!(
-                DateHeader(seconds * 1_000_000).to_string(),
-                format!("Date: {date} GMT\r\n")
-            );
+            assert_eq!(DateHeader(seconds * 1_000_000).to_string(), format!("Date: {date} GMT\r\n"));
         }
     }
 }

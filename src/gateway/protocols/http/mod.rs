@@ -70,10 +70,7 @@ impl Session for HttpSession {
     }
 
     fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
-        let is_command = self
-            .waiting
-            .as_ref()
-            .is_some_and(|request| request.page == Page::Command);
+        let is_command = self.waiting.as_ref().is_some_and(|request| request.page == Page::Command);
         let response = match answers.first_key_value().filter(|_| is_command) {
             Some((id, Ok(text))) => Response::json(command_json(*id, text)),
             Some((id, Err(reason))) => Response::timeout(&format!("node {}: {reason}", id.0)),
@@ -116,20 +113,13 @@ impl Session for HttpSession {
 
 impl HttpSession {
     pub(super) fn new(is_public: bool, now: Time) -> HttpSession {
-        HttpSession {
-            is_public,
-            hosts: None,
-            until: now + HTTP_TIMEOUT,
-            waiting: None,
-        }
+        HttpSession { is_public, hosts: None, until: now + HTTP_TIMEOUT, waiting: None }
     }
 
     /// Returns whether the request is complete, or refused. `has_ended`: no more bytes will come.
     fn read_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, has_ended: bool) -> bool {
-        let site = Site {
-            hosts: self.hosts.get_or_insert_with(|| known_hosts(context, node)),
-            is_public: self.is_public,
-        };
+        let site =
+            Site { hosts: self.hosts.get_or_insert_with(|| known_hosts(context, node)), is_public: self.is_public };
         let Some(parsed) = request::parse(&context.client.buffers.input, has_ended, site) else {
             return false;
         };
@@ -138,13 +128,9 @@ impl HttpSession {
         match parsed {
             Err(refusal) => context.finish(DateHeader(context.unix_us()).add_to(refusal)),
             Ok(request) => {
-                let response = self
-                    .deny(context, &request)
-                    .or_else(|| self.answer(context, node, &request));
+                let response = self.deny(context, &request).or_else(|| self.answer(context, node, &request));
                 (self.waiting, self.until) = (Some(request), context.now + HTTP_TIMEOUT);
-                response
-                    .into_iter()
-                    .for_each(|response| self.respond(context, response));
+                response.into_iter().for_each(|response| self.respond(context, response));
             }
         }
         true
@@ -164,15 +150,13 @@ impl HttpSession {
         let denied = context.authorize(request.page.right(self.is_public)).err()?;
         context.log_denial(&format!("HTTP: {denied}"));
         let identity = &context.client.identity;
-        Some(
-            match context.shared.users.as_ref().and_then(|users| users.user(identity)) {
-                Some(_) => Response::forbidden(&denied.0),
-                None if *identity == Identity::Nobody => {
-                    Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
-                }
-                None => Response::unauthorized(&denied.0),
-            },
-        )
+        Some(match context.shared.users.as_ref().and_then(|users| users.user(identity)) {
+            Some(_) => Response::forbidden(&denied.0),
+            None if *identity == Identity::Nobody => {
+                Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
+            }
+            None => Response::unauthorized(&denied.0),
+        })
     }
 
     /// The response. `None`: other nodes were asked.
@@ -281,9 +265,7 @@ fn index(config: &Config) -> Response {
 /// reached on its own machine.
 fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str> {
     let host = |address: &'a str| split_port(address).map(|(host, _)| host.trim_matches(['[', ']']));
-    let is_loopback = host(&member.debug)?
-        .parse::<IpAddr>()
-        .is_ok_and(|address| address.is_loopback());
+    let is_loopback = host(&member.debug)?.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     let is_here =
         split_port(&own.advertise).map(|(host, _)| host) == split_port(&member.advertise).map(|(host, _)| host);
     (is_here || !is_loopback).then_some(&member.debug)

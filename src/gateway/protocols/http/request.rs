@@ -309,10 +309,7 @@ fn normal(name: &str) -> String {
 impl Refusal {
     fn response(self) -> Response {
         let (status, headers, words) = self.parts();
-        Response {
-            headers,
-            ..Response::text(status, words)
-        }
+        Response { headers, ..Response::text(status, words) }
     }
 
     /// The status, further headers, and the message.
@@ -320,11 +317,9 @@ impl Refusal {
         match self {
             Refusal::Incomplete => ("400 Bad Request", "", "the request is not complete"),
             Refusal::Malformed => ("400 Bad Request", "", "this is no request of HTTP/1.0 or HTTP/1.1"),
-            Refusal::TooLarge => (
-                "431 Request Header Fields Too Large",
-                "",
-                "the request has too many bytes or headers",
-            ),
+            Refusal::TooLarge => {
+                ("431 Request Header Fields Too Large", "", "the request has too many bytes or headers")
+            }
             Refusal::HostMissing => ("400 Bad Request", "", "the request has no Host"),
             Refusal::HostForeign => (
                 "403 Forbidden",
@@ -334,11 +329,9 @@ impl Refusal {
             Refusal::OriginForeign => ("403 Forbidden", "", "web pages of other sites get nothing here"),
             Refusal::Method => (METHOD, "Allow: GET, HEAD\r\n", "only GET and HEAD"),
             Refusal::NoPost => (METHOD, "Allow: POST\r\n", "only POST"),
-            Refusal::NotThePage => (
-                "403 Forbidden",
-                "",
-                "this is for the page of this node, which sends the header X-Synod: page",
-            ),
+            Refusal::NotThePage => {
+                ("403 Forbidden", "", "this is for the page of this node, which sends the header X-Synod: page")
+            }
             Refusal::LengthMissing => ("411 Length Required", "", "the request has no Content-Length"),
             Refusal::Path => ("404 Not Found", "", "no such page; / lists them"),
         }
@@ -363,10 +356,7 @@ impl Response {
 
     /// The request shows no user of this node.
     pub fn unauthorized(words: &str) -> Response {
-        Response {
-            headers: "WWW-Authenticate: Bearer\r\n",
-            ..Response::text("401 Unauthorized", words)
-        }
+        Response { headers: "WWW-Authenticate: Bearer\r\n", ..Response::text("401 Unauthorized", words) }
     }
 
     /// Its user may not have the page.
@@ -391,38 +381,20 @@ impl Response {
 
     /// A document for browsers, which do in it only what `policy` permits.
     pub fn html(body: &'static str, policy: String) -> Response {
-        Response {
-            policy: policy.into(),
-            ..Response::of_type("text/html; charset=utf-8", body)
-        }
+        Response { policy: policy.into(), ..Response::of_type("text/html; charset=utf-8", body) }
     }
 
     fn text(status: &'static str, words: &str) -> Response {
-        Response {
-            status,
-            ..Response::of_type("text/plain; charset=utf-8", format!("{words}\n"))
-        }
+        Response { status, ..Response::of_type("text/plain; charset=utf-8", format!("{words}\n")) }
     }
 
     fn of_type(content_type: &'static str, body: impl Into<Cow<'static, str>>) -> Response {
-        Response {
-            status: "200 OK",
-            content_type,
-            policy: NOTHING_RUNS.into(),
-            headers: "",
-            body: body.into(),
-        }
+        Response { status: "200 OK", content_type, policy: NOTHING_RUNS.into(), headers: "", body: body.into() }
     }
 
     /// The bytes of the response, after which the connection closes. The response to a HEAD has no body.
     pub fn encode(self, is_head: bool) -> String {
-        let Response {
-            status,
-            content_type,
-            policy,
-            headers,
-            body,
-        } = self;
+        let Response { status, content_type, policy, headers, body } = self;
         let mut bytes = String::with_capacity(body.len() + policy.len() + 256);
         // Writing to a String cannot fail.
         let _ = write!(

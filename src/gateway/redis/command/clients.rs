@@ -14,13 +14,8 @@ pub(super) fn client_info(_: Words<'_>) -> Parsed {
 }
 
 /// The types of connections that Redis has, with their flags in CLIENT LIST.
-const CLIENT_TYPES: [(&str, &str); 5] = [
-    ("normal", "N"),
-    ("pubsub", "P"),
-    ("master", "M"),
-    ("replica", "S"),
-    ("slave", "S"),
-];
+const CLIENT_TYPES: [(&str, &str); 5] =
+    [("normal", "N"), ("pubsub", "P"), ("master", "M"), ("replica", "S"), ("slave", "S")];
 
 fn client_type(kind: &[u8]) -> Parsed<&'static str> {
     let found = CLIENT_TYPES.iter().find(|(name, _)| is(kind, name));
@@ -47,9 +42,7 @@ pub(super) fn client_kill(words: Words<'_>) -> Parsed {
                 flag => filter.fields.push(field("flags", flag.as_bytes())),
             },
             [name, value] if is(name, "ADDR") || is(name, "LADDR") || is(name, "USER") => {
-                filter
-                    .fields
-                    .push(field(&String::from_utf8_lossy(name).to_lowercase(), value));
+                filter.fields.push(field(&String::from_utf8_lossy(name).to_lowercase(), value));
             }
             [name, value] if is(name, "SKIPME") && (is(value, "YES") || is(value, "NO")) => {
                 filter.includes_caller = is(value, "NO");
@@ -79,9 +72,7 @@ pub(super) fn client_list(words: Words<'_>) -> Parsed {
         [option, kind] if is(option, "TYPE") => flag = Some(client_type(kind)?),
         [option, numbers @ ..] if is(option, "ID") && !numbers.is_empty() => {
             let number = |word: &Bytes| number::parse(word).and_then(|number| u64::try_from(number).ok());
-            let numbers = numbers
-                .iter()
-                .map(|word| number(word).ok_or(Error::new("ERR Invalid client ID")));
+            let numbers = numbers.iter().map(|word| number(word).ok_or(Error::new("ERR Invalid client ID")));
             ids = Some(numbers.collect::<Parsed<_>>()?);
         }
         _ => return Err(error::SYNTAX),
@@ -128,11 +119,7 @@ pub(super) fn client_setinfo(words: Words<'_>) -> Parsed {
 }
 
 pub(super) fn client_reply(words: Words<'_>) -> Parsed {
-    let table = [
-        ("ON", ReplyMode::On),
-        ("OFF", ReplyMode::Off),
-        ("SKIP", ReplyMode::Skip),
-    ];
+    let table = [("ON", ReplyMode::On), ("OFF", ReplyMode::Off), ("SKIP", ReplyMode::Skip)];
     let found = table.into_iter().find(|(name, _)| is(&words[0], name));
     let (_, mode) = found.ok_or(error::SYNTAX)?;
     Ok(ConnectionCommand::ClientReply(mode).into())

@@ -26,10 +26,7 @@ pub(super) fn hello(words: Words<'_>) -> Parsed {
     while let Some(option) = options.next() {
         let value = options.next();
         if let (true, Some(user), Some(password)) = (is(option, "AUTH"), value, options.as_slice().first()) {
-            login = Some(Login {
-                user: Some(user.clone()),
-                password: password.clone(),
-            });
+            login = Some(Login { user: Some(user.clone()), password: password.clone() });
             options.next();
         } else if let (true, Some(value)) = (is(option, "SETNAME"), value) {
             name = Some(client_name(value)?);
@@ -87,10 +84,7 @@ pub(super) fn psubscribe(words: Words<'_>) -> Parsed {
 }
 
 fn channels(names: Words<'_>, is_pattern: bool) -> Command {
-    let channel = |name: &Bytes| Channel {
-        name: name.clone(),
-        is_pattern,
-    };
+    let channel = |name: &Bytes| Channel { name: name.clone(), is_pattern };
     let channels = names.iter().map(channel).collect();
     ConnectionCommand::Subscribe { channels }.into()
 }

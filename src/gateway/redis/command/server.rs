@@ -64,11 +64,8 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
     let mut command = ConnectionCommand::Accepted;
     for [name, value] in pairs {
         let shown = String::from_utf8_lossy(&name[..name.len().min(128)]);
-        let failed = |why| {
-            Error::new(format!(
-                "ERR CONFIG SET failed (possibly related to argument '{shown}') - {why}"
-            ))
-        };
+        let failed =
+            |why| Error::new(format!("ERR CONFIG SET failed (possibly related to argument '{shown}') - {why}"));
         if is(name, "notify-keyspace-events") {
             let flags =
                 Flags::parse(value).ok_or_else(|| failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))?;
@@ -78,9 +75,7 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
             let digits = value.iter().rposition(u8::is_ascii_digit).map_or(0, |last| last + 1);
             number::parse(&value[..digits]).ok_or_else(|| failed("argument couldn't be parsed into an integer"))?;
         } else if !(is(name, "maxmemory-policy") && is(value, "noeviction")) {
-            return Err(Error::new(format!(
-                "ERR Unknown option or number of arguments for CONFIG SET - '{shown}'"
-            )));
+            return Err(Error::new(format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'")));
         }
     }
     Ok(command.into())
@@ -93,9 +88,7 @@ pub(super) fn pubsub_channels(words: Words<'_>) -> Parsed {
         [] | [_] => {
             Ok(ConnectionCommand::Pubsub(Question::Channels(words.first().cloned().unwrap_or("*".into()))).into())
         }
-        _ => Err(Error::new(
-            "ERR unknown subcommand or wrong number of arguments for 'channels'. Try PUBSUB HELP.",
-        )),
+        _ => Err(Error::new("ERR unknown subcommand or wrong number of arguments for 'channels'. Try PUBSUB HELP.")),
     }
 }
 

@@ -84,15 +84,7 @@ const SINCE: &str = "0.2.0";
 /// Commands of this table whose second word names a subcommand.
 const CONTAINERS: [&str; 5] = ["client", "command", "config", "pubsub", "script"];
 /// Commands of Redis' cluster mode.
-const CLUSTER: [&str; 7] = [
-    "asking",
-    "cluster",
-    "readonly",
-    "readwrite",
-    "spublish",
-    "ssubscribe",
-    "sunsubscribe",
-];
+const CLUSTER: [&str; 7] = ["asking", "cluster", "readonly", "readwrite", "spublish", "ssubscribe", "sunsubscribe"];
 /// Ends the error for an unknown command.
 pub(crate) const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
 
@@ -157,14 +149,7 @@ const fn spec(
     parse: fn(Words<'_>) -> Parsed,
     summary: &'static str,
 ) -> Spec {
-    Spec {
-        name,
-        arity,
-        needs,
-        group,
-        summary,
-        parse,
-    }
+    Spec { name, arity, needs, group, summary, parse }
 }
 
 /// The command of a request, which has at least one word.
@@ -175,11 +160,7 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     // A few commands are in the other table only for scripts and transactions.
     let not_data = match data::find(&words) {
         Ok(spec) if !matches!(spec.name, "echo" | "hello" | "ping" | "select" | "time") => {
-            return Ok(Request::Data(DataCommand {
-                spec,
-                words,
-                script: None,
-            }));
+            return Ok(Request::Data(DataCommand { spec, words, script: None }));
         }
         other => other.err(),
     };
@@ -194,10 +175,7 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
         return Err(Error::arity(spec.name));
     }
     let parsed = (spec.parse)(&words[if spec.name.contains('|') { 2 } else { 1 }..]);
-    Ok(Request::Own(
-        spec,
-        parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into()),
-    ))
+    Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
 }
 
 /// `None`: the first word names no command of this table.
@@ -205,9 +183,7 @@ fn find(words: &[Bytes]) -> Parsed<Option<&'static Spec>> {
     match (container(&words[0]), words.get(1)) {
         (Some(container), Some(subcommand)) => {
             let found = by_name(&[container.as_bytes(), b"|", subcommand].concat());
-            found
-                .map(Some)
-                .ok_or_else(|| Error::unknown_subcommand(container, subcommand))
+            found.map(Some).ok_or_else(|| Error::unknown_subcommand(container, subcommand))
         }
         // COMMAND has a row of its own, and subcommands.
         (Some(container), None) => by_name(&words[0]).map(Some).ok_or_else(|| Error::arity(container)),
@@ -261,21 +237,8 @@ impl Description {
             Channels => (vec!["pubsub", "noscript", "loading", "stale"], (0, 0, 0)),
             Read => (vec!["readonly"], (1, -1, 1)),
         };
-        let Spec {
-            name,
-            arity,
-            group,
-            summary,
-            ..
-        } = *spec;
-        Description {
-            name,
-            arity,
-            flags,
-            keys,
-            group,
-            summary,
-        }
+        let Spec { name, arity, group, summary, .. } = *spec;
+        Description { name, arity, flags, keys, group, summary }
     }
 
     fn of_data(spec: &data::Spec) -> Description {
@@ -288,18 +251,8 @@ impl Description {
             ("blocking", spec.is_blocking()),
             ("movablekeys", has_movable_keys),
         ];
-        let flags = flags
-            .into_iter()
-            .filter_map(|(flag, is_set)| is_set.then_some(flag))
-            .collect();
-        Description {
-            name: spec.name,
-            arity: spec.arity,
-            flags,
-            keys,
-            group: spec.group(),
-            summary: spec.summary,
-        }
+        let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+        Description { name: spec.name, arity: spec.arity, flags, keys, group: spec.group(), summary: spec.summary }
     }
 
     /// The entry in the reply to COMMAND.
@@ -322,10 +275,7 @@ impl Description {
     /// The entry in the reply to COMMAND DOCS, with its name.
     pub fn docs(&self) -> (Reply, Reply) {
         let facts = [("summary", self.summary), ("since", SINCE), ("group", self.group)];
-        (
-            Reply::text(self.name),
-            Reply::fields(facts.map(|(name, value)| (name, Reply::text(value))).into()),
-        )
+        (Reply::text(self.name), Reply::fields(facts.map(|(name, value)| (name, Reply::text(value))).into()))
     }
 }
 

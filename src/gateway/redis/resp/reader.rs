@@ -145,10 +145,7 @@ impl Reader {
     fn finish(&mut self) -> Request {
         let words = std::mem::take(&mut self.words);
         let is_too_large = self.is_too_large;
-        *self = Reader {
-            is_stranger: self.is_stranger,
-            ..Reader::default()
-        };
+        *self = Reader { is_stranger: self.is_stranger, ..Reader::default() };
         match is_too_large {
             true => Request::TooLarge,
             false => Request::Words(words),
@@ -238,9 +235,7 @@ fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError
     if inline::is_http(&line) {
         return Err(ProtocolError::Http);
     }
-    inline::split(&line)
-        .map(Some)
-        .map_err(|inline::Unbalanced| ProtocolError::UnbalancedQuotes)
+    inline::split(&line).map(Some).map_err(|inline::Unbalanced| ProtocolError::UnbalancedQuotes)
 }
 
 impl fmt::Display for ProtocolError {
@@ -285,29 +280,15 @@ mod tests {
     }
 
     fn words(words: &[&str]) -> Request {
-        Request::Words(
-            words
-                .iter()
-                .map(|word| Bytes::copy_from_slice(word.as_bytes()))
-                .collect(),
-        )
+        Request::Words(words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect())
     }
 
     #[test]
     fn arrays_and_lines_are_requests_and_empty_ones_are_passed_over() {
         let input = "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n\r\n*0\r\n*-1\r\nPING 'a b'\r\n*1\r\n$0\r\n\r\nping\n";
-        let expected = vec![
-            words(&["GET", "k"]),
-            words(&["PING", "a b"]),
-            words(&[""]),
-            words(&["ping"]),
-        ];
+        let expected = vec![words(&["GET", "k"]), words(&["PING", "a b"]), words(&[""]), words(&["ping"])];
         for piece in 1..input.len() {
-            assert_eq!(
-                read(Reader::default(), input.as_bytes(), piece),
-                (expected.clone(), None),
-                "{piece}"
-            );
+            assert_eq!(read(Reader::default(), input.as_bytes(), piece), (expected.clone(), None), "{piece}");
         }
     }
 
@@ -329,23 +310,16 @@ mod tests {
         ];
         for (input, expected) in table {
             let (requests, error) = read(Reader::default(), input.as_bytes(), 1000);
-            assert_eq!(
-                (requests, error.map(|error| error.to_string())),
-                (vec![], Some(expected.into()))
-            );
+            assert_eq!((requests, error.map(|error| error.to_string())), (vec![], Some(expected.into())));
         }
     }
 
     #[test]
     fn a_stranger_has_few_short_words() {
-        for (input, expected) in [
-            ("*11\r\n", ProtocolError::StrangersWordCount),
-            ("*1\r\n$16385\r\n", ProtocolError::StrangersWordLength),
-        ] {
-            let stranger = Reader {
-                is_stranger: true,
-                ..Reader::default()
-            };
+        for (input, expected) in
+            [("*11\r\n", ProtocolError::StrangersWordCount), ("*1\r\n$16385\r\n", ProtocolError::StrangersWordLength)]
+        {
+            let stranger = Reader { is_stranger: true, ..Reader::default() };
             assert_eq!(read(stranger, input.as_bytes(), 1000), (vec![], Some(expected)));
         }
     }
@@ -353,12 +327,7 @@ mod tests {
     #[test]
     fn a_request_that_is_too_large_is_dropped_without_memory_for_it() {
         let large = vec![b'v'; VALUE_BYTES_MAX + 1];
-        let one = [
-            format!("*3\r\n$1\r\na\r\n${}\r\n", large.len()).as_bytes(),
-            &large,
-            b"\r\n$1\r\nb\r\n",
-        ]
-        .concat();
+        let one = [format!("*3\r\n$1\r\na\r\n${}\r\n", large.len()).as_bytes(), &large, b"\r\n$1\r\nb\r\n"].concat();
         let many = [b"*200000\r\n".to_vec(), b"$0\r\n\r\n".repeat(200_000)].concat();
         for input in [one, many] {
             let input = [input, b"PING\r\n".to_vec()].concat();

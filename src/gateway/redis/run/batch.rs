@@ -115,11 +115,7 @@ pub struct Failure {
 impl Failure {
     /// The request may have done anything.
     pub fn unexpected(code: Code) -> Failure {
-        Failure {
-            code,
-            detail: String::new(),
-            is_unknown: true,
-        }
+        Failure { code, detail: String::new(), is_unknown: true }
     }
 
     /// The error, if a repeat of the request would get the same. It concerns only its own command, as an error in Redis.
@@ -144,11 +140,7 @@ impl Failure {
         match outcome {
             Outcome::Done(Served::Done(done)) => Ok(done),
             Outcome::Done(_) => Err(Failure::unexpected(Code::Other)),
-            Outcome::NotDone { code, detail, .. } => Err(Failure {
-                code,
-                detail,
-                is_unknown: false,
-            }),
+            Outcome::NotDone { code, detail, .. } => Err(Failure { code, detail, is_unknown: false }),
             Outcome::Unknown { code } => Err(Failure::unexpected(code)),
         }
     }
@@ -188,10 +180,7 @@ impl Batch {
     pub fn push_transaction(&mut self, db: u8, commands: Vec<DataCommand>, watched: &[Watched]) {
         self.writes.push(commands.iter().any(|command| command.spec.is_write()));
         let body = Body::Transaction {
-            watched: watched
-                .iter()
-                .map(|watched| (watched.key.clone(), watched.revision))
-                .collect(),
+            watched: watched.iter().map(|watched| (watched.key.clone(), watched.revision)).collect(),
             commands: commands.into_iter().map(|command| self.take_words(command)).collect(),
         };
         self.program.units.push(Unit { db, body });
@@ -200,10 +189,7 @@ impl Batch {
     fn take_words(&mut self, command: DataCommand) -> Vec<Bytes> {
         self.bytes += command.bytes();
         let scripts = &mut self.program.scripts;
-        if let Some(text) = command
-            .script
-            .filter(|_| scripts.iter().all(|(hash, _)| *hash != command.words[1]))
-        {
+        if let Some(text) = command.script.filter(|_| scripts.iter().all(|(hash, _)| *hash != command.words[1])) {
             self.bytes += text.len();
             scripts.push((command.words[1].clone(), text));
         }
@@ -223,10 +209,7 @@ impl Batch {
 
     /// Forgets all units, and keeps the memory of a short batch.
     pub fn clear(&mut self) {
-        let (mut units, mut writes) = (
-            std::mem::take(&mut self.program.units),
-            std::mem::take(&mut self.writes),
-        );
+        let (mut units, mut writes) = (std::mem::take(&mut self.program.units), std::mem::take(&mut self.writes));
         *self = Batch::default();
         if units.capacity() <= 16 {
             units.clear();
@@ -294,12 +277,8 @@ impl Batch {
         let request = std::mem::take(&mut self.request);
         let answer = match Failure::check(outcome) {
             Ok(done) => done.answer,
-            Err(Failure {
-                code: Code::TooLarge, ..
-            }) => return self.on_too_large(unix_ms),
-            Err(Failure {
-                code: Code::WrongType, ..
-            }) if !matches!(request, Request::Program) => {
+            Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(unix_ms),
+            Err(Failure { code: Code::WrongType, .. }) if !matches!(request, Request::Program) => {
                 // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
                 (self.avoids_native, self.version2) = (true, None);
                 return self.begin(unix_ms);
@@ -383,9 +362,9 @@ impl Batch {
         }
         let error = match self.version2 {
             Some(_) => version2::TOO_MUCH,
-            None => Error::new(format!(
-                "ERR nothing was done: the request exceeds the limit of {PROGRAM_BYTES_MAX} bytes"
-            )),
+            None => {
+                Error::new(format!("ERR nothing was done: the request exceeds the limit of {PROGRAM_BYTES_MAX} bytes"))
+            }
         };
         self.end(vec![Ended::Reply(error.into())])
     }

@@ -40,39 +40,20 @@ impl Direct {
         let expire_in = |unit: TimeUnit, time: &Bytes| Some((vec![expire(unit.ttl(time, "").ok()?)], Form::Count));
         let set = |value, options| Direct::set(&key, value, options);
         let set_for = |unit: TimeUnit, time: &Bytes, value| {
-            set(
-                value,
-                SetOptions {
-                    ttl: unit.positive(time, "").ok()?,
-                    ..SetOptions::PLAIN
-                },
-            )
+            set(value, SetOptions { ttl: unit.positive(time, "").ok()?, ..SetOptions::PLAIN })
         };
         let (actions, form) = match (&name[..], &words[2..]) {
             (b"set", [value, options @ ..]) => return set(value, SetOptions::parse(options).ok()?),
             (b"setex", [time, value]) => return set_for(TimeUnit::Ex, time, value),
             (b"psetex", [time, value]) => return set_for(TimeUnit::Px, time, value),
             (b"getset", [value]) => {
-                return set(
-                    value,
-                    SetOptions {
-                        returns_previous: true,
-                        ..SetOptions::PLAIN
-                    },
-                );
+                return set(value, SetOptions { returns_previous: true, ..SetOptions::PLAIN });
             }
             (b"mset", _) => return Direct::set_all(&words[1..], false),
             (b"setnx" | b"msetnx", _) => return Direct::set_all(&words[1..], true),
             (b"delifeq", [value]) => {
-                let conditions = vec![Condition {
-                    key: key.clone(),
-                    test: Test::Value(value.clone()),
-                }];
-                return Some(Direct {
-                    conditions,
-                    actions: vec![Action::Del { key }],
-                    form: Form::Held,
-                });
+                let conditions = vec![Condition { key: key.clone(), test: Test::Value(value.clone()) }];
+                return Some(Direct { conditions, actions: vec![Action::Del { key }], form: Form::Held });
             }
             (b"get", []) => (vec![get], Form::First),
             (b"getdel", []) => (vec![get, Action::Del { key }], Form::First),
@@ -80,13 +61,7 @@ impl Direct {
                 let (unit, time) = TimeUnit::of_options(options)?;
                 (vec![get, expire(unit.positive(time, "").ok()?)], Form::First)
             }
-            (b"append", [suffix]) => (
-                vec![Action::Append {
-                    key,
-                    suffix: suffix.clone(),
-                }],
-                Form::First,
-            ),
+            (b"append", [suffix]) => (vec![Action::Append { key, suffix: suffix.clone() }], Form::First),
             (b"setrange", [offset, part]) => {
                 let (offset, part) = (u32::try_from(number::parse(offset)?).ok()?, part.clone());
                 (vec![Action::SetRange { key, offset, part }], Form::First)
@@ -99,11 +74,7 @@ impl Direct {
                 (vec![Action::AddDecimal { key, by: by.clone() }], Form::First)
             }
             (b"del" | b"unlink", _) => {
-                let actions = words[1..].iter().map(|key| {
-                    Some(Action::Del {
-                        key: valid_key(0, key)?,
-                    })
-                });
+                let actions = words[1..].iter().map(|key| Some(Action::Del { key: valid_key(0, key)? }));
                 (actions.collect::<Option<_>>()?, Form::Count)
             }
             (b"expire", [time]) => expire_in(TimeUnit::Ex, time)?,
@@ -112,11 +83,7 @@ impl Direct {
             (b"pexpireat", [time]) => expire_in(TimeUnit::Pxat, time)?,
             _ => return None,
         };
-        Some(Direct {
-            conditions: Vec::new(),
-            actions,
-            form,
-        })
+        Some(Direct { conditions: Vec::new(), actions, form })
     }
 
     fn set(key: &Bytes, value: &Bytes, options: SetOptions) -> Option<Direct> {
@@ -129,16 +96,9 @@ impl Direct {
             return None;
         }
         let get = options.returns_previous.then(|| Action::Get { key: key.clone() });
-        let put = Action::Put {
-            key: key.clone(),
-            value: value.clone(),
-            ttl: options.ttl,
-        };
+        let put = Action::Put { key: key.clone(), value: value.clone(), ttl: options.ttl };
         Some(Direct {
-            conditions: test
-                .map(|test| Condition { key: key.clone(), test })
-                .into_iter()
-                .collect(),
+            conditions: test.map(|test| Condition { key: key.clone(), test }).into_iter().collect(),
             actions: get.into_iter().chain([put]).collect(),
             form: Form::First,
         })
@@ -149,16 +109,9 @@ impl Direct {
             return None;
         };
         let put = |[key, value]: &[Bytes; 2]| {
-            Some(Action::Put {
-                key: valid_key(0, key)?,
-                value: value.clone(),
-                ttl: Ttl::Never,
-            })
+            Some(Action::Put { key: valid_key(0, key)?, value: value.clone(), ttl: Ttl::Never })
         };
-        let absent = |[key, _]: &[Bytes; 2]| Condition {
-            key: key.clone(),
-            test: Test::Absent,
-        };
+        let absent = |[key, _]: &[Bytes; 2]| Condition { key: key.clone(), test: Test::Absent };
         Some(Direct {
             conditions: pairs.iter().filter(|_| if_absent).map(absent).collect(),
             actions: pairs.iter().map(put).collect::<Option<_>>()?,

@@ -74,9 +74,7 @@ impl Draft {
 
     /// Whether a key was read with another version, or a unit has changed it.
     pub(super) fn differs(&self, key: &[u8], version: Option<u64>) -> bool {
-        self.keys
-            .get(key)
-            .is_some_and(|slot| slot.version != version || slot.has_new_value || slot.has_new_deadline)
+        self.keys.get(key).is_some_and(|slot| slot.version != version || slot.has_new_value || slot.has_new_deadline)
     }
 
     /// The conditions under which the changes may be written: no key has changed since it was read.
@@ -90,13 +88,8 @@ impl Draft {
 
     /// The actions that write the changes.
     pub(super) fn changes(&self) -> Vec<Action> {
-        let changed = self
-            .keys
-            .iter()
-            .filter(|(_, slot)| slot.has_new_value || slot.has_new_deadline);
-        changed
-            .filter_map(|(key, slot)| self.action(key.clone(), slot))
-            .collect()
+        let changed = self.keys.iter().filter(|(_, slot)| slot.has_new_value || slot.has_new_deadline);
+        changed.filter_map(|(key, slot)| self.action(key.clone(), slot)).collect()
     }
 
     fn action(&self, key: Bytes, slot: &Slot) -> Option<Action> {
@@ -123,9 +116,7 @@ impl Draft {
         self.spend(ACCESS_STEPS + (bytes / BYTES_PER_STEP) as u64)?;
         let now = self.now();
         let slot = self.keys.get_mut(key).ok_or(UNDECLARED)?;
-        self.undo
-            .entry(Bytes::copy_from_slice(key))
-            .or_insert_with(|| slot.clone());
+        self.undo.entry(Bytes::copy_from_slice(key)).or_insert_with(|| slot.clone());
         if let Some(value) = value {
             (slot.value, slot.has_new_value) = (value, true);
         }
@@ -156,11 +147,7 @@ impl View for Draft {
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
         self.spend(ACCESS_STEPS)?;
         let Slot { value, deadline, .. } = self.slot(key)?;
-        Ok(value.as_ref().map(|value| Found {
-            lease: None,
-            value: Value::String(value),
-            deadline: *deadline,
-        }))
+        Ok(value.as_ref().map(|value| Found { lease: None, value: Value::String(value), deadline: *deadline }))
     }
 
     fn scan(&mut self, _: (Bound<&[u8]>, Bound<&[u8]>), _: &mut Visitor<'_>) -> Result<(), Stop> {
@@ -215,11 +202,7 @@ impl View for Draft {
 
     fn begin_unit(&mut self) -> Result<(), Stop> {
         self.steps_left = self.unit_steps;
-        if self.steps_spent > TURN_STEPS_MAX {
-            Err(Stop::Later)
-        } else {
-            Ok(())
-        }
+        if self.steps_spent > TURN_STEPS_MAX { Err(Stop::Later) } else { Ok(()) }
     }
 
     fn end_unit(&mut self) -> Result<(), Stop> {
@@ -240,22 +223,14 @@ mod tests {
     /// Key `a` expires in a second, and `b` is absent.
     fn draft() -> Draft {
         let mut draft = Draft::new(["a".into(), "b".into()], 5_000);
-        draft.load(Entry {
-            key: "a".into(),
-            value: versioned("1", 3, 7),
-            ttl_ms: Some(1_000),
-        });
+        draft.load(Entry { key: "a".into(), value: versioned("1", 3, 7), ttl_ms: Some(1_000) });
         draft.unit_steps = 1_000;
         draft.begin_unit().unwrap();
         draft
     }
 
     fn put(key: &'static str, deadline: Deadline) -> Effect<'static> {
-        Effect::Put {
-            key: key.as_bytes(),
-            value: b"2",
-            deadline,
-        }
+        Effect::Put { key: key.as_bytes(), value: b"2", deadline }
     }
 
     #[test]
@@ -264,21 +239,9 @@ mod tests {
         assert_eq!(draft.changes(), []);
         let tests: Vec<Test> = draft.conditions().into_iter().map(|condition| condition.test).collect();
         assert_eq!(tests, [Test::Version(7), Test::Absent]);
-        draft
-            .emit(Effect::SetDeadline {
-                key: b"a",
-                deadline: Deadline::Never,
-            })
-            .unwrap();
+        draft.emit(Effect::SetDeadline { key: b"a", deadline: Deadline::Never }).unwrap();
         draft.emit(put("b", Deadline::At(LogTime(4_000)))).unwrap();
-        assert_eq!(
-            draft.changes(),
-            [Action::Expire {
-                key: "a".into(),
-                ttl: Ttl::Never
-            }],
-            "b has expired"
-        );
+        assert_eq!(draft.changes(), [Action::Expire { key: "a".into(), ttl: Ttl::Never }], "b has expired");
         assert_eq!(draft.emit(put("c", Deadline::Never)), Err(UNDECLARED));
         draft.undo_unit();
         assert_eq!(draft.changes(), []);
@@ -286,13 +249,7 @@ mod tests {
 
     #[test]
     fn a_ttl_stays_with_its_key_until_the_key_is_removed() {
-        let written = |ttl| {
-            [Action::Put {
-                key: "a".into(),
-                value: "2".into(),
-                ttl,
-            }]
-        };
+        let written = |ttl| [Action::Put { key: "a".into(), value: "2".into(), ttl }];
         let mut draft = draft();
         draft.emit(put("a", Deadline::Keep)).unwrap();
         assert_eq!(draft.changes(), written(Ttl::Keep));

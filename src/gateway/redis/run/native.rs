@@ -20,18 +20,9 @@ pub(super) enum Native {
 impl Native {
     /// The request for units that are all GET, or all SET without options.
     pub(super) fn of(units: &[Unit]) -> Option<(Native, RequestOp)> {
-        let put = |(key, value)| Action::Put {
-            key,
-            value,
-            ttl: Ttl::Never,
-        };
+        let put = |(key, value)| Action::Put { key, value, ttl: Ttl::Never };
         if let [unit] = units {
-            let put = |(key, value)| Op::Put {
-                key,
-                value,
-                if_absent: false,
-                want_previous: false,
-            };
+            let put = |(key, value)| Op::Put { key, value, if_absent: false, want_previous: false };
             let read = get(unit).map(|key| (Native::Gets, RequestOp::Get { key }));
             return read.or_else(|| Some((Native::Sets, RequestOp::Write(put(set(unit)?)))));
         }
@@ -39,10 +30,7 @@ impl Native {
             return Some((Native::Gets, RequestOp::Query(Query::Keys(keys))));
         }
         let then = units.iter().map(|unit| set(unit).map(put)).collect::<Option<_>>()?;
-        Some((
-            Native::Sets,
-            RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() }))),
-        ))
+        Some((Native::Sets, RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))))
     }
 
     /// One reply for each unit. `None`: the answer belongs to another kind of request.

@@ -33,19 +33,10 @@ impl Split {
         if fits || !["mget", "del", "unlink", "exists", "touch"].contains(&command.spec.name) {
             return None;
         }
-        let step = |keys| DataCommand {
-            spec: command.spec,
-            words: [std::slice::from_ref(name), keys].concat(),
-            script: None,
-        };
+        let step =
+            |keys| DataCommand { spec: command.spec, words: [std::slice::from_ref(name), keys].concat(), script: None };
         let steps: Vec<DataCommand> = keys.chunks(KEYS_MAX).map(step).collect();
-        Some((
-            Split {
-                steps_left: steps.len(),
-                ..Split::default()
-            },
-            steps,
-        ))
+        Some((Split { steps_left: steps.len(), ..Split::default() }, steps))
     }
 
     /// Bytes of replies in memory.
@@ -68,19 +59,14 @@ impl Split {
             (Some(b':'), Some(count)) => self.count += count,
             (Some(b'*'), Some(count)) => {
                 self.count += count;
-                self.items
-                    .get_or_insert_default()
-                    .extend_from_slice(reply.get(head + 2..).unwrap_or_default());
+                self.items.get_or_insert_default().extend_from_slice(reply.get(head + 2..).unwrap_or_default());
             }
             _ => self.error = Some(ended),
         }
         self.steps_left -= 1;
         (self.steps_left == 0).then(|| {
             self.error.take().unwrap_or(Ended::Reply(match self.items.take() {
-                Some(items) => Reply::Written {
-                    count: self.count as usize,
-                    items,
-                },
+                Some(items) => Reply::Written { count: self.count as usize, items },
                 None => Reply::Number(self.count),
             }))
         })

@@ -37,10 +37,7 @@ pub struct Runner {
 
 impl Default for Runner {
     fn default() -> Runner {
-        Runner {
-            executor: Executor::default(),
-            unit_steps: UNIT_STEPS,
-        }
+        Runner { executor: Executor::default(), unit_steps: UNIT_STEPS }
     }
 }
 
@@ -59,11 +56,7 @@ enum Request {
     /// One transaction. For each command: the form of its reply, and the number of its actions.
     Direct(Vec<(Form, usize)>),
     /// A page of the keys of a draft.
-    Read {
-        draft: Box<Draft>,
-        query: Query,
-        is_first: bool,
-    },
+    Read { draft: Box<Draft>, query: Query, is_first: bool },
     /// The changes of a draft, or only a check that its pages belong together.
     Write(Vec<Outcome>),
 }
@@ -88,10 +81,7 @@ pub fn is_supported(command: &DataCommand) -> bool {
 
 impl State {
     pub(super) fn new(watched: Vec<Watched>) -> State {
-        State {
-            watched,
-            ..State::default()
-        }
+        State { watched, ..State::default() }
     }
 
     pub(super) fn has_watched_keys(&self) -> bool {
@@ -116,11 +106,7 @@ impl State {
         let draft = Box::new(Draft::new(keys, unix_ms));
         let query = Query::Keys(Some(draft.keys()).filter(|keys| keys.len() <= KEYS_MAX)?);
         let op = RequestOp::Query(query.clone());
-        self.request = Some(Request::Read {
-            draft,
-            query,
-            is_first: true,
-        });
+        self.request = Some(Request::Read { draft, query, is_first: true });
         Some((part, op))
     }
 
@@ -131,10 +117,7 @@ impl State {
         if self.has_watched_keys() && units.iter().any(is_command) {
             return None;
         }
-        let mut txn = Txn {
-            conditions: self.watched.iter().map(condition).collect(),
-            ..Txn::default()
-        };
+        let mut txn = Txn { conditions: self.watched.iter().map(condition).collect(), ..Txn::default() };
         let mut forms = Vec::new();
         for words in units.iter().flat_map(commands) {
             let direct = Direct::of(words)?;
@@ -145,11 +128,7 @@ impl State {
             txn.conditions.extend(direct.conditions);
             txn.then.extend(direct.actions);
         }
-        let reads = txn
-            .then
-            .iter()
-            .filter(|action| matches!(action, Action::Get { .. }))
-            .count();
+        let reads = txn.then.iter().filter(|action| matches!(action, Action::Get { .. })).count();
         self.request = Some(Request::Direct(forms));
         (reads <= DIRECT_READS_MAX && reads < txn.then.len()).then_some(txn)
     }
@@ -158,38 +137,21 @@ impl State {
     pub(super) fn receive(&mut self, answer: Answer, (program, part): (&Program, usize), runner: &mut Runner) -> Step {
         match (self.request.take(), answer) {
             (Some(Request::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),
-            (Some(Request::Direct(forms)), Answer::Txn(txn)) => Step::Ended(direct_replies(
-                &program.units[..part],
-                forms,
-                txn.answers,
-                program.protocol,
-            )),
+            (Some(Request::Direct(forms)), Answer::Txn(txn)) => {
+                Step::Ended(direct_replies(&program.units[..part], forms, txn.answers, program.protocol))
+            }
             (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => ended(outcomes),
             (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
-            (
-                Some(Request::Read {
-                    mut draft,
-                    query,
-                    is_first,
-                }),
-                Answer::Page(mut page),
-            ) => {
+            (Some(Request::Read { mut draft, query, is_first }), Answer::Page(mut page)) => {
                 if !self.load(&mut draft, &mut page, part) {
                     return Step::TooLong;
                 }
                 if let Some(query) = query.after(&page) {
                     let op = RequestOp::Query(query.clone());
-                    self.request = Some(Request::Read {
-                        draft,
-                        query,
-                        is_first: false,
-                    });
+                    self.request = Some(Request::Read { draft, query, is_first: false });
                     return Step::Ask(part, op);
                 }
-                let program = Program {
-                    units: program.units[..part].to_vec(),
-                    ..without_units(program)
-                };
+                let program = Program { units: program.units[..part].to_vec(), ..without_units(program) };
                 self.run(&mut draft, &program, is_first, runner)
             }
             _ => Step::Unexpected,
@@ -202,20 +164,11 @@ impl State {
             self.read_bytes += entry.value.value.len();
             draft.load(entry);
         }
-        self.read_bytes
-            <= if part > 1 {
-                READ_BYTES_MAX
-            } else {
-                PROGRAM_REPLY_BYTES_MAX
-            }
+        self.read_bytes <= if part > 1 { READ_BYTES_MAX } else { PROGRAM_REPLY_BYTES_MAX }
     }
 
     fn run(&mut self, draft: &mut Draft, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
-        let is_broken = |draft: &Draft| {
-            self.watched
-                .iter()
-                .any(|watched| draft.differs(&watched.key, watched.version))
-        };
+        let is_broken = |draft: &Draft| self.watched.iter().any(|watched| draft.differs(&watched.key, watched.version));
         if is_broken(draft) && matches!(program.units[0].body, Body::Transaction { .. }) {
             return aborted();
         }
@@ -229,14 +182,7 @@ impl State {
         }
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
         self.request = Some(Request::Write(outcomes));
-        Step::Ask(
-            part,
-            write(Txn {
-                conditions: draft.conditions(),
-                then,
-                otherwise: vec![],
-            }),
-        )
+        Step::Ask(part, write(Txn { conditions: draft.conditions(), then, otherwise: vec![] }))
     }
 }
 
@@ -257,9 +203,8 @@ fn commands(unit: &Unit) -> &[Vec<Bytes>] {
 }
 
 fn named_keys(unit: &Unit) -> Vec<Bytes> {
-    let named = commands(unit)
-        .iter()
-        .flat_map(|words| table::find(words).map(|spec| spec.keys(words)).unwrap_or_default());
+    let named =
+        commands(unit).iter().flat_map(|words| table::find(words).map(|spec| spec.keys(words)).unwrap_or_default());
     named.filter_map(|named| valid_key(0, named.key)).collect()
 }
 
@@ -270,9 +215,7 @@ fn direct_replies(
     protocol: Protocol,
 ) -> Vec<Ended> {
     let mut answers = answers.into_iter();
-    let mut replies = forms
-        .into_iter()
-        .map(|(form, count)| form.reply(answers.by_ref().take(count).collect()));
+    let mut replies = forms.into_iter().map(|(form, count)| form.reply(answers.by_ref().take(count).collect()));
     let encode = |reply: Reply| {
         let mut bytes = Vec::new();
         reply.write(protocol, &mut bytes);
@@ -296,10 +239,7 @@ fn aborted() -> Step {
 }
 
 fn condition(watched: &Watched) -> Condition {
-    Condition {
-        key: watched.key.clone(),
-        test: watched.version.map_or(Test::Absent, Test::Version),
-    }
+    Condition { key: watched.key.clone(), test: watched.version.map_or(Test::Absent, Test::Version) }
 }
 
 fn write(txn: Txn) -> RequestOp {

@@ -80,12 +80,7 @@ fn other_sentinel(place: &Place) -> Reply {
         true => "sentinel",
         false => "s_down,sentinel,disconnected",
     };
-    map(instance(
-        run_id(place.node.into()),
-        place.node,
-        &place.addresses.sentinel,
-        flags,
-    ))
+    map(instance(run_id(place.node.into()), place.node, &place.addresses.sentinel, flags))
 }
 
 /// The fields that describe every server.
@@ -108,23 +103,16 @@ fn instance(name: String, node: u16, address: &str, flags: &str) -> Vec<(&'stati
 
 fn map(fields: Vec<(&'static str, String)>) -> Reply {
     let fields = fields.into_iter();
-    Reply::Map(
-        fields
-            .map(|(name, value)| (Reply::text(name), Reply::text(value)))
-            .collect(),
-    )
+    Reply::Map(fields.map(|(name, value)| (Reply::text(name), Reply::text(value))).collect())
 }
 
 fn quorum(view: &View) -> Reply {
     let usable = view.connected();
     match view.has_leader {
-        true => Reply::Line(format!(
-            "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
-        )),
-        false => Error::new(format!(
-            "NOQUORUM {usable} usable Sentinels. This node has no contact with a leader"
-        ))
-        .into(),
+        true => Reply::Line(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),
+        false => {
+            Error::new(format!("NOQUORUM {usable} usable Sentinels. This node has no contact with a leader")).into()
+        }
     }
 }
 

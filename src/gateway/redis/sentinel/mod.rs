@@ -43,11 +43,7 @@ impl Sentinel {
     pub fn new(id: u64, address: String, now: Time) -> Sentinel {
         let mut session = Session::new(id, address, now);
         session.is_sentinel = true;
-        Sentinel {
-            session,
-            channels: BTreeSet::new(),
-            patterns: BTreeSet::new(),
-        }
+        Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
     }
 
     /// The settings of the connection.
@@ -113,10 +109,9 @@ impl Sentinel {
         let reply = match &name[..] {
             b"sentinel" => answers::sentinel(arguments, view, &context.node.facts()),
             b"info" => answers::info(view, &context.node.facts(), arguments),
-            b"role" => Reply::Array(vec![
-                Reply::text("sentinel"),
-                Reply::Array(vec![Reply::text(view.service.clone())]),
-            ]),
+            b"role" => {
+                Reply::Array(vec![Reply::text("sentinel"), Reply::Array(vec![Reply::text(view.service.clone())])])
+            }
             b"subscribe" | b"psubscribe" if arguments.is_empty() => {
                 Error::arity(&String::from_utf8_lossy(&name)).into()
             }
@@ -151,20 +146,12 @@ impl Sentinel {
         };
         for name in names {
             let has_room = self.subscriptions() < SUBSCRIPTIONS_MAX;
-            if is_new
-                && name
-                    .as_ref()
-                    .is_some_and(|name| name.len() > CHANNEL_BYTES_MAX || !has_room)
-            {
+            if is_new && name.as_ref().is_some_and(|name| name.len() > CHANNEL_BYTES_MAX || !has_room) {
                 let error = Error::new("ERR too many channels, or the name of one is too long");
                 self.session.reply(&error.into(), context);
                 continue;
             }
-            let set = if is_pattern {
-                &mut self.patterns
-            } else {
-                &mut self.channels
-            };
+            let set = if is_pattern { &mut self.patterns } else { &mut self.channels };
             match &name {
                 // A copy, so that it does not keep the rest of the request.
                 Some(name) if is_new => set.insert(Bytes::copy_from_slice(name)),

@@ -30,8 +30,7 @@ impl Switches {
     pub fn next(&mut self, view: &View) -> Option<Switch> {
         let Some(chosen) = view.chosen().filter(|_| view.has_leader) else {
             // This port names a node meanwhile, which may be lost before there is a leader.
-            self.usable
-                .extend(view.chosen().map(|place| place.addresses.store.clone()));
+            self.usable.extend(view.chosen().map(|place| place.addresses.store.clone()));
             return None;
         };
         let to = chosen.addresses.store.clone();

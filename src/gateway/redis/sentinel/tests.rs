@@ -59,10 +59,7 @@ fn view() -> View {
     let place = |node, is_connected| Place {
         node,
         is_connected,
-        addresses: RedisAddresses {
-            store: format!("db{node}:7201"),
-            sentinel: format!("db{node}:7301"),
-        },
+        addresses: RedisAddresses { store: format!("db{node}:7201"), sentinel: format!("db{node}:7301") },
     };
     View {
         service: "synod".into(),
@@ -97,17 +94,10 @@ fn a_node_names_the_leader_or_else_the_first_node_that_serves() {
 
 #[test]
 fn a_learner_names_the_same_voter_and_lists_all_voters_as_sentinels() {
-    let mut view = View {
-        is_voter: false,
-        is_serving: false,
-        ..view()
-    };
+    let mut view = View { is_voter: false, is_serving: false, ..view() };
     assert!(talk(&view, "SENTINEL sentinels synod").starts_with("*3 "));
     view.leader = Some(1);
-    assert_eq!(
-        talk(&view, "SENTINEL get-master-addr-by-name synod"),
-        "*2 $3 db1 $4 7201"
-    );
+    assert_eq!(talk(&view, "SENTINEL get-master-addr-by-name synod"), "*2 $3 db1 $4 7201");
 }
 
 #[test]
@@ -117,23 +107,15 @@ fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
         change(&mut view);
         let switch = switches.next(&view);
         assert_eq!(switches.next(&view), None, "each switch is announced once");
-        switch.map_or(String::new(), |Switch { from, to }| {
-            format!("{} {}", &from[..3], &to[..3])
-        })
+        switch.map_or(String::new(), |Switch { from, to }| format!("{} {}", &from[..3], &to[..3]))
     };
     assert_eq!(after(|_| {}), "");
     assert_eq!(after(|view| view.places[2].is_connected = true), "");
     assert_eq!(after(|view| view.places[2].is_connected = false), "db2 db3");
     assert_eq!(after(|view| view.places[2].is_connected = true), "");
     // The leader dies, and node 2 wins the election.
-    assert_eq!(
-        after(|view| (view.has_leader, view.places[1].is_connected) = (false, false)),
-        ""
-    );
-    assert_eq!(
-        after(|view| (view.has_leader, view.leader) = (true, Some(2))),
-        "db3 db2"
-    );
+    assert_eq!(after(|view| (view.has_leader, view.places[1].is_connected) = (false, false)), "");
+    assert_eq!(after(|view| (view.has_leader, view.leader) = (true, Some(2))), "db3 db2");
     assert_eq!(after(|view| view.is_serving = false), "db1 db2");
 }
 
@@ -151,31 +133,17 @@ fn a_node_that_was_named_before_the_first_leader_is_left_when_it_is_lost() {
 #[test]
 fn clients_find_the_fields_that_they_read() {
     let master = talk(&view(), "SENTINEL MASTERS");
-    assert!(
-        master.starts_with("*1 *32 $4 name $5 synod $2 ip $3 db3 $4 port $4 7201 "),
-        "{master}"
-    );
+    assert!(master.starts_with("*1 *32 $4 name $5 synod $2 ip $3 db3 $4 port $4 7201 "), "{master}");
     assert!(master.contains("$5 flags $6 master "), "{master}");
-    assert!(
-        master.contains("$19 num-other-sentinels $1 2 $6 quorum $1 2"),
-        "{master}"
-    );
+    assert!(master.contains("$19 num-other-sentinels $1 2 $6 quorum $1 2"), "{master}");
     assert_eq!(talk(&view(), "SENTINEL MASTER synod"), master["*1 ".len()..]);
     let sentinels = talk(&view(), "SENTINEL SENTINELS synod");
-    for part in [
-        "*2 *22 ",
-        "$3 db3 $4 port $4 7301 ",
-        "$8 sentinel ",
-        "$28 s_down,sentinel,disconnected ",
-    ] {
+    for part in ["*2 *22 ", "$3 db3 $4 port $4 7301 ", "$8 sentinel ", "$28 s_down,sentinel,disconnected "] {
         assert!(sentinels.contains(part), "{sentinels}");
     }
     let info = talk(&view(), "INFO");
     assert!(info.contains("redis_mode:sentinel "), "{info}");
-    assert!(
-        info.contains("master0:name=synod,status=ok,address=db3:7201,slaves=0,sentinels=3"),
-        "{info}"
-    );
+    assert!(info.contains("master0:name=synod,status=ok,address=db3:7201,slaves=0,sentinels=3"), "{info}");
     assert!(talk(&view(), "HELLO 3").contains("$4 mode $8 sentinel $7 modules *0"));
 }
 
@@ -187,10 +155,7 @@ fn other_questions_have_the_answers_of_a_sentinel() {
         ("ROLE", "*2 $8 sentinel *1 $5 synod"),
         ("PING", "+PONG"),
         ("SENTINEL MASTER x", "-ERR No such master with that name"),
-        (
-            "SENTINEL MASTER",
-            "-ERR wrong number of arguments for 'sentinel|master' command",
-        ),
+        ("SENTINEL MASTER", "-ERR wrong number of arguments for 'sentinel|master' command"),
         ("SENTINEL", "-ERR wrong number of arguments for 'sentinel' command"),
         ("SENTINEL x", "-ERR unknown subcommand 'x'. Try SENTINEL HELP."),
         ("GET k", "-ERR unknown command 'GET', with args beginning with: 'k'"),
@@ -200,10 +165,7 @@ fn other_questions_have_the_answers_of_a_sentinel() {
         assert_eq!(talk(&view(), line), reply, "{line}");
     }
     assert!(talk(&view(), "SENTINEL CKQUORUM synod").starts_with("+OK 2 usable Sentinels."));
-    let lost = View {
-        has_leader: false,
-        ..view()
-    };
+    let lost = View { has_leader: false, ..view() };
     assert!(talk(&lost, "SENTINEL CKQUORUM synod").starts_with("-NOQUORUM 2 usable Sentinels."));
 }
 
@@ -217,10 +179,7 @@ fn subscribers_learn_of_another_address() {
         String::from_utf8(bytes).unwrap().replace("\r\n", " ")
     };
     assert_eq!(heard(&sentinel), "");
-    let replies = talk(
-        &mut sentinel,
-        "SUBSCRIBE +switch-master x | PSUBSCRIBE +sw* -* | PING | GET k",
-    );
+    let replies = talk(&mut sentinel, "SUBSCRIBE +switch-master x | PSUBSCRIBE +sw* -* | PING | GET k");
     let (subscribed, rest) = replies.split_at(replies.find("*2 $4 pong $0").unwrap());
     assert_eq!(
         subscribed,

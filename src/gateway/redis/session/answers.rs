@@ -90,27 +90,16 @@ impl Session {
             ConnectionCommand::Wait => Reply::count(context.node.facts().nodes / 2),
             ConnectionCommand::Info { sections } => info::reply(&sections, context),
             ConnectionCommand::CommandCount => Reply::count(table::descriptions().len()),
-            ConnectionCommand::CommandList => Reply::Array(
-                table::descriptions()
-                    .iter()
-                    .map(|command| Reply::text(command.name))
-                    .collect(),
-            ),
+            ConnectionCommand::CommandList => {
+                Reply::Array(table::descriptions().iter().map(|command| Reply::text(command.name)).collect())
+            }
             ConnectionCommand::CommandInfo { names } => {
                 let described = descriptions(&names).into_iter();
-                Reply::Array(
-                    described
-                        .map(|found| found.map_or(Reply::NullArray, Description::info))
-                        .collect(),
-                )
+                Reply::Array(described.map(|found| found.map_or(Reply::NullArray, Description::info)).collect())
             }
-            ConnectionCommand::CommandDocs { names } => Reply::Map(
-                descriptions(&names)
-                    .into_iter()
-                    .flatten()
-                    .map(Description::docs)
-                    .collect(),
-            ),
+            ConnectionCommand::CommandDocs { names } => {
+                Reply::Map(descriptions(&names).into_iter().flatten().map(Description::docs).collect())
+            }
             ConnectionCommand::ConfigGet { patterns } => settings(&patterns, context),
             ConnectionCommand::Pubsub(question) => pubsub::describe(&question, &[], context),
             ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
@@ -181,20 +170,12 @@ impl Session {
             ("version", Reply::text(REDIS_VERSION)),
             ("proto", Reply::Number(self.protocol.number())),
             ("id", Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX))),
-            (
-                "mode",
-                Reply::text(if self.is_sentinel { "sentinel" } else { "standalone" }),
-            ),
+            ("mode", Reply::text(if self.is_sentinel { "sentinel" } else { "standalone" })),
             ("role", Reply::text("master")),
             ("modules", Reply::Array(vec![])),
         ];
         facts.retain(|(name, _)| !self.is_sentinel || *name != "role");
-        Reply::Map(
-            facts
-                .into_iter()
-                .map(|(name, value)| (Reply::text(name), value))
-                .collect(),
-        )
+        Reply::Map(facts.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
     }
 
     /// Without users, only the default user exists, and it needs no password.
@@ -257,10 +238,7 @@ fn descriptions(names: &[Bytes]) -> Vec<Option<&'static Description>> {
 
 /// The subcommands of a command, as lines of text.
 fn help(container: &str) -> Reply {
-    let title = format!(
-        "{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        container.to_uppercase()
-    );
+    let title = format!("{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", container.to_uppercase());
     let mut lines = vec![title];
     for spec in table::descriptions() {
         if let Some((first, subcommand)) = spec.name.split_once('|')
@@ -285,14 +263,7 @@ fn settings(patterns: &[Bytes], context: &Context<'_>) -> Reply {
         ("maxmemory", facts.quota_bytes.to_string()),
         ("notify-keyspace-events", notifications(context).to_string()),
     ];
-    let fixed = SETTINGS
-        .into_iter()
-        .chain(ENCODING_SETTINGS)
-        .map(|(name, value)| (name, value.to_string()));
+    let fixed = SETTINGS.into_iter().chain(ENCODING_SETTINGS).map(|(name, value)| (name, value.to_string()));
     let settings = fixed.chain(variable).filter(|(name, _)| is_wanted(name));
-    Reply::Map(
-        settings
-            .map(|(name, value)| (Reply::text(name), Reply::text(value)))
-            .collect(),
-    )
+    Reply::Map(settings.map(|(name, value)| (Reply::text(name), Reply::text(value))).collect())
 }

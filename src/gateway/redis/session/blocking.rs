@@ -88,28 +88,19 @@ impl Session {
 
     /// When [`Session::on_timeout`] is due.
     pub fn timeout(&self) -> Option<Time> {
-        self.blocked
-            .as_ref()
-            .filter(|blocked| blocked.phase == Phase::Waiting)?
-            .until
+        self.blocked.as_ref().filter(|blocked| blocked.phase == Phase::Waiting)?.until
     }
 
     /// The time of the blocked command is over.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) -> Option<Ask> {
-        let blocked = self
-            .blocked
-            .as_mut()
-            .filter(|blocked| blocked.phase == Phase::Waiting)?;
+        let blocked = self.blocked.as_mut().filter(|blocked| blocked.phase == Phase::Waiting)?;
         blocked.phase = Phase::Ending;
         context.shared.waiters.remove(blocked.ticket);
         Some(self.catch_up(context))
     }
 
     pub(super) fn block(&mut self, command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {
-        let timeout = command
-            .spec
-            .timeout(&command.words)
-            .filter(|timeout| *timeout < TIMEOUT_MAX);
+        let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
         // The `$` of XREAD means the last entry now, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
         self.blocked = Some(Box::new(Blocked {
@@ -130,28 +121,13 @@ impl Session {
     }
 
     fn request_trial(&self, trial: Trial, context: &mut Context<'_>) {
-        let Some(Blocked {
-            command: DataCommand { spec, words, .. },
-            ticket,
-            ..
-        }) = self.blocked.as_deref()
-        else {
+        let Some(Blocked { command: DataCommand { spec, words, .. }, ticket, .. }) = self.blocked.as_deref() else {
             return;
         };
-        let units = vec![Unit {
-            db: self.db,
-            body: Body::Command(words.clone()),
-        }];
+        let units = vec![Unit { db: self.db, body: Body::Command(words.clone()) }];
         let command = waiters::Command {
-            program: Program {
-                units,
-                ..Program::default()
-            },
-            keys: spec
-                .keys(words)
-                .iter()
-                .map(|named| database::stored_key(self.db, named.key))
-                .collect(),
+            program: Program { units, ..Program::default() },
+            keys: spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect(),
             kind: match spec.name {
                 "xreadgroup" => None,
                 "xread" => Some(Kind::Stream),

@@ -45,9 +45,7 @@ pub(super) fn published(command: &DataCommand) -> Option<Bytes> {
 
 /// The reply to PUBLISH, unless that has failed.
 pub(super) fn receivers(channel: &[u8], reply: &[u8], context: &Context<'_>) -> Option<Reply> {
-    reply
-        .starts_with(b":")
-        .then(|| Reply::count(context.shared.subscribers.receivers(channel)))
+    reply.starts_with(b":").then(|| Reply::count(context.shared.subscribers.receivers(channel)))
 }
 
 impl Session {
@@ -80,13 +78,7 @@ impl Session {
         if self.transaction.is_some() {
             self.queue_data(command, context);
         } else if keyspace::is_paged(&command) {
-            match Task::new(
-                &command,
-                self.db,
-                has_programs,
-                &context.shared.cursors,
-                context.node.unix_us(),
-            ) {
+            match Task::new(&command, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
             }
@@ -98,8 +90,7 @@ impl Session {
             self.batch.run_singly();
             return self.begin_batch(context);
         } else {
-            self.pending
-                .push_back(published(&command).map_or(Pending::Command, Pending::Publish));
+            self.pending.push_back(published(&command).map_or(Pending::Command, Pending::Publish));
             self.batch.push(self.db, command);
         }
         None
@@ -152,13 +143,7 @@ impl Session {
         };
         // Earlier steps of the same command may have changed keys.
         let is_half_done = matches!(self.pending.front(), Some(Pending::Split(_))) && self.batch.has_changed_keys();
-        let errors = self.fail(
-            &Failure {
-                is_unknown: failure.is_unknown || is_half_done,
-                ..failure
-            },
-            context.now,
-        );
+        let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
         self.abandon_batch(self.batch.part(), errors, context);
         None
     }

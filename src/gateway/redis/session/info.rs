@@ -48,17 +48,9 @@ fn clients(facts: &Facts, context: &Context<'_>) -> String {
 
 fn memory(facts: &Facts, context: &Context<'_>) -> String {
     let ((used, peak), (scripts, script_bytes)) = (facts.memory_bytes, context.shared.scripts.usage());
-    let private = [
-        ("used_memory", used),
-        ("used_memory_peak", peak),
-        ("used_memory_scripts", script_bytes as u64),
-    ];
+    let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
     let mut lines = String::new();
-    for (name, bytes) in private
-        .into_iter()
-        .filter(|_| context.is_admin())
-        .chain([("maxmemory", facts.quota_bytes)])
-    {
+    for (name, bytes) in private.into_iter().filter(|_| context.is_admin()).chain([("maxmemory", facts.quota_bytes)]) {
         let _ = writeln!(lines, "{name}:{bytes}\n{name}_human:{}", human(bytes));
     }
     lines + &format!("maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}\n")
@@ -68,21 +60,15 @@ fn memory(facts: &Facts, context: &Context<'_>) -> String {
 fn human(bytes: u64) -> String {
     match (bytes.max(1).ilog2() / 10).min(5) {
         0 => format!("{bytes}B"),
-        power => format!(
-            "{:.2}{}",
-            bytes as f64 / (1_u64 << (10 * power)) as f64,
-            char::from(b"BKMGTP"[power as usize])
-        ),
+        power => {
+            format!("{:.2}{}", bytes as f64 / (1_u64 << (10 * power)) as f64, char::from(b"BKMGTP"[power as usize]))
+        }
     }
 }
 
 /// Clients that see `loading` wait, and ask again after `loading_eta_seconds`.
 fn persistence(facts: &Facts) -> String {
-    let loading = if facts.has_leader {
-        "loading:0"
-    } else {
-        "loading:1\nloading_eta_seconds:1"
-    };
+    let loading = if facts.has_leader { "loading:0" } else { "loading:1\nloading_eta_seconds:1" };
     format!("{loading}\nrdb_bgsave_in_progress:0\naof_enabled:1\naof_rewrite_in_progress:0\n")
 }
 
@@ -103,29 +89,18 @@ fn stats(facts: &Facts, context: &Context<'_>) -> String {
 }
 
 fn errors(context: &Context<'_>) -> String {
-    let counts = COUNTED_ERRORS
-        .iter()
-        .zip(context.shared.counts.errors)
-        .filter(|(_, count)| *count > 0);
-    counts
-        .map(|(code, count)| format!("errorstat_{code}:count={count}\n"))
-        .collect()
+    let counts = COUNTED_ERRORS.iter().zip(context.shared.counts.errors).filter(|(_, count)| *count > 0);
+    counts.map(|(code, count)| format!("errorstat_{code}:count={count}\n")).collect()
 }
 
 fn keyspace(context: &Context<'_>) -> String {
     let counts = context.shared.key_counts.iter().enumerate();
     let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
-    shown
-        .map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring))
-        .collect()
+    shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()
 }
 
 fn is_wanted(name: &str, wanted: &[Bytes]) -> bool {
-    let names_it = |section: &Bytes| {
-        ["all", "default", "everything", name]
-            .iter()
-            .any(|word| is(section, word))
-    };
+    let names_it = |section: &Bytes| ["all", "default", "everything", name].iter().any(|word| is(section, word));
     wanted.is_empty() || wanted.iter().any(names_it)
 }
 

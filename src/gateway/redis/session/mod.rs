@@ -284,10 +284,7 @@ impl Session {
         };
         let reply = match (&question, answers) {
             (Question::Script(hash), _) => return self.on_script(hash, answers.unwrap_or_default(), context),
-            (_, None) => self
-                .fail(&overload("too many questions to other nodes"), context.now)
-                .0
-                .into(),
+            (_, None) => self.fail(&overload("too many questions to other nodes"), context.now).0.into(),
             (Question::FlushScripts | Question::Notify(_), _) => {
                 context.shared.answer(&question);
                 super::resp::reply::OK
@@ -369,9 +366,7 @@ impl Session {
         };
         match must_catch_up && self.prepared.cluster_position.is_none() {
             true => Some(Work::CatchUp),
-            false => self
-                .missing_script(item, context)
-                .map(|hash| Work::Peers(Question::Script(hash))),
+            false => self.missing_script(item, context).map(|hash| Work::Peers(Question::Script(hash))),
         }
     }
 
@@ -438,10 +433,7 @@ impl Session {
     /// forwarded the read.
     fn catch_up(&mut self, context: &Context<'_>) -> Ask {
         self.work = Work::CatchUp;
-        Ask::Cluster {
-            op: RequestOp::Query(Query::Keys(Vec::new())),
-            timeout: context.shared.timeout(),
-        }
+        Ask::Cluster { op: RequestOp::Query(Query::Keys(Vec::new())), timeout: context.shared.timeout() }
     }
 
     fn on_caught_up(&mut self, outcome: Outcome, context: &mut Context<'_>) {
@@ -522,9 +514,5 @@ impl Item {
 
 /// Nothing was done, and the client should try again.
 fn overload(why: &str) -> Failure {
-    Failure {
-        code: Code::Busy,
-        detail: why.into(),
-        is_unknown: false,
-    }
+    Failure { code: Code::Busy, detail: why.into(), is_unknown: false }
 }

@@ -7,9 +7,7 @@ use crate::redis::resp::Request;
 use bytes::{Bytes, BytesMut};
 
 /// The commands on a connection.
-const OWN: [&str; 9] = [
-    "auth", "client", "echo", "hello", "ping", "quit", "reset", "select", "time",
-];
+const OWN: [&str; 9] = ["auth", "client", "echo", "hello", "ping", "quit", "reset", "select", "time"];
 
 impl Session {
     /// The words of the next request. Input that is no request gets its error here.

@@ -50,11 +50,7 @@ impl Subscriptions {
 
     /// Number of channels, or of patterns.
     pub(super) fn count(&self, is_pattern: bool) -> usize {
-        if is_pattern {
-            self.patterns
-        } else {
-            self.all.len() - self.patterns
-        }
+        if is_pattern { self.patterns } else { self.all.len() - self.patterns }
     }
 
     fn add(
@@ -78,19 +74,11 @@ impl Subscriptions {
             ));
         }
         if self.bytes + bytes > BYTES_MAX {
-            return Err(Error::new(
-                "ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each",
-            ));
+            return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
         }
         // The name must not keep the memory of all input that came with it.
-        let channel = Channel {
-            name: Bytes::copy_from_slice(&channel.name),
-            ..*channel
-        };
-        context
-            .shared
-            .subscribers
-            .add(connection, &channel, since, context.node.position());
+        let channel = Channel { name: Bytes::copy_from_slice(&channel.name), ..*channel };
+        context.shared.subscribers.add(connection, &channel, since, context.node.position());
         self.patterns += usize::from(channel.is_pattern);
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;
@@ -115,11 +103,7 @@ impl Subscriptions {
 }
 
 fn starred_bytes(channel: &Channel) -> usize {
-    let star = channel
-        .name
-        .iter()
-        .position(|byte| *byte == b'*')
-        .filter(|_| channel.is_pattern);
+    let star = channel.name.iter().position(|byte| *byte == b'*').filter(|_| channel.is_pattern);
     star.map_or(0, |star| channel.name.len() - star)
 }
 
@@ -135,12 +119,7 @@ pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context
             Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
         }
         Question::Subscribers(names) => {
-            let pair = |name: &Bytes| {
-                [
-                    Reply::Bulk(name.clone()),
-                    Reply::count(counts.get(name).copied().unwrap_or(0)),
-                ]
-            };
+            let pair = |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
             Reply::Array(names.iter().flat_map(pair).collect())
         }
         _ => Reply::count(counts.len()),
@@ -149,10 +128,7 @@ pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context
 
 impl Session {
     pub(super) fn subscribe(&mut self, channels: Vec<Channel>, context: &mut Context<'_>) {
-        let since = context
-            .node
-            .position()
-            .max(self.prepared.cluster_position.unwrap_or_default());
+        let since = context.node.position().max(self.prepared.cluster_position.unwrap_or_default());
         for channel in channels {
             match self.subscriptions.add(self.id, &channel, since, context) {
                 Ok(()) => self.confirm("subscribe", channel.is_pattern, Reply::Bulk(channel.name), context),
@@ -164,13 +140,7 @@ impl Session {
     /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
     pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, is_pattern: bool, context: &mut Context<'_>) {
         let channels: Vec<Channel> = match names.is_empty() {
-            true => self
-                .subscriptions
-                .all
-                .iter()
-                .filter(|channel| channel.is_pattern == is_pattern)
-                .cloned()
-                .collect(),
+            true => self.subscriptions.all.iter().filter(|channel| channel.is_pattern == is_pattern).cloned().collect(),
             false => names.into_iter().map(|name| Channel { is_pattern, name }).collect(),
         };
         if channels.is_empty() {
@@ -184,12 +154,7 @@ impl Session {
 
     /// Writes the messages that are due to this connection.
     pub(super) fn deliver(&mut self, context: &mut Context<'_>) {
-        for Delivery {
-            pattern,
-            channel,
-            message,
-        } in context.shared.subscribers.take(self.id)
-        {
+        for Delivery { pattern, channel, message } in context.shared.subscribers.take(self.id) {
             if self.has_ended {
                 return;
             }
@@ -209,11 +174,8 @@ impl Session {
 
     /// Ends the connection if its user has lost the right for a subscription (`permit-by-present-file`).
     pub(super) fn check_subscriptions(&mut self, context: &mut Context<'_>) {
-        let is_denied = |channel: &Channel| {
-            channel
-                .judge(context.node.has_programs(), |needed| context.judge(needed))
-                .is_err()
-        };
+        let is_denied =
+            |channel: &Channel| channel.judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
         if context.node.users().is_some() && self.subscriptions.all.iter().any(is_denied) {
             self.end_subscriptions("its user may not read these keys any more", context);
         }
@@ -228,19 +190,12 @@ impl Session {
         self.has_ended = true;
         // Otherwise the next reply belongs to a command.
         if !self.is_waiting() {
-            self.push(
-                &Error::new(format!("ERR the subscription has ended: {why}")).into(),
-                context,
-            );
+            self.push(&Error::new(format!("ERR the subscription has ended: {why}")).into(), context);
         }
     }
 
     fn confirm(&mut self, what: &str, is_pattern: bool, name: Reply, context: &mut Context<'_>) {
-        let kind = if is_pattern {
-            format!("p{what}")
-        } else {
-            what.to_string()
-        };
+        let kind = if is_pattern { format!("p{what}") } else { what.to_string() };
         let count = Reply::count(self.subscriptions.all.len());
         self.push(&Reply::Push(vec![Reply::text(kind), name, count]), context);
     }
@@ -253,15 +208,7 @@ impl Session {
     /// Why a command may not run while the connection has subscriptions. Older clients could not tell its reply from a
     /// message.
     pub(super) fn subscriber_refusal(&self, name: &str) -> Option<Error> {
-        const ALLOWED: [&str; 7] = [
-            "subscribe",
-            "psubscribe",
-            "unsubscribe",
-            "punsubscribe",
-            "ping",
-            "quit",
-            "reset",
-        ];
+        const ALLOWED: [&str; 7] = ["subscribe", "psubscribe", "unsubscribe", "punsubscribe", "ping", "quit", "reset"];
         let is_refused = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty() && !ALLOWED.contains(&name);
         is_refused.then(|| {
             Error::new(format!(

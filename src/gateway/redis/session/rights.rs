@@ -47,19 +47,15 @@ impl Session {
     fn judge(&self, item: &Item, context: &Context<'_>) -> Result<(), String> {
         let judge = |needed: Right<'_>| context.judge(needed);
         judge(Right::User)?;
-        let db = self
-            .transaction
-            .as_ref()
-            .and_then(|transaction| transaction.db)
-            .unwrap_or(self.db);
+        let db = self.transaction.as_ref().and_then(|transaction| transaction.db).unwrap_or(self.db);
         match item {
             Item::Data(command) => judge_data(command, db, context),
-            Item::Command(_, Command::Transaction(TransactionCommand::Watch { keys })) => keys
-                .iter()
-                .try_for_each(|key| judge(Right::Read(&database::stored_key(db, key)))),
-            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => channels
-                .iter()
-                .try_for_each(|channel| channel.judge(context.node.has_programs(), judge)),
+            Item::Command(_, Command::Transaction(TransactionCommand::Watch { keys })) => {
+                keys.iter().try_for_each(|key| judge(Right::Read(&database::stored_key(db, key))))
+            }
+            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => {
+                channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
+            }
             Item::Command(_, Command::Connection(ConnectionCommand::Pubsub(Question::Subscribers(channels)))) => {
                 channels.iter().try_for_each(|channel| judge(Right::Read(channel)))
             }
@@ -80,18 +76,10 @@ fn judge_data(command: &DataCommand, db: u8, context: &Context<'_>) -> Result<()
     }
     for named in command.spec.keys(&command.words) {
         let key = database::stored_key(db, named.key);
-        context.judge(if named.is_written {
-            Right::Write(&key)
-        } else {
-            Right::Read(&key)
-        })?;
+        context.judge(if named.is_written { Right::Write(&key) } else { Right::Read(&key) })?;
     }
     // Even a command without keys takes space in the log.
-    if command.spec.is_write() {
-        context.judge(Right::WriteSome)
-    } else {
-        Ok(())
-    }
+    if command.spec.is_write() { context.judge(Right::WriteSome) } else { Ok(()) }
 }
 
 impl Context<'_> {
@@ -114,10 +102,7 @@ impl Context<'_> {
     /// The rights that a program carries. `None`: all.
     pub(super) fn grants(&self) -> Option<User> {
         let found = self.node.users()?.user(self.identity);
-        let mut user = User {
-            name: self.user().into(),
-            ..User::default()
-        };
+        let mut user = User { name: self.user().into(), ..User::default() };
         for grant in found.iter().flat_map(|user| &user.grants) {
             match grant {
                 Grant::Admin => return None,

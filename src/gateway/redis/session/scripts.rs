@@ -51,12 +51,7 @@ pub(super) fn load(text: &[u8], context: &mut Context<'_>) -> Result<Bytes, Erro
 }
 
 pub(super) fn exist(hashes: &[Bytes], shared: &mut Shared) -> Reply {
-    Reply::Array(
-        hashes
-            .iter()
-            .map(|hash| Reply::yes(shared.scripts.get(hash).is_some()))
-            .collect(),
-    )
+    Reply::Array(hashes.iter().map(|hash| Reply::yes(shared.scripts.get(hash).is_some())).collect())
 }
 
 impl Session {

@@ -27,10 +27,7 @@ fn check_with(new_store: fn() -> Store, script: &[(&str, &str)]) {
     }
     let lines: Vec<&str> = script.iter().map(|(line, _)| *line).collect();
     let replies: Vec<&str> = script.iter().map(|(_, reply)| *reply).collect();
-    assert_eq!(
-        Client::new().talk(&mut new_store(), &lines.join(" | ")),
-        replies.join(" ")
-    );
+    assert_eq!(Client::new().talk(&mut new_store(), &lines.join(" | ")), replies.join(" "));
     let queued = "+QUEUED ".repeat(lines.len());
     let expected = format!("+OK {queued}*{} {}", lines.len(), replies.join(" "));
     let transaction = format!("MULTI | {} | EXEC", lines.join(" | "));
@@ -78,10 +75,7 @@ fn parts_and_numbers() {
         ("GETRANGE k 0 -100", "$1 H"),
         ("SETRANGE none 5 ''", ":0"),
         ("EXISTS none", ":0"),
-        (
-            "SETRANGE k 1048576 x",
-            "-ERR string exceeds maximum allowed size (proto-max-bulk-len)",
-        ),
+        ("SETRANGE k 1048576 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
         ("INCR k", "-ERR value is not an integer or out of range"),
         ("INCR n", ":1"),
         ("DECRBY n 3", ":-2"),
@@ -159,10 +153,7 @@ fn a_transaction_runs_completely_or_not_at_all() {
             ("APPEND k x", "+QUEUED"),
             ("INCR k", "+QUEUED"),
             ("GET k", "+QUEUED"),
-            (
-                "EXEC",
-                "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x",
-            ),
+            ("EXEC", "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x"),
             ("MULTI", "+OK"),
             ("SET k lost", "+QUEUED"),
             ("DISCARD", "+OK"),
@@ -200,11 +191,7 @@ fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
             client.talk(&mut store, watched);
             other.talk(&mut store, change);
             let replies = client.talk(&mut store, "MULTI | SET l v | EXEC");
-            assert_eq!(
-                replies,
-                format!("+OK +QUEUED {expected}"),
-                "{before}, {watched}, {change}"
-            );
+            assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{before}, {watched}, {change}");
         }
         // The client has seen a value that is gone again.
         client.talk(&mut store, "DEL k | WATCH k");
@@ -233,13 +220,7 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
     }
     // This WATCH is refused because the command before it has failed.
     store.plan = no_leader();
-    assert_eq!(
-        client
-            .talk(&mut store, "GET k | PING | WATCH k")
-            .matches("-LOADING")
-            .count(),
-        2
-    );
+    assert_eq!(client.talk(&mut store, "GET k | PING | WATCH k").matches("-LOADING").count(), 2);
     assert_eq!(client.talk(&mut store, "WATCH j"), "+OK");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *-1");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :1");
@@ -263,9 +244,7 @@ fn commands_that_read_first_begin_again_if_others_change_their_keys() {
 fn a_pipeline_of_many_commands_takes_few_requests() {
     for mut store in [Store::new(), Store::version2()] {
         let mut client = Client::new();
-        let lines: Vec<String> = (0..5000)
-            .map(|number| format!("SET k{} {number}", number % 100))
-            .collect();
+        let lines: Vec<String> = (0..5000).map(|number| format!("SET k{} {number}", number % 100)).collect();
         let out = client.send(&mut store, (lines.join("\r\n") + "\r\n").as_bytes());
         assert_eq!(out, b"+OK\r\n".repeat(5000));
         assert!(store.requests <= 10, "{}", store.requests);
@@ -292,10 +271,7 @@ fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
 fn commands_that_read_much_run_in_small_groups() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let value = "v".repeat(1 << 20);
-    client.send(
-        &mut store,
-        format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${}\r\n{value}\r\n", value.len()).as_bytes(),
-    );
+    client.send(&mut store, format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
     client.talk(&mut store, "COPY a b | COPY a c | COPY a d | COPY a e | COPY a f");
     let one = format!("${}\r\n{value}\r\n", value.len());
     let out = client.send(&mut store, b"GET a\nGET b\nGET c\nGET d\nGET e\nGET f\nGET g\n");
@@ -310,17 +286,10 @@ fn commands_that_read_much_run_in_small_groups() {
         out.len()
     );
     let many = "a ".repeat(2000);
-    for line in [
-        format!("MGET {many}"),
-        format!("MULTI | MGET {many} | EXEC"),
-        format!("PING | MGET {}", &many[..200]),
-    ] {
+    for line in [format!("MGET {many}"), format!("MULTI | MGET {many} | EXEC"), format!("PING | MGET {}", &many[..200])]
+    {
         let replies = client.talk(&mut store, &line);
-        assert!(
-            replies.len() < 200 && replies.contains("-ERR "),
-            "{} bytes",
-            replies.len()
-        );
+        assert!(replies.len() < 200 && replies.contains("-ERR "), "{} bytes", replies.len());
     }
 }
 
@@ -369,47 +338,25 @@ fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
     let after = "-NOTDONE a command before this one is uncertain, nothing was done";
     let table = [
         // Nothing was done: clients may repeat all of it.
-        (
-            vec![Some(no_leader())],
-            format!("{loading} +PONG {loading} +PONG {loading}"),
-            "$-1",
-        ),
+        (vec![Some(no_leader())], format!("{loading} +PONG {loading} +PONG {loading}"), "$-1"),
         // The first command was done, and would be repeated with the others.
-        (
-            vec![None, Some(no_leader())],
-            format!(":1 +PONG {not_done} +PONG {not_done}"),
-            "$1 1",
-        ),
-        (
-            vec![None, Some(uncertain())],
-            format!(":2 +PONG {unclear} +PONG {after}"),
-            "$1 2",
-        ),
+        (vec![None, Some(no_leader())], format!(":1 +PONG {not_done} +PONG {not_done}"), "$1 1"),
+        (vec![None, Some(uncertain())], format!(":2 +PONG {unclear} +PONG {after}"), "$1 2"),
     ];
     for (plan, replies, value) in table {
         store.plan = plan.into();
-        assert_eq!(
-            client.talk(&mut store, "INCR n | PING | INCR n | PING | INCR n"),
-            replies
-        );
+        assert_eq!(client.talk(&mut store, "INCR n | PING | INCR n | PING | INCR n"), replies);
         assert_eq!(client.talk(&mut store, "GET n"), value);
     }
     store.plan = [Some(no_leader())].into();
-    assert_eq!(
-        client.talk(&mut store, "MULTI | INCR n | EXEC"),
-        format!("+OK +QUEUED {loading}")
-    );
+    assert_eq!(client.talk(&mut store, "MULTI | INCR n | EXEC"), format!("+OK +QUEUED {loading}"));
 }
 
 #[test]
 fn a_final_refusal_concerns_only_its_own_command() {
     for (code, detail, error) in [
         (Code::NoSpace, "memory quota", "-OOM nothing was done: memory quota"),
-        (
-            Code::NoSpace,
-            "",
-            "-MISCONF no space left on the disks, nothing was done",
-        ),
+        (Code::NoSpace, "", "-MISCONF no space left on the disks, nothing was done"),
         (Code::Forbidden, "no right", "-NOPERM no right"),
     ] {
         for mut store in [Store::new(), Store::version2()] {
@@ -478,10 +425,7 @@ fn connection_commands_need_no_cluster() {
         ("RESET", "+RESET"),
         ("CLIENT GETNAME", "$-1"),
         ("AUTH default x", "+OK"),
-        (
-            "AUTH me x",
-            "-WRONGPASS invalid username-password pair or user is disabled.",
-        ),
+        ("AUTH me x", "-WRONGPASS invalid username-password pair or user is disabled."),
         ("QUIT | PING", "+OK"),
     ];
     for (line, reply) in script {
@@ -515,10 +459,7 @@ fn a_user_gets_no_further_than_its_rights() {
         ("GET shared/a", "$-1"),
         ("SET shared/a 1", "-NOPERM app may not write \"shared/a\""),
         ("MGET app/a other", "-NOPERM app may not read \"other\""),
-        (
-            "GET app/a | GET other | GET app/a",
-            "$1 1 -NOPERM app may not read \"other\" $1 1",
-        ),
+        ("GET app/a | GET other | GET app/a", "$1 1 -NOPERM app may not read \"other\" $1 1"),
         ("DBSIZE", "-NOPERM app may not read all keys"),
         ("FLUSHALL", "-NOPERM app may not write \"\""),
         (
@@ -536,10 +477,7 @@ fn a_user_gets_no_further_than_its_rights() {
     assert!(reply.starts_with("%7 ") && reply.ends_with("$1 1"), "{reply}");
     // More words than a stranger may send end the connection.
     let reply = client.send(&mut store, b"RESET\r\n*11\r\n");
-    assert_eq!(
-        reply,
-        b"+RESET\r\n-ERR Protocol error: unauthenticated multibulk length\r\n"
-    );
+    assert_eq!(reply, b"+RESET\r\n-ERR Protocol error: unauthenticated multibulk length\r\n");
     assert!(client.session.has_ended());
 }
 
@@ -555,25 +493,17 @@ fn a_lock_is_taken_renewed_and_released_by_scripts() {
             ("EVAL RENEW 1 lock other 5000", ":0"),
             ("EVAL RENEW 1 lock me 5000", ":1"),
             ("PTTL lock", ":5000"),
-            (
-                "EVALSHA NAME 1 lock me",
-                "-NOSCRIPT No matching script. Please use EVAL.",
-            ),
+            ("EVALSHA NAME 1 lock me", "-NOSCRIPT No matching script. Please use EVAL."),
             ("SCRIPT LOAD RELEASE", "$40 NAME"),
             ("SCRIPT EXISTS NAME x", "*2 :1 :0"),
             ("EVALSHA NAME 1 lock other", ":0"),
             ("MULTI | EVALSHA NAME 1 lock me | EXEC", "+OK +QUEUED *1 :1"),
             ("EXISTS lock", ":0"),
             ("EVAL 'return 1' 0", ":1"),
-            (
-                "EVAL RENEW 2 lock",
-                "-ERR Number of keys can't be greater than number of args",
-            ),
+            ("EVAL RENEW 2 lock", "-ERR Number of keys can't be greater than number of args"),
         ];
         for (line, reply) in script {
-            let line = line
-                .replace("RENEW", &format!("\"{renew}\""))
-                .replace("RELEASE", &format!("\"{release}\""));
+            let line = line.replace("RENEW", &format!("\"{renew}\"")).replace("RELEASE", &format!("\"{release}\""));
             let reply = reply.replace("NAME", &name);
             assert_eq!(client.talk(&mut store, &line.replace("NAME", &name)), reply, "{line}");
         }
@@ -589,18 +519,9 @@ fn some_commands_take_any_number_of_keys() {
     assert_eq!(client.talk(&mut store, &format!("EXISTS {keys} | PING")), ":2 +PONG");
     let values = client.talk(&mut store, &format!("MGET {keys}"));
     assert!(values.starts_with("*3000 $1 a $-1") && values.ends_with("$-1 $1 b"));
-    assert!(
-        client
-            .talk(&mut store, &format!("MULTI | DEL {keys} | EXEC"))
-            .contains("-ERR too much at once")
-    );
+    assert!(client.talk(&mut store, &format!("MULTI | DEL {keys} | EXEC")).contains("-ERR too much at once"));
     store.plan = [None, Some(not_done(Code::NoLeader, ""))].into();
-    assert!(
-        client
-            .talk(&mut store, &format!("DEL {keys}"))
-            .starts_with("-UNCERTAIN"),
-        "some keys are gone"
-    );
+    assert!(client.talk(&mut store, &format!("DEL {keys}")).starts_with("-UNCERTAIN"), "some keys are gone");
     assert_eq!(client.talk(&mut store, &format!("DEL {keys}")), ":1");
 }
 

@@ -73,11 +73,7 @@ impl Transaction {
     /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
     fn queue_both(&mut self, command: ConnectionCommand, (name, argument): (&'static str, i64), bytes: usize) -> Reply {
         let words = vec![Bytes::from(name), argument.to_string().into()];
-        let in_unit = synod_redis::table::find(&words).ok().map(|spec| DataCommand {
-            spec,
-            words,
-            script: None,
-        });
+        let in_unit = synod_redis::table::find(&words).ok().map(|spec| DataCommand { spec, words, script: None });
         self.queue(Slot::Both(Box::new(command)), in_unit, bytes)
     }
 
@@ -97,10 +93,7 @@ impl Transaction {
     }
 
     fn break_off(&mut self) {
-        *self = Transaction {
-            is_broken: true,
-            ..Transaction::default()
-        };
+        *self = Transaction { is_broken: true, ..Transaction::default() };
     }
 }
 
@@ -133,11 +126,9 @@ impl Session {
                 transaction.db = Some(db);
                 transaction.queue_both(command, ("select", db.into()), self.request_bytes)
             }
-            ConnectionCommand::Hello {
-                protocol: Some(protocol),
-                ref login,
-                ..
-            } if answers::is_accepted(login.as_ref(), context) => {
+            ConnectionCommand::Hello { protocol: Some(protocol), ref login, .. }
+                if answers::is_accepted(login.as_ref(), context) =>
+            {
                 transaction.queue_both(command, ("hello", protocol.number()), self.request_bytes)
             }
             // The transaction's scripts see the same time.
@@ -145,11 +136,7 @@ impl Session {
                 let words = vec![Bytes::from("time")];
                 let spec = synod_redis::table::find(&words).expect("programs know TIME");
                 let script = None;
-                transaction.queue(
-                    Slot::Data,
-                    Some(DataCommand { spec, words, script }),
-                    self.request_bytes,
-                )
+                transaction.queue(Slot::Data, Some(DataCommand { spec, words, script }), self.request_bytes)
             }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
@@ -225,10 +212,7 @@ impl Session {
     fn watch(&mut self, names: &[Bytes], context: &Context<'_>) -> Result<Option<Ask>, Error> {
         let by_revision = self.watches_by_revision(context);
         let prefix = database::prefix(self.db);
-        if names
-            .iter()
-            .any(|name| name.is_empty() || prefix.len() + name.len() > KEY_BYTES_MAX)
-        {
+        if names.iter().any(|name| name.is_empty() || prefix.len() + name.len() > KEY_BYTES_MAX) {
             return Err(error::KEY_LENGTH);
         }
         // These are copies, which do not keep the input in memory.
@@ -239,36 +223,18 @@ impl Session {
         let all = || keys.iter().chain(self.watched.iter().map(|watched| &watched.key));
         if all().count() > KEYS_MAX {
             if !by_revision {
-                return Err(Error::new(
-                    "ERR too many watched keys: at most 1024 until synod finish-upgrade has run",
-                ));
+                return Err(Error::new("ERR too many watched keys: at most 1024 until synod finish-upgrade has run"));
             }
             if all().map(|key| size_of::<Watched>() + key.len()).sum::<usize>() > WATCHED_BYTES_MAX {
-                return Err(Error::new(
-                    "ERR too many watched keys: at most 1 MiB, with 56 bytes of overhead for each",
-                ));
+                return Err(Error::new("ERR too many watched keys: at most 1 MiB, with 56 bytes of overhead for each"));
             }
         }
         if keys.is_empty() {
             return Ok(None);
         }
         let query = Query::Keys(if by_revision { Vec::new() } else { keys.clone() });
-        let watched = keys
-            .into_iter()
-            .map(|key| Watched {
-                key,
-                revision: 0,
-                version: None,
-            })
-            .collect();
-        Ok(Some(self.ask_versions(
-            Box::new(Watching {
-                query,
-                watched,
-                revision: None,
-            }),
-            context,
-        )))
+        let watched = keys.into_iter().map(|key| Watched { key, revision: 0, version: None }).collect();
+        Ok(Some(self.ask_versions(Box::new(Watching { query, watched, revision: None }), context)))
     }
 
     fn ask_versions(&mut self, watching: Box<Watching>, context: &Context<'_>) -> Ask {
@@ -301,12 +267,7 @@ impl Session {
                     watching.query = query;
                     return Some(self.ask_versions(watching, context));
                 }
-                self.watched.extend(
-                    watching
-                        .watched
-                        .into_iter()
-                        .map(|watched| Watched { revision, ..watched }),
-                );
+                self.watched.extend(watching.watched.into_iter().map(|watched| Watched { revision, ..watched }));
                 self.watched.sort_by(|one, other| one.key.cmp(&other.key));
                 OK
             }
@@ -328,13 +289,7 @@ impl Session {
             self.reply(&Error::new("ERR EXEC without MULTI").into(), context);
             return None;
         };
-        let Transaction {
-            commands,
-            slots,
-            is_broken,
-            has_local_commands,
-            ..
-        } = transaction;
+        let Transaction { commands, slots, is_broken, has_local_commands, .. } = transaction;
         let is_watching = !self.watched.is_empty();
         let mut ask = None;
         if is_broken || (self.has_failed_watch && !is_watching) {
@@ -361,16 +316,10 @@ impl Session {
     pub(super) fn committed(&mut self, slots: Vec<Slot>, replies: Vec<Bytes>, context: &mut Context<'_>) -> Reply {
         let (count, mut items, mut replies) = (slots.len(), Vec::new(), replies.into_iter());
         for slot in slots {
-            let encoded = if let Slot::Local(_) = slot {
-                None
-            } else {
-                replies.next()
-            };
+            let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
             let local = match slot {
                 Slot::Data => None,
-                Slot::Publish(channel) => encoded
-                    .as_ref()
-                    .and_then(|reply| data::receivers(&channel, reply, context)),
+                Slot::Publish(channel) => encoded.as_ref().and_then(|reply| data::receivers(&channel, reply, context)),
                 Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
                 Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
             };

@@ -87,10 +87,7 @@ impl Default for RequestRecord {
     }
 }
 
-const NO_ID: RequestId = RequestId {
-    connection: 0,
-    request: 0,
-};
+const NO_ID: RequestId = RequestId { connection: 0, request: 0 };
 
 impl RequestRecord {
     fn report(&self) -> report::Request {
@@ -120,9 +117,7 @@ impl Requests {
         }
         let records = &mut self.records;
         let rehash = |place: &u32| hash_of(&self.hasher, records, *place);
-        let entry = self
-            .places
-            .entry(hash, |place| records[*place as usize].id == id, rehash);
+        let entry = self.places.entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
         let place = self.unused.pop().unwrap_or_else(|| {
             records.push(RequestRecord::default());
@@ -150,9 +145,7 @@ impl Requests {
 
     pub(super) fn end(&mut self, at: Time, id: RequestId, reply: &Reply, outcome: &'static str, slots: &Slots) {
         let records = &mut self.records;
-        let found = self
-            .places
-            .find_entry(hash(&self.hasher, id), |place| records[*place as usize].id == id);
+        let found = self.places.find_entry(hash(&self.hasher, id), |place| records[*place as usize].id == id);
         let Ok(found) = found else { return };
         let (place, _) = found.remove();
         if self.last.len() == REQUESTS_MAX
@@ -262,13 +255,9 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
 
 fn slot_of(reply: &Reply) -> Option<Slot> {
     match &reply.outcome {
-        Outcome::Done(
-            Served::Done(Done { slot, .. })
-            | Served::StaleDone {
-                done: Done { slot, .. },
-                ..
-            },
-        ) => Some(*slot),
+        Outcome::Done(Served::Done(Done { slot, .. }) | Served::StaleDone { done: Done { slot, .. }, .. }) => {
+            Some(*slot)
+        }
         Outcome::Done(Served::Stale { slot, .. }) => Some(*slot),
         _ => None,
     }

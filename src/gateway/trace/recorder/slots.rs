@@ -98,11 +98,7 @@ impl Slots {
         if record.slot < slot {
             let mut votes = std::mem::take(&mut record.votes);
             votes.clear();
-            *record = SlotRecord {
-                slot,
-                votes,
-                ..SlotRecord::default()
-            };
+            *record = SlotRecord { slot, votes, ..SlotRecord::default() };
         }
         (record.slot == slot).then_some(record)
     }

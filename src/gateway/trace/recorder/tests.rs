@@ -17,23 +17,12 @@ fn id(connection: u64, request: u64) -> RequestId {
 }
 
 fn get(key: &str) -> RequestOp {
-    RequestOp::Get {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-    }
+    RequestOp::Get { key: Bytes::copy_from_slice(key.as_bytes()) }
 }
 
 fn written(slot: u64) -> Reply {
-    let done = Done {
-        slot: Slot(slot),
-        revision: 1,
-        answer: Answer::Written {
-            previous: Previous::NotAsked,
-        },
-    };
-    Reply {
-        outcome: Outcome::Done(Served::Done(done)),
-        leader: None,
-    }
+    let done = Done { slot: Slot(slot), revision: 1, answer: Answer::Written { previous: Previous::NotAsked } };
+    Reply { outcome: Outcome::Done(Served::Done(done)), leader: None }
 }
 
 fn ballot(round: u64, node: u16) -> Ballot {
@@ -42,11 +31,7 @@ fn ballot(round: u64, node: u16) -> Ballot {
 }
 
 fn accepted(slot: u64, ballot: Ballot) -> Record {
-    Record::Accepted {
-        slot: Slot(slot),
-        ballot,
-        entry: body::noop(LogTime(1)),
-    }
+    Record::Accepted { slot: Slot(slot), ballot, entry: body::noop(LogTime(1)) }
 }
 
 #[test]
@@ -91,11 +76,7 @@ fn an_entry_that_a_new_leader_proposes_again_is_taken_over() {
     recorder.accept(ms(9), Slot(7), ballot(1, 1)); // late, and refused
     // In slot 6, the old entry was not chosen, and another one takes its place.
     for (ballot, stamp) in [(ballot(1, 1), 1), (ballot(2, 3), 2)] {
-        recorder.append(&[Record::Accepted {
-            slot: Slot(6),
-            ballot,
-            entry: body::noop(LogTime(stamp)),
-        }]);
+        recorder.append(&[Record::Accepted { slot: Slot(6), ballot, entry: body::noop(LogTime(stamp)) }]);
     }
     recorder.accept(ms(9), Slot(8), ballot(2, 3));
     let slots = recorder.slots(OWN);
@@ -117,19 +98,13 @@ fn a_snapshot_and_a_false_claim_cost_no_more_than_the_ring() {
     }
     recorder.accept(ms(5), Slot(2), ballot(1, 2));
     let slots = recorder.slots(OWN);
-    assert_eq!(
-        (slots.len(), slots[0].slot),
-        (SLOTS_MAX, Slot(100 + 2 * SLOTS_MAX as u64))
-    );
+    assert_eq!((slots.len(), slots[0].slot), (SLOTS_MAX, Slot(100 + 2 * SLOTS_MAX as u64)));
 }
 
 #[test]
 fn a_slow_request_is_remembered_beyond_the_last_thousand() {
     let mut recorder = Recorder::default();
-    let slow = RequestOp::Write(synod_proto::kv::Op::Del {
-        key: Bytes::from_static(b"slow"),
-        want_previous: false,
-    });
+    let slow = RequestOp::Write(synod_proto::kv::Op::Del { key: Bytes::from_static(b"slow"), want_previous: false });
     recorder.request(ms(0), id(1, 1), &slow);
     recorder.forwarded(id(1, 1), NodeId(3), 77);
     for request in 0..5000 {
@@ -148,39 +123,22 @@ fn a_slow_request_is_remembered_beyond_the_last_thousand() {
     let slowest = recorder.slowest(ms(1900), OWN);
     assert_eq!(slowest.len(), SLOWEST_MAX);
     let first = &slowest[0];
-    assert_eq!(
-        (first.key.as_deref(), first.took_us, &*first.op),
-        (Some(&b"slow"[..]), 1_800_000, "del")
-    );
-    assert_eq!(
-        (first.forwarded_to, first.relay, first.slot),
-        (Some(NodeId(3)), Some(77), Some(Slot(9)))
-    );
+    assert_eq!((first.key.as_deref(), first.took_us, &*first.op), (Some(&b"slow"[..]), 1_800_000, "del"));
+    assert_eq!((first.forwarded_to, first.relay, first.slot), (Some(NodeId(3)), Some(77), Some(Slot(9))));
     assert_eq!(first.slot_times.as_ref().and_then(|times| times.accept_us), Some(1000));
     // After an hour, faster ones take its place.
     let later = ms(1800) + Duration::from_secs(3600);
-    assert!(
-        recorder
-            .slowest(later, OWN)
-            .iter()
-            .all(|request| request.took_us < 1_800_000)
-    );
+    assert!(recorder.slowest(later, OWN).iter().all(|request| request.took_us < 1_800_000));
     recorder.request(later, id(3, 1), &get("new"));
     recorder.reply(later, id(3, 1), &written(5), "done");
     let slowest = recorder.slowest(later, OWN);
-    assert!(
-        slowest.iter().any(|request| request.key.as_deref() == Some(b"new")),
-        "{slowest:?}"
-    );
+    assert!(slowest.iter().any(|request| request.key.as_deref() == Some(b"new")), "{slowest:?}");
 }
 
 #[test]
 fn open_requests_are_bounded_and_each_reply_belongs_to_its_request() {
     let mut recorder = Recorder::default();
-    let busy = Reply {
-        outcome: Outcome::Unknown { code: Code::LeaderLost },
-        leader: None,
-    };
+    let busy = Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None };
     let all = OPEN_MAX as u64 + 100;
     for request in 0..all {
         recorder.request(ms(request), id(7, request), &get(&format!("key {request}")));

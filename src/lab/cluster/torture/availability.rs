@@ -39,10 +39,7 @@ pub(super) struct Availability {
 impl Availability {
     /// A record without outages.
     pub(super) fn new(nodes: Vec<u16>) -> Availability {
-        Availability {
-            nodes,
-            outages: Vec::new(),
-        }
+        Availability { nodes, outages: Vec::new() }
     }
 
     /// Records an outage. `to`: its end, or `None` if it lasts until [`Availability::end_outages`].
@@ -108,12 +105,8 @@ impl Availability {
     /// Whether more than half of the nodes are available and connected with each other just after `time`.
     fn has_majority(&self, time: Duration) -> bool {
         let now: Vec<Component> = self.at(time).map(|outage| outage.component).collect();
-        let alive: Vec<u16> = self
-            .nodes
-            .iter()
-            .copied()
-            .filter(|node| !now.contains(&Component::Node(*node)))
-            .collect();
+        let alive: Vec<u16> =
+            self.nodes.iter().copied().filter(|node| !now.contains(&Component::Node(*node))).collect();
         let is_linked = |a: u16, b: u16| !now.contains(&Component::Link(a, b)) && !now.contains(&Component::Link(b, a));
         largest_clique(&alive, &is_linked) > self.nodes.len() / 2
     }

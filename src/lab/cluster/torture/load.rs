@@ -191,15 +191,7 @@ impl Load {
         let flags = [&is_ending, &interrupt, &has_failed].map(Arc::clone);
         let start_redis = || RedisClients::start(cluster, seed, beginning, flags);
         let redis = cluster.has_redis_ports().then(start_redis).transpose()?;
-        Ok(Load {
-            is_ending,
-            done,
-            interrupt,
-            has_failed,
-            streams,
-            checker,
-            redis,
-        })
+        Ok(Load { is_ending, done, interrupt, has_failed, streams, checker, redis })
     }
 
     /// Whether the run should end early.
@@ -230,9 +222,7 @@ impl Load {
     /// Waits for the clients, and for the check of every round.
     pub(super) fn finish(self) -> io::Result<ClientResults> {
         for stream in self.streams {
-            let ended = stream
-                .join()
-                .map_err(|_| io::Error::other("a stream of clients panicked"))?;
+            let ended = stream.join().map_err(|_| io::Error::other("a stream of clients panicked"))?;
             ended.map_err(|error| io::Error::other(format!("the workload ended: {error}")))?;
         }
         let results = self.checker.join();
@@ -342,10 +332,7 @@ impl ClientResults {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the launcher is at the edge: it reads the clock"
-)]
+#[expect(clippy::disallowed_methods, reason = "the launcher is at the edge: it reads the clock")]
 pub(super) fn now() -> Instant {
     Instant::now()
 }

@@ -82,12 +82,7 @@ pub fn run_with_minimum(
     cluster.wait_for_leader_unless(LEADER_TIMEOUT, &mut is_interrupted, |id, line| log.take(id, line))?;
     let nodes = cluster.ids();
     let beginning = now();
-    let Settings {
-        seed,
-        duration,
-        directory,
-        ..
-    } = settings;
+    let Settings { seed, duration, directory, .. } = settings;
     let load = Load::start(&cluster, directory, *seed, beginning, *duration).map_err(ClusterError::Io)?;
     let mut driver = Driver {
         nemesis: Nemesis::new(nodes.clone(), settings.is_verbose),
@@ -147,11 +142,7 @@ impl Driver {
         let mut faults = schedule::draw(settings.seed, self.nemesis.nodes().len(), settings.duration);
         let mut end = settings.duration;
         while !self.is_cut_short(load, is_interrupted) {
-            let limit = if faults.is_empty() {
-                end
-            } else {
-                end + CONVERGENCE_TIMEOUT
-            };
+            let limit = if faults.is_empty() { end } else { end + CONVERGENCE_TIMEOUT };
             if self.beginning.elapsed() >= limit {
                 break;
             }
@@ -250,24 +241,16 @@ impl Driver {
             let status = self.cluster.status(id).unwrap_or_default();
             states.push((id, status["applied"].clone(), status["digest"].clone()));
         }
-        let are_equal = states
-            .windows(2)
-            .all(|pair| pair[0].1 == pair[1].1 && pair[0].2 == pair[1].2);
-        let words = states
-            .iter()
-            .map(|(id, applied, digest)| format!("n{id} applied={applied} digest={digest}"));
-        (
-            are_equal && states.iter().all(|(_, applied, _)| !applied.is_null()),
-            words.collect::<Vec<_>>().join(", "),
-        )
+        let are_equal = states.windows(2).all(|pair| pair[0].1 == pair[1].1 && pair[0].2 == pair[1].2);
+        let words = states.iter().map(|(id, applied, digest)| format!("n{id} applied={applied} digest={digest}"));
+        (are_equal && states.iter().all(|(_, applied, _)| !applied.is_null()), words.collect::<Vec<_>>().join(", "))
     }
 
     fn stop(&mut self, is_interrupted: &mut impl FnMut() -> bool) -> std::io::Result<()> {
         let was_interrupted = self.is_interrupted;
         let log = &mut self.log;
         // The first Ctrl-C ended the run. Only another one kills the nodes.
-        self.cluster
-            .stop(|| !was_interrupted && is_interrupted(), |id, line| log.take(id, line))?;
+        self.cluster.stop(|| !was_interrupted && is_interrupted(), |id, line| log.take(id, line))?;
         log.file.flush()
     }
 }
@@ -281,10 +264,7 @@ struct Log {
 impl Log {
     fn create(settings: &Settings) -> std::io::Result<Log> {
         let file = File::create(settings.directory.join("nodes.log"))?;
-        Ok(Log {
-            file: BufWriter::new(file),
-            begun: now(),
-        })
+        Ok(Log { file: BufWriter::new(file), begun: now() })
     }
 
     fn take(&mut self, id: u16, line: &str) {

@@ -104,10 +104,7 @@ impl Nemesis {
                 true
             }
             FaultKind::Kill | FaultKind::Restart | FaultKind::Stop => {
-                let done: Vec<bool> = nodes
-                    .iter()
-                    .map(|node| self.take_down(cluster, at, *node, fault))
-                    .collect();
+                let done: Vec<bool> = nodes.iter().map(|node| self.take_down(cluster, at, *node, fault)).collect();
                 done.contains(&true)
             }
             FaultKind::Acceptor => {
@@ -131,23 +128,16 @@ impl Nemesis {
                 let command = drop_command(nodes[1], fault);
                 let was_done = self.send_fault(cluster, nodes[0], &command);
                 let to = beginning.elapsed() + fault.duration + SLACK;
-                self.availability
-                    .record_outage(Component::Link(nodes[0], nodes[1]), at, Some(to));
+                self.availability.record_outage(Component::Link(nodes[0], nodes[1]), at, Some(to));
                 was_done
             }
             FaultKind::Delay => {
-                let command = FaultCommand::Delay {
-                    peer: NodeId(nodes[1]),
-                    by: delay(fault),
-                    duration: fault.duration,
-                };
+                let command =
+                    FaultCommand::Delay { peer: NodeId(nodes[1]), by: delay(fault), duration: fault.duration };
                 self.send_fault(cluster, nodes[0], &command)
             }
             FaultKind::SlowSync => {
-                let command = FaultCommand::SlowSync {
-                    by: delay(fault),
-                    duration: fault.duration,
-                };
+                let command = FaultCommand::SlowSync { by: delay(fault), duration: fault.duration };
                 self.send_fault(cluster, nodes[0], &command)
             }
         };
@@ -194,23 +184,12 @@ impl Nemesis {
     /// Cuts every link between the nodes in `few` and the others.
     fn partition(&mut self, cluster: &LocalCluster, beginning: Instant, few: &[u16], duration: Duration) -> bool {
         let at = beginning.elapsed();
-        let many: Vec<u16> = self
-            .assignment
-            .iter()
-            .copied()
-            .filter(|node| !few.contains(node))
-            .collect();
+        let many: Vec<u16> = self.assignment.iter().copied().filter(|node| !few.contains(node)).collect();
         let mut was_done = false;
         for (a, b) in few.iter().flat_map(|a| many.iter().map(move |b| (*a, *b))) {
-            let command = FaultCommand::Drop {
-                peer: NodeId(b),
-                direction: Direction::Both,
-                percent: 100,
-                duration,
-            };
+            let command = FaultCommand::Drop { peer: NodeId(b), direction: Direction::Both, percent: 100, duration };
             was_done |= self.send_fault(cluster, a, &command);
-            self.availability
-                .record_outage(Component::Link(a, b), at, Some(beginning.elapsed() + duration + SLACK));
+            self.availability.record_outage(Component::Link(a, b), at, Some(beginning.elapsed() + duration + SLACK));
         }
         was_done
     }

@@ -69,10 +69,7 @@ impl RedisClients {
         beginning: Instant,
         [is_ending, interrupt, has_failed]: [Arc<AtomicBool>; 3],
     ) -> io::Result<RedisClients> {
-        let addresses = cluster
-            .ids()
-            .into_iter()
-            .map(|id| cluster.redis_address(id).to_string());
+        let addresses = cluster.ids().into_iter().map(|id| cluster.redis_address(id).to_string());
         // The data directories may hold the keys of an earlier run with the same seed.
         let prefix = format!("redis-{:08x}-", fastrand::u32(..));
         let shared = Arc::new(Shared {

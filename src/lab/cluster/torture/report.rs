@@ -42,9 +42,7 @@ impl Report {
             || self.gap.0 > GAP_MAX;
         match self {
             _ if is_broken => 1,
-            Report {
-                is_interrupted: true, ..
-            } => 130,
+            Report { is_interrupted: true, .. } => 130,
             _ if self.results.done == 0 || redis.is_some_and(|redis| redis.done == 0) => 3,
             _ if !self.results.undecided.is_empty() || redis.is_some_and(|redis| redis.undecided > 0) => 4,
             _ => 0,
@@ -70,13 +68,7 @@ impl fmt::Display for RedisResults {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ClientResults {
-            done,
-            not_done,
-            unknown,
-            rounds,
-            ..
-        } = &self.results;
+        let ClientResults { done, not_done, unknown, rounds, .. } = &self.results;
         for kind in FaultKind::ALL {
             let count = self.cycles.get(&kind).copied().unwrap_or_default();
             writeln!(f, "{count:6} {}", kind.name())?;
@@ -114,10 +106,9 @@ impl fmt::Display for Report {
             }
             None if *done == 0 => writeln!(f, "no operation was done, so this run proves nothing"),
             None if !self.results.undecided.is_empty() => writeln!(f, "some histories could not be decided"),
-            None => writeln!(
-                f,
-                "{rounds} histories are linearizable: no acknowledged write was lost, no read was stale"
-            ),
+            None => {
+                writeln!(f, "{rounds} histories are linearizable: no acknowledged write was lost, no read was stale")
+            }
         }
     }
 }

@@ -94,10 +94,7 @@ impl FaultKind {
     }
 
     fn affects_a_link(self) -> bool {
-        matches!(
-            self,
-            FaultKind::Cut | FaultKind::CutOneWay | FaultKind::Delay | FaultKind::Loss
-        )
+        matches!(self, FaultKind::Cut | FaultKind::CutOneWay | FaultKind::Delay | FaultKind::Loss)
     }
 }
 
@@ -125,12 +122,7 @@ impl fmt::Display for Fault {
 
 /// All faults of a run of `duration` against `nodes` nodes, in order of time.
 pub fn draw(seed: u64, nodes: usize, duration: Duration) -> Vec<Fault> {
-    let mut scheduler = Scheduler {
-        rng: fastrand::Rng::with_seed(seed),
-        nodes,
-        deck: Vec::new(),
-        down: Vec::new(),
-    };
+    let mut scheduler = Scheduler { rng: fastrand::Rng::with_seed(seed), nodes, deck: Vec::new(), down: Vec::new() };
     let mut faults = Vec::new();
     let mut at = scheduler.span(NEXT_MS);
     while at < duration {
@@ -159,14 +151,10 @@ impl Scheduler {
         if self.deck.is_empty() {
             self.deck = FaultKind::ALL.to_vec();
             // A cluster of one node has no links.
-            self.deck
-                .retain(|kind| self.nodes > 1 || !(kind.affects_a_link() || *kind == FaultKind::Partition));
+            self.deck.retain(|kind| self.nodes > 1 || !(kind.affects_a_link() || *kind == FaultKind::Partition));
             self.rng.shuffle(&mut self.deck);
         }
-        let kind = self
-            .deck
-            .pop()
-            .expect("a deck was just made, and a kill is always in it");
+        let kind = self.deck.pop().expect("a deck was just made, and a kill is always in it");
         let (at, places) = match kind {
             FaultKind::KillAll => (at, (0..self.nodes).collect()),
             _ if kind.affects_a_link() => (at, self.some(at, 2, true)),
@@ -254,19 +242,12 @@ mod tests {
             let down: BTreeSet<usize> = down.into_iter().collect();
             beyond += u32::from(down.len() > 2);
         }
-        assert!(
-            felled > 1000 && beyond > 10 && beyond * 4 < felled,
-            "{beyond} of {felled}"
-        );
+        assert!(felled > 1000 && beyond > 10 && beyond * 4 < felled, "{beyond} of {felled}");
     }
 
     #[test]
     fn a_single_node_has_no_links_to_cut() {
         let faults = draw(1, 1, Duration::from_secs(60));
-        assert!(
-            faults
-                .iter()
-                .all(|fault| !fault.kind.affects_a_link() && fault.places == [0])
-        );
+        assert!(faults.iter().all(|fault| !fault.kind.affects_a_link() && fault.places == [0]));
     }
 }

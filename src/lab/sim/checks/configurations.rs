@@ -24,11 +24,7 @@ pub(super) struct Configurations {
 impl Configurations {
     pub(super) fn new(founders: usize) -> Configurations {
         let founder = |id| Member::new(NodeId(id), String::new(), MemberRole::Voter);
-        let first = Configuration {
-            number: 1,
-            first: Slot(1),
-            members: (1..=founders as u16).map(founder).collect(),
-        };
+        let first = Configuration { number: 1, first: Slot(1), members: (1..=founders as u16).map(founder).collect() };
         Configurations {
             alpha: ALPHA,
             chosen: vec![Arc::new(first)],
@@ -86,10 +82,7 @@ impl Configurations {
 impl Checks {
     /// The cluster is founded by the first `founders` nodes, and has this α.
     pub(crate) fn with_members(mut self, founders: usize, alpha: u64) -> Checks {
-        self.configurations = Configurations {
-            alpha,
-            ..Configurations::new(founders)
-        };
+        self.configurations = Configurations { alpha, ..Configurations::new(founders) };
         self.time.is_single_voter = founders == 1;
         self
     }
@@ -159,10 +152,7 @@ impl Checks {
 
     /// Checks that `node` is a voter of configuration `number`, which is chosen.
     pub(super) fn check_voter(&self, node: NodeId, number: u64, act: impl FnOnce() -> String) -> CheckResult {
-        let member = self
-            .configurations
-            .numbered(number)
-            .and_then(|found| found.member(node));
+        let member = self.configurations.numbered(number).and_then(|found| found.member(node));
         if member.is_some_and(Member::is_voter) {
             return Ok(());
         }
@@ -173,23 +163,14 @@ impl Checks {
     /// Checks that the voters of `slot` are decided, and are those of `ballot`.
     pub(super) fn check_slot(&self, node: NodeId, slot: Slot, ballot: Ballot) -> CheckResult {
         let Configurations { alpha, chosen, .. } = &self.configurations;
-        let owner = chosen
-            .iter()
-            .rfind(|found| found.first <= slot)
-            .map_or(1, |found| found.number);
+        let owner = chosen.iter().rfind(|found| found.first <= slot).map_or(1, |found| found.number);
         let why = if slot.0 > self.chosen_upto.0 + alpha {
-            format!(
-                "its voters are not decided: α is {alpha}, and the log is chosen up to {}",
-                self.chosen_upto
-            )
+            format!("its voters are not decided: α is {alpha}, and the log is chosen up to {}", self.chosen_upto)
         } else if ballot.config() != owner {
             format!("the slot belongs to configuration {owner}")
         } else {
             return Ok(());
         };
-        self.report(
-            "alpha-window",
-            format!("{node} uses slot {slot} at ballot {ballot}, but {why}"),
-        )
+        self.report("alpha-window", format!("{node} uses slot {slot} at ballot {ballot}, but {why}"))
     }
 }

@@ -31,10 +31,7 @@ const LOST_IN_A_ROW: u32 = 25;
 /// Measured by the node's own clock.
 const LOST_TOO_FAST: Duration = Duration::from_secs(2);
 /// The ballot of entries that a promise shows as chosen.
-const CHOSEN: Ballot = Ballot {
-    round: u64::MAX,
-    node: NodeId(u16::MAX),
-};
+const CHOSEN: Ballot = Ballot { round: u64::MAX, node: NodeId(u16::MAX) };
 
 /// The checker's records of elections.
 #[derive(Debug)]
@@ -75,11 +72,7 @@ struct ReportedVotes {
 
 impl Elections {
     pub(super) fn new(nodes: usize) -> Elections {
-        Elections {
-            nodes: vec![Candidacy::default(); nodes],
-            prepared: BTreeMap::new(),
-            told: BTreeMap::new(),
-        }
+        Elections { nodes: vec![Candidacy::default(); nodes], prepared: BTreeMap::new(), told: BTreeMap::new() }
     }
 
     fn candidacy(&mut self, node: NodeId) -> &mut Candidacy {
@@ -99,9 +92,9 @@ impl Elections {
     /// A node sends a message to a peer.
     pub(super) fn on_send(&mut self, node: NodeId, to: NodeId, message: &Message, now: Time, members: &Configurations) {
         match message {
-            Message::PreVoteAnswer {
-                attempt, granted: true, ..
-            } => *self.candidacy(to).granted_by.entry(*attempt).or_default() |= 1 << node.0,
+            Message::PreVoteAnswer { attempt, granted: true, .. } => {
+                *self.candidacy(to).granted_by.entry(*attempt).or_default() |= 1 << node.0
+            }
             Message::HandOver { .. } => self.candidacy(to).is_handed_over = true,
             Message::Prepare { ballot, .. } if !self.prepared.contains_key(ballot) => {
                 self.prepares(node, *ballot, members.quorum(*ballot))
@@ -155,9 +148,7 @@ impl Elections {
         // entry.
         let same = shown.iter().flatten().filter(|(_, crc)| *crc == entry.crc);
         let accepted_at = same.map(|(ballot, _)| *ballot).max().unwrap_or(Ballot::ZERO);
-        let allow = shown
-            .iter()
-            .filter(|shown| shown.is_none_or(|(ballot, _)| ballot <= accepted_at));
+        let allow = shown.iter().filter(|shown| shown.is_none_or(|(ballot, _)| ballot <= accepted_at));
         if allow.count() >= quorum {
             return Ok(());
         }
@@ -166,11 +157,8 @@ impl Elections {
             Some(highest) if shown.len() >= quorum => format!("promises show another one accepted at {highest}"),
             _ => format!("at most {} of its quorum have promised", shown.len()),
         };
-        let text = format!(
-            "{} proposes [{}] for slot {slot} at {ballot}, but {why}",
-            ballot.node,
-            narrate::entry(entry)
-        );
+        let text =
+            format!("{} proposes [{}] for slot {slot} at {ballot}, but {why}", ballot.node, narrate::entry(entry));
         let rule = "highest-ballot-wins";
         Err(Violation { rule, text })
     }
@@ -209,9 +197,7 @@ impl Elections {
             candidacy.followed.0 == ballot && now.since(candidacy.followed.1) <= FOLLOWED_WITHIN
         };
         let followers = self.nodes.iter().filter(follows).count();
-        let mut above = self
-            .prepared
-            .range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
+        let mut above = self.prepared.range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
         let Some((highest, _)) = above.clone().next_back() else {
             return Ok(());
         };
@@ -257,12 +243,7 @@ mod tests {
     }
 
     fn entry(body: &'static [u8]) -> Entry {
-        Entry {
-            kind: EntryKind::Batch,
-            stamp: LogTime(0),
-            body: Bytes::from_static(body),
-            crc: crc32fast::hash(body),
-        }
+        Entry { kind: EntryKind::Batch, stamp: LogTime(0), body: Bytes::from_static(body), crc: crc32fast::hash(body) }
     }
 
     fn promise(at: Ballot, accepted: Vec<AcceptedEntry>) -> Promise {
@@ -274,10 +255,7 @@ mod tests {
             is_last: true,
             chosen_upto: Slot::ZERO,
             log_time: LogTime(0),
-            voter: Voter {
-                incarnation: Incarnation::default(),
-                generations: [].into(),
-            },
+            voter: Voter { incarnation: Incarnation::default(), generations: [].into() },
             accepted,
         }
     }
@@ -286,12 +264,7 @@ mod tests {
     fn a_quorum_of_the_arrived_promises_must_allow_an_entry() {
         let mut elections = Elections::new(3);
         let (old, new, mine) = (entry(b"old"), entry(b"new"), entry(b"mine"));
-        let accepted = AcceptedEntry {
-            slot: Slot(1),
-            ballot: ballot(2, 2),
-            chosen: false,
-            entry: new.clone(),
-        };
+        let accepted = AcceptedEntry { slot: Slot(1), ballot: ballot(2, 2), chosen: false, entry: new.clone() };
         elections.on_receive(NodeId(1), NodeId(2), &promise(ballot(3, 1), vec![accepted]));
         let own = Some((ballot(1, 1), old.crc));
         let judge =

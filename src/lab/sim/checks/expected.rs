@@ -70,11 +70,7 @@ pub(super) struct Expected {
 
 impl Item {
     fn versioned(&self) -> Versioned {
-        Versioned {
-            value: self.value.clone(),
-            created: self.created,
-            version: self.version,
-        }
+        Versioned { value: self.value.clone(), created: self.created, version: self.version }
     }
 
     fn ttl_ms(&self, now: LogTime) -> Option<u64> {
@@ -96,16 +92,10 @@ impl Expected {
             EntryContent::Version(_) | EntryContent::Config(_) => 0,
         };
         let expiries = self.present.iter().filter_map(|(key, item)| {
-            let (time, index) = item
-                .expiry
-                .filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
+            let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))
         });
-        let leases = self
-            .leases
-            .iter()
-            .enumerate()
-            .filter(|(_, lease)| lease.deadline <= self.log_time);
+        let leases = self.leases.iter().enumerate().filter(|(_, lease)| lease.deadline <= self.log_time);
         let leases = leases.map(|(index, lease)| (lease.deadline, true, index, 0, lease.id.clone()));
         let mut due: Vec<_> = expiries.chain(leases).collect();
         due.sort_unstable();
@@ -138,27 +128,15 @@ impl Expected {
             Op::Load(load) => self.load(load),
             Op::Effects(effects) => self.effects(effects),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),
-            Op::Put {
-                key,
-                value,
-                if_absent,
-                want_previous,
-            } => match self.present.get(key) {
-                Some(current) if *if_absent => Answer::Exists {
-                    current: current.versioned(),
-                },
+            Op::Put { key, value, if_absent, want_previous } => match self.present.get(key) {
+                Some(current) if *if_absent => Answer::Exists { current: current.versioned() },
                 _ => self.replace(key, Some(value), *want_previous),
             },
             Op::Del { key, want_previous } => match self.present.get(key) {
                 Some(_) => self.replace(key, None, *want_previous),
                 None => Answer::NotFound,
             },
-            Op::Cas {
-                key,
-                expect,
-                value,
-                want_previous,
-            } => {
+            Op::Cas { key, expect, value, want_previous } => {
                 let current = self.present.get(key);
                 let is_expected = current.is_some_and(|current| match expect {
                     Expect::Value(value) => current.value == *value,
@@ -167,17 +145,11 @@ impl Expected {
                 if is_expected {
                     self.replace(key, Some(value), *want_previous)
                 } else {
-                    Answer::CasFailed {
-                        current: current.map(Item::versioned),
-                    }
+                    Answer::CasFailed { current: current.map(Item::versioned) }
                 }
             }
         };
-        Done {
-            slot: self.slot,
-            revision: self.revision,
-            answer,
-        }
+        Done { slot: self.slot, revision: self.revision, answer }
     }
 
     /// Sets or removes a key, with the next revision.

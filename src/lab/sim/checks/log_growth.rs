@@ -25,10 +25,7 @@ pub(super) struct LogGrowth {
 impl LogGrowth {
     /// The log of a new or replaced directory.
     pub(super) fn new(now: u64) -> LogGrowth {
-        LogGrowth {
-            since: now,
-            ..LogGrowth::default()
-        }
+        LogGrowth { since: now, ..LogGrowth::default() }
     }
 
     /// The node writes records.

@@ -21,15 +21,9 @@ impl Checks {
     ) -> CheckResult {
         self.elections.on_send(node, to, message, now, &self.configurations);
         self.followed.on_send(node, message, now);
-        let is_claim = matches!(
-            message,
-            Message::Promise(_) | Message::Accepted { .. } | Message::RecoverAnswer(_)
-        );
+        let is_claim = matches!(message, Message::Promise(_) | Message::Accepted { .. } | Message::RecoverAnswer(_));
         if is_claim && !is_synced {
-            self.report(
-                "sync-before-promise",
-                format!("{node} says {message} while its log is not synced"),
-            )?;
+            self.report("sync-before-promise", format!("{node} says {message} while its log is not synced"))?;
         }
         let disk = &self.disks[usize::from(node.0) - 1];
         let counts = matches!(
@@ -59,9 +53,7 @@ impl Checks {
             Message::RecoverAnswer(RecoverAnswer { promise, .. }) | Message::Promise(promise) => {
                 disk.founded && disk.promised >= promise.ballot
             }
-            Message::Accepted {
-                ballot, first, last, ..
-            } => {
+            Message::Accepted { ballot, first, last, .. } => {
                 let shows_vote = |slot| disk.shows_vote(Slot(slot), *ballot);
                 disk.founded && disk.promised >= *ballot && (first.0..=last.0).all(shows_vote)
             }
@@ -83,13 +75,7 @@ impl Checks {
                 self.check_promise(node, promise)?;
                 self.check_watermark(node, message, promise.chosen_upto)
             }
-            Message::Accept {
-                ballot,
-                slot,
-                chosen_upto,
-                entry,
-                ..
-            } => {
+            Message::Accept { ballot, slot, chosen_upto, entry, .. } => {
                 self.time.on_entry(*slot, entry, now);
                 self.check_upgrade(node, *slot, entry, now)?;
                 self.check_proposal(node, *slot, *ballot, entry)?;
@@ -111,11 +97,7 @@ impl Checks {
                 }
                 self.check_watermark(node, message, *chosen_upto)
             }
-            Message::Chosen {
-                first,
-                entries,
-                chosen_upto,
-            } => {
+            Message::Chosen { first, entries, chosen_upto } => {
                 for (slot, entry) in (first.0..).zip(entries) {
                     self.check_chosen(node, Slot(slot), entry)?;
                 }
@@ -146,10 +128,9 @@ impl Checks {
                 );
                 fail("chosen-needs-quorum", text)
             }
-            None => fail(
-                "chosen-needs-quorum",
-                format!("{node} considers slot {slot} chosen, but no majority accepted it"),
-            ),
+            None => {
+                fail("chosen-needs-quorum", format!("{node} considers slot {slot} chosen, but no majority accepted it"))
+            }
         }
     }
 
@@ -182,10 +163,7 @@ impl Checks {
         self.check_slot(node, slot, ballot)?;
         let first = *self.proposed.entry((slot, ballot)).or_insert(entry.crc);
         if first != entry.crc {
-            return fail(
-                "one-entry-per-ballot",
-                format!("{node} proposes two entries for slot {slot} at {ballot}"),
-            );
+            return fail("one-entry-per-ballot", format!("{node} proposes two entries for slot {slot} at {ballot}"));
         }
         let own = self.disks[usize::from(node.0) - 1].held.get(&slot).copied();
         if own.is_none_or(|(accepted_at, _)| accepted_at < ballot) {
@@ -222,30 +200,18 @@ impl Checks {
         if let Note::Paxos(note) = note {
             self.elections.on_note(node, note, (now, local), &self.configurations)?;
         }
-        let accuses = matches!(
-            note,
-            Note::Paxos(paxos::Note::VoteMissing { .. }) | Note::LostMemory { .. }
-        );
+        let accuses = matches!(note, Note::Paxos(paxos::Note::VoteMissing { .. }) | Note::LostMemory { .. });
         match note {
             Note::Paxos(paxos::Note::DigestsDiffer { .. } | paxos::Note::Diverged { .. }) => {
-                return fail(
-                    "no-false-alarm",
-                    format!("{node} {note}, and all nodes were equal at equal slots"),
-                );
+                return fail("no-false-alarm", format!("{node} {note}, and all nodes were equal at equal slots"));
             }
             Note::Paxos(alarm) if alarm.is_alarm() && !accuses => {
-                return fail(
-                    "no-false-alarm",
-                    format!("{node} {note}, and every peer keeps the rules"),
-                );
+                return fail("no-false-alarm", format!("{node} {note}, and every peer keeps the rules"));
             }
             _ => {}
         }
         if accuses && !self.any_state_lost {
-            return fail(
-                "no-false-alarm",
-                format!("{node} {note}, and nobody's memory was touched"),
-            );
+            return fail("no-false-alarm", format!("{node} {note}, and nobody's memory was touched"));
         }
         Ok(())
     }

@@ -22,24 +22,15 @@ impl Checks {
         let disk = &self.disks[usize::from(node.0) - 1];
         if replica.acceptor().is_some() && replica.promised() < disk.promised {
             let (has, had) = (replica.promised(), disk.promised);
-            self.report(
-                "promise-survives-restart",
-                format!("{node} has promised {has}, on its disk {had}"),
-            )?;
+            self.report("promise-survives-restart", format!("{node} has promised {has}, on its disk {had}"))?;
         }
         let learner = replica.learner();
         let (from, upto) = (disk.chosen_upto, learner.chosen_upto());
         if upto < from {
-            return fail(
-                "watermarks-never-fall",
-                format!("{node} knew all up to {from} as chosen, now up to {upto}"),
-            );
+            return fail("watermarks-never-fall", format!("{node} knew all up to {from} as chosen, now up to {upto}"));
         }
         if upto > self.chosen_upto {
-            let text = format!(
-                "{node} considers slot {} chosen, but no majority accepted it",
-                self.chosen_upto.0 + 1
-            );
+            let text = format!("{node} considers slot {} chosen, but no majority accepted it", self.chosen_upto.0 + 1);
             return fail("chosen-needs-quorum", text);
         }
         for slot in (from.0 + 1..=upto.0).map(Slot) {
@@ -53,10 +44,7 @@ impl Checks {
             }
         }
         if let Some(over) = machine.bounded().into_iter().find(|row| row.held > row.most) {
-            let text = format!(
-                "{node} holds {} {}, at most {} are allowed",
-                over.held, over.what, over.most
-            );
+            let text = format!("{node} holds {} {}, at most {} are allowed", over.held, over.what, over.most);
             return fail("queues-are-bounded", text);
         }
         self.check_lease_length(node, machine)?;
@@ -108,10 +96,7 @@ impl Checks {
         if length == known {
             return Ok(());
         }
-        fail(
-            "lease-length-never-changes",
-            format!("{node} had leases of {known:?}, now of {length:?}"),
-        )
+        fail("lease-length-never-changes", format!("{node} had leases of {known:?}, now of {length:?}"))
     }
 
     fn check_applied(&mut self, node: NodeId, applied: Slot, digests: (u64, u64)) -> CheckResult {
@@ -135,17 +120,8 @@ impl Checks {
         while self.reference.applied() < applied {
             let slot = self.reference.applied().next();
             let place = slot.0 as usize - 1;
-            let Some(SlotState {
-                chosen: Some((_, entry)),
-                stamp,
-                content,
-                ..
-            }) = self.slots.get(place)
-            else {
-                return fail(
-                    "chosen-needs-quorum",
-                    format!("{node} has applied slot {slot}, nothing is chosen there"),
-                );
+            let Some(SlotState { chosen: Some((_, entry)), stamp, content, .. }) = self.slots.get(place) else {
+                return fail("chosen-needs-quorum", format!("{node} has applied slot {slot}, nothing is chosen there"));
             };
             outcomes.clear();
             let is_void = !self.expected.begin(slot, *stamp, content);
@@ -160,10 +136,8 @@ impl Checks {
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
             if is_void && !outcomes.is_empty() {
-                let text = format!(
-                    "slot {slot} takes effect, although a higher ballot than {} was applied",
-                    stamp.ballot
-                );
+                let text =
+                    format!("slot {slot} takes effect, although a higher ballot than {} was applied", stamp.ballot);
                 return fail("void-older-ballots", text);
             }
             let commands = content.commands().iter().zip(&outcomes);
@@ -181,29 +155,20 @@ impl Checks {
                     return fail("answers-fit-slot", text);
                 }
                 self.operations.runs(slot, command)?;
-                created.map_or(Ok(()), |created| {
-                    self.time.on_write(slot, (command, created), &self.expected)
-                })
+                created.map_or(Ok(()), |created| self.time.on_write(slot, (command, created), &self.expected))
             });
             checked.collect::<CheckResult>()?;
             self.expected.end();
-            let (expected, found) = (
-                self.expected.summary(),
-                (self.reference.keys(), self.reference.revision()),
-            );
+            let (expected, found) = (self.expected.summary(), (self.reference.keys(), self.reference.revision()));
             if expected != found {
                 let text = format!("slot {slot} leaves keys and revision {found:?}, it should be {expected:?}");
                 return fail("expire-by-log-time", text);
             }
             let (expected, found) = (self.expected.lease_count(), self.reference.leases());
             if expected != found {
-                return fail(
-                    "lease-ends-whole",
-                    format!("slot {slot} leaves {found} leases, it should be {expected}"),
-                );
+                return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
-            self.quota
-                .check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
+            self.quota.check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
         }
         Ok(())
     }
@@ -226,10 +191,7 @@ impl Checks {
         let files: Vec<_> = names.filter_map(sized).collect();
         let aside = files.iter().filter(|(name, _)| name.ends_with(DAMAGED_SUFFIX));
         let bytes = node.disk.used_bytes() - aside.map(|(_, bytes)| bytes).sum::<u64>();
-        let kept = node
-            .process
-            .as_ref()
-            .map(|process| process.turn.storage_status().snapshots.kept);
+        let kept = node.process.as_ref().map(|process| process.turn.storage_status().snapshots.kept);
         let kept = kept.unwrap_or_default();
         let most = self.directory_bytes_max(node.id, &kept, (node.segment_bytes.into(), node.snapshot_bytes));
         if bytes <= most + spare_excess(&files, &kept) {
@@ -266,10 +228,6 @@ impl Checks {
 fn spare_excess(files: &[(String, u64)], kept: &[SnapshotInfo]) -> u64 {
     let [newest, .., older] = kept else { return 0 };
     let is_retired = |name: &String| name.ends_with(".snap.tmp") && *name < temporary_name(older.slot);
-    let spare = files
-        .iter()
-        .filter(|(name, _)| is_retired(name))
-        .map(|(_, bytes)| *bytes)
-        .max();
+    let spare = files.iter().filter(|(name, _)| is_retired(name)).map(|(_, bytes)| *bytes).max();
     spare.unwrap_or(0).saturating_sub(newest.bytes.max(older.bytes))
 }

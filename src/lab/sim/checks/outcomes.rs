@@ -65,10 +65,7 @@ impl Operations {
             return Ok(());
         }
         let (first, op) = (narrate::op(first), narrate::op(op));
-        fail(
-            "number-names-one-write",
-            format!("a client's write {number} is {op}, and was {first} before"),
-        )
+        fail("number-names-one-write", format!("a client's write {number} is {op}, and was {first} before"))
     }
 
     /// A command runs for the first time under its number.

@@ -55,10 +55,7 @@ impl Programs {
         };
         let rule = "effects-need-their-base";
         let Some(mut program) = self.sent.remove(&name_of(command.writer, command.number)) else {
-            return fail(
-                rule,
-                format!("slot {slot} has the effects of a program that no node has sent"),
-            );
+            return fail(rule, format!("slot {slot} has the effects of a program that no node has sent"));
         };
         let reply = effects.reply.as_ref().expect("simulated replies are small");
         let logged = Outcome::decode_all(reply).expect("an executor has encoded it");

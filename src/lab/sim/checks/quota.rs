@@ -59,8 +59,7 @@ impl KnownQuotas {
             self.members = members.clone();
             self.reported.retain(|node, _| members.is_member(*node));
         }
-        self.reported
-            .retain(|_, (bytes, at)| !is_quota_lowered(*bytes) || now.since(*at) < LOWERED_COUNTS_FOR);
+        self.reported.retain(|_, (bytes, at)| !is_quota_lowered(*bytes) || now.since(*at) < LOWERED_COUNTS_FOR);
         self.version = version;
         self.limit_before = self.lowest();
     }
@@ -96,9 +95,7 @@ impl KnownQuotas {
         match self.version {
             3.. => {
                 let of_voters = self.reported.iter().filter(|(node, _)| self.members.contains(**node));
-                of_voters
-                    .map(|(_, (bytes, _))| *bytes)
-                    .fold(self.own.bytes.min(self.usage_max), u64::min)
+                of_voters.map(|(_, (bytes, _))| *bytes).fold(self.own.bytes.min(self.usage_max), u64::min)
             }
             _ if self.own.is_explicit => self.own.bytes,
             _ => u64::MAX,
@@ -142,10 +139,7 @@ impl Excess {
             let halves = match &command.op {
                 Op::Txn(txn) if !txn.may_write() => {
                     let text = format!("slot {slot} holds a transaction that only reads, and keeps its reply");
-                    return Err(Violation {
-                        rule: "replies-fit-their-room",
-                        text,
-                    });
+                    return Err(Violation { rule: "replies-fit-their-room", text });
                 }
                 Op::Txn(txn) if txn.actions().all(|action| is_of_lock(action.key())) => {
                     let is_mark = |value: &&Bytes| value.ends_with(b",done");

@@ -40,11 +40,7 @@ fn lease_of(node: &SimNode) -> Option<Lease<'_>> {
     let (Role::Leader(ballot), left) = (replica.role(), replica.lease_left()?) else {
         return None;
     };
-    Some(Lease {
-        ballot,
-        voters: replica.membership().voters(),
-        ends: real_time_after(node, replica, left)?,
-    })
+    Some(Lease { ballot, voters: replica.membership().voters(), ends: real_time_after(node, replica, left)? })
 }
 
 /// Whether `node` has not promised a higher ballot to another node, and will not before the lease ends.
@@ -62,11 +58,7 @@ fn is_bound(node: &SimNode, lease: &Lease<'_>) -> bool {
             is_loyal && real_time_after(node, replica, grant.left).is_none_or(|ends| ends >= lease.ends)
         })
     };
-    lease
-        .voters
-        .iter()
-        .filter(|voter| **voter != leader)
-        .all(is_bound_against)
+    lease.voters.iter().filter(|voter| **voter != leader).all(is_bound_against)
 }
 
 /// When `span` will have passed since the node last read its clock. `None`: it has not read it yet.

@@ -82,10 +82,7 @@ impl Followed {
     pub(super) fn since(&self, ballot: Ballot, round: u64) -> Option<usize> {
         let begun = self.begun.get(&(ballot, round))?;
         let last = self.last.range((ballot, NodeId(0))..=(ballot, NodeId(u16::MAX)));
-        Some(
-            last.filter(|((_, node), at)| *node != ballot.node && *at >= begun)
-                .count(),
-        )
+        Some(last.filter(|((_, node), at)| *node != ballot.node && *at >= begun).count())
     }
 }
 

@@ -68,10 +68,7 @@ pub(super) fn check_runs_once(
 /// What all copies of a write have in common. Those of a keyed write differ in their time.
 fn sender(writer: Writer, is_keyed: bool) -> Writer {
     match writer {
-        Writer::Client { id, .. } if is_keyed => Writer::Client {
-            id,
-            valid_until: LogTime(0),
-        },
+        Writer::Client { id, .. } if is_keyed => Writer::Client { id, valid_until: LogTime(0) },
         _ => writer,
     }
 }
@@ -88,12 +85,7 @@ pub(super) fn name_of(writer: Writer, number: u64) -> (u128, u64, u64) {
 /// The answer to a stale read, and its age.
 fn stale_answer(served: &Served) -> Option<(Done, u32)> {
     match served {
-        Served::Stale {
-            slot,
-            revision,
-            age_ms,
-            found,
-        } => {
+        Served::Stale { slot, revision, age_ms, found } => {
             let answer = found.clone().map_or(Answer::NotFound, Answer::Found);
             let (slot, revision) = (*slot, *revision);
             Some((Done { slot, revision, answer }, *age_ms))
@@ -111,20 +103,13 @@ impl Checks {
         if let Err(violation) = self.operations.on_request(request) {
             self.found(violation);
         }
-        let read = || ExpectedReply::Read {
-            read: request.op.clone(),
-            acknowledged: self.acknowledged.by(now),
-            at: now,
-        };
+        let read =
+            || ExpectedReply::Read { read: request.op.clone(), acknowledged: self.acknowledged.by(now), at: now };
         match &request.op {
             RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::ReadProgram(_) => Some(read()),
             op if op.read_only_txn().is_some() => Some(read()),
             RequestOp::GetStale { at_least, .. } | RequestOp::QueryStale { at_least, .. } => {
-                Some(ExpectedReply::Stale {
-                    read: request.op.clone(),
-                    at: now,
-                    at_least: *at_least,
-                })
+                Some(ExpectedReply::Stale { read: request.op.clone(), at: now, at_least: *at_least })
             }
             _ if request.number > 0 => {
                 let writer = sender(request.writer()?, request.is_keyed());
@@ -154,12 +139,9 @@ impl Checks {
                 self.check_stale_read(node, done.slot, age_ms, *at, *at_least)?;
                 return self.check_answer(node, read, &done);
             }
-            (
-                Outcome::NotDone {
-                    code: Code::TooLate, ..
-                },
-                Some(ExpectedReply::Write(writer, number)),
-            ) if self.is_done(*writer, *number) => {
+            (Outcome::NotDone { code: Code::TooLate, .. }, Some(ExpectedReply::Write(writer, number)))
+                if self.is_done(*writer, *number) =>
+            {
                 let slot = self.done[&name_of(*writer, *number)].slot;
                 let text =
                     format!("{node} says that write {number} has not run and never will, but it ran in slot {slot}");
@@ -220,10 +202,8 @@ impl Checks {
             disk.chosen.is_some() && disk.content.commands().iter().any(of)
         });
         if !is_there {
-            let text = format!(
-                "{node} says that write {number} is done in slot {}, but it is not chosen there",
-                done.slot
-            );
+            let text =
+                format!("{node} says that write {number} is done in slot {}, but it is not chosen there", done.slot);
             return fail("done-after-apply", text);
         }
         self.apply_upto(node, done.slot)?;

@@ -26,10 +26,7 @@ impl Checks {
     pub(crate) fn check_salvaged(&self, replay: &Replay) -> Result<(), String> {
         let (acknowledged, state) = (self.last_acknowledged(), &replay.salvaged.state);
         if state.applied() < acknowledged {
-            return Err(format!(
-                "slot {acknowledged} was acknowledged, and the salvage ends at {}",
-                state.applied()
-            ));
+            return Err(format!("slot {acknowledged} was acknowledged, and the salvage ends at {}", state.applied()));
         }
         let is_wrong =
             |(slot, (crc, _)): &(&Slot, &(u32, u64))| self.chosen(**slot).is_some_and(|(_, entry)| entry.crc != *crc);
@@ -37,11 +34,7 @@ impl Checks {
             return Err(format!("slot {slot} has another entry than the chosen one"));
         }
         if state.applied() < self.chosen_upto {
-            return Err(format!(
-                "slot {} is chosen, and the salvage ends at {}",
-                self.chosen_upto,
-                state.applied()
-            ));
+            return Err(format!("slot {} is chosen, and the salvage ends at {}", self.chosen_upto, state.applied()));
         }
         // The snapshot may be newer than the last reply.
         let (slot, digest) = match replay.slots.range(acknowledged..).next() {
@@ -70,9 +63,7 @@ impl Checks {
                 continue;
             }
             if replay.slots.get(slot).is_none_or(|(crc, _)| *crc != entry.crc) {
-                return Err(format!(
-                    "{node} voted for the acknowledged slot {slot}, and its salvage lacks it"
-                ));
+                return Err(format!("{node} voted for the acknowledged slot {slot}, and its salvage lacks it"));
             }
             votes += u64::from(*slot > salvaged.sources[0].chosen_upto);
         }

@@ -24,10 +24,7 @@ fn lost_state_is_back_once_a_new_incarnation_has_recovered() {
     for generation in 2..4 {
         checks.on_disk_loss(NODE);
         syncs(&mut checks, &[life(generation)]);
-        assert!(
-            checks.has_lost_state(NODE),
-            "life {generation} has begun, and not recovered"
-        );
+        assert!(checks.has_lost_state(NODE), "life {generation} has begun, and not recovered");
         let restarted = checks.on_restart(NODE, Slot::ZERO, &[life(generation)]);
         restarted.expect("all is there");
         syncs(&mut checks, &[Record::Recovered { config: 1 }]);
@@ -47,9 +44,7 @@ fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
     assert!(!checks.has_lost_state(NODE));
 
     checks.on_disk_loss(NODE);
-    checks
-        .on_restart(NODE, Slot::ZERO, &second)
-        .expect("nothing is expected of an old copy");
+    checks.on_restart(NODE, Slot::ZERO, &second).expect("nothing is expected of an old copy");
     syncs(&mut checks, &second);
     assert!(checks.has_lost_state(NODE), "it has lost what came after the copy");
 
@@ -63,12 +58,7 @@ fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
 const SIZES: (u64, u64) = (1 << 14, 1 << 11);
 
 fn kept(slots: [u64; 2]) -> [SnapshotInfo; 2] {
-    slots.map(|slot| SnapshotInfo {
-        slot: Slot(slot),
-        bytes: 1_000,
-        content: 0,
-        at: None,
-    })
+    slots.map(|slot| SnapshotInfo { slot: Slot(slot), bytes: 1_000, content: 0, at: None })
 }
 
 /// The largest allowed directory with snapshots of these slots.
@@ -120,17 +110,11 @@ fn slots_that_a_node_learns_after_votes_far_ahead_may_stay_in_its_log() {
         applies(&mut checks, slot);
         let behind = checks.disk_mut(NODE).written - begun;
         let older = slot - 7;
-        assert!(
-            most(&checks, [slot, older]) >= least + behind,
-            "has applied up to {slot}"
-        );
+        assert!(most(&checks, [slot, older]) >= least + behind, "has applied up to {slot}");
     }
     applies(&mut checks, 525);
     let behind = checks.disk_mut(NODE).written - begun;
-    assert!(
-        most(&checks, [521, 514]) >= least + behind,
-        "no snapshot stands for the votes"
-    );
+    assert!(most(&checks, [521, 514]) >= least + behind, "no snapshot stands for the votes");
     assert_eq!(most(&checks, [530, 525]), least, "the older stands for them");
 }
 

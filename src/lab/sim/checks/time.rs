@@ -149,11 +149,7 @@ impl TimeCheck {
             let text = format!("slot {slot} is stamped {stamp} ms, and log time was {known} ms before it");
             return fail("log-time-never-falls", text);
         }
-        let EntryContent::Commands {
-            unix_ms: Some(earliest),
-            ..
-        } = content
-        else {
+        let EntryContent::Commands { unix_ms: Some(earliest), .. } = content else {
             return Ok(());
         };
         let drift_ms = (MESSAGE_AGE * self.errors.rate_ppm / MILLION).as_millis() as u64;
@@ -209,10 +205,7 @@ impl TimeCheck {
                 let keys = effects.iter().filter_map(|effect| effect.changed_key());
                 (effects.is_conditional, Vec::from_iter(keys.map(Bytes::copy_from_slice)))
             }
-            op => (
-                matches!(op, Op::Txn(txn) if !txn.conditions.is_empty()),
-                op.keys().cloned().collect(),
-            ),
+            op => (matches!(op, Op::Txn(txn) if !txn.conditions.is_empty()), op.keys().cloned().collect()),
         };
         let is_promised = is_conditional || !(self.is_single_voter && self.errors.has_jumps);
         let rate = self.errors.rate_ppm;
@@ -227,8 +220,7 @@ impl TimeCheck {
         };
         for key in &keys {
             let known = self.running.remove(&Holder::Key(key.clone()));
-            self.attached
-                .extend(after.lease_of(key).map(|(version, id)| ((key.clone(), version), id)));
+            self.attached.extend(after.lease_of(key).map(|(version, id)| ((key.clone(), version), id)));
             let Some((version, expiry, ttl)) = after.ttl_of(key) else {
                 continue;
             };

@@ -68,12 +68,8 @@ impl Checks {
         if proposed.any(|(_, crc)| *crc == entry.crc) {
             return Ok(());
         }
-        let Some(missing) = self
-            .builds
-            .0
-            .iter()
-            .take(self.founders().len())
-            .position(|running| !running.has_known(version, now))
+        let Some(missing) =
+            self.builds.0.iter().take(self.founders().len()).position(|running| !running.has_known(version, now))
         else {
             return Ok(());
         };

@@ -45,9 +45,7 @@ impl World {
         restore_foreign_backup(&disk, slots).expect("nothing fails on this disk");
         disk.set_capacity(sim_node.disk.capacity());
         (sim_node.disk, sim_node.has_foreign_data) = (disk, true);
-        self.log_at(Host::Node(node), || {
-            format!("is given a backup of another cluster, of slot {slots}")
-        });
+        self.log_at(Host::Node(node), || format!("is given a backup of another cluster, of slot {slots}"));
         self.queue.push(until, Event::FaultEnds(FaultEnd::Directory(node)));
     }
 
@@ -65,13 +63,7 @@ fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
     let mut state = foreign_state(slots);
     let shelf = SimDisk::new(slots);
     let summary = state.begin_snapshot();
-    let header = Header {
-        cluster_id: 0xc1,
-        summary,
-        config: 1,
-        members: Vec::new(),
-        taken_unix_ms: 0,
-    };
+    let header = Header { cluster_id: 0xc1, summary, config: 1, members: Vec::new(), taken_unix_ms: 0 };
     let mut writer = SnapshotWriter::begin(&shelf, &header)?;
     let room = writer.room();
     let more = state.next_of_snapshot(room, &mut |item| writer.add(item));
@@ -88,12 +80,8 @@ fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
 /// All keys that clients may read, with a value that no client writes.
 fn foreign_state(slots: u64) -> State {
     let mut state = State::new();
-    let command = |opened, number, op| Command {
-        writer: SessionRef { id: SESSION, opened }.into(),
-        number,
-        low: number,
-        op,
-    };
+    let command =
+        |opened, number, op| Command { writer: SessionRef { id: SESSION, opened }.into(), number, low: number, op };
     for slot in 1..=slots {
         let commands: Vec<Command> = match slot {
             1 => vec![command(Slot::ZERO, 0, Op::Open)],

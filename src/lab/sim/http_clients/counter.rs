@@ -72,9 +72,7 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
 
 /// The number in a JSON string; 0 without one.
 fn number_in(value: &Value) -> u64 {
-    value
-        .as_str()
-        .map_or(0, |text| text.parse().expect("only increments write this key"))
+    value.as_str().map_or(0, |text| text.parse().expect("only increments write this key"))
 }
 
 impl Counter {
@@ -99,11 +97,7 @@ impl Counter {
             0 => Operation::Write,
             1 | 2 => Operation::Read,
             3 | 4 if self.followed.is_some() => Operation::Watch,
-            _ => Operation::Keyed {
-                key: number,
-                answer: None,
-                misuses_key: false,
-            },
+            _ => Operation::Keyed { key: number, answer: None, misuses_key: false },
         };
     }
 
@@ -119,18 +113,14 @@ impl Counter {
         let name = &self.key;
         let add = |by: u64, headers: String| {
             let body = json!({ "then": [{ "op": "incr", "key": name, "by": by }] }).to_string();
-            let headers = format!(
-                "{headers}Content-Type: application/json\r\nContent-Length: {}\r\n",
-                body.len()
-            );
+            let headers = format!("{headers}Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
             ("POST /v1/txn".to_string(), headers, body)
         };
         let (line, headers, body) = match &self.operation {
             Operation::Write => add(1, String::new()),
-            Operation::Keyed { key, misuses_key, .. } => add(
-                if *misuses_key { 1000 } else { 1 },
-                format!("Idempotency-Key: {name}/{key}\r\n"),
-            ),
+            Operation::Keyed { key, misuses_key, .. } => {
+                add(if *misuses_key { 1000 } else { 1 }, format!("Idempotency-Key: {name}/{key}\r\n"))
+            }
             Operation::Read => (format!("GET /v1/keys/{name}"), String::new(), String::new()),
             Operation::Watch => {
                 let headers = format!("Last-Event-ID: {}\r\n", self.followed.unwrap_or_default().0);
@@ -152,17 +142,10 @@ impl Counter {
     /// Takes bytes of the response. `version`: the highest that is in force anywhere. `None`: more must come.
     pub(super) fn receive(&mut self, bytes: &[u8], version: u16, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
         if !self.is_sent {
-            return wrong(
-                "api-error-states-outcome",
-                format!("\"{}\" answers no request", bytes.escape_ascii()),
-            );
+            return wrong("api-error-states-outcome", format!("\"{}\" answers no request", bytes.escape_ascii()));
         }
         self.input.extend_from_slice(bytes);
-        let verdict = if self.is_streaming {
-            self.take_events()?
-        } else {
-            self.take_response(version, rng)?
-        };
+        let verdict = if self.is_streaming { self.take_events()? } else { self.take_response(version, rng)? };
         self.is_sent = verdict.is_none();
         Ok(verdict)
     }
@@ -194,8 +177,7 @@ impl Counter {
             (Operation::Read, 200 | 404) => {
                 let value = number_in(&body["value"]);
                 self.see(value, 0)?;
-                self.followed
-                    .get_or_insert((body["revision"].as_u64().expect("a read has one"), value));
+                self.followed.get_or_insert((body["revision"].as_u64().expect("a read has one"), value));
                 Ok(Verdict::Served)
             }
             (Operation::Watch, 410) => {
@@ -206,19 +188,13 @@ impl Counter {
                 self.marks.push("HTTP keys reused");
                 Ok(Verdict::Served)
             }
-            (
-                Operation::Keyed {
-                    answer: Some(first), ..
-                },
-                200,
-            ) if *first != body => wrong(
+            (Operation::Keyed { answer: Some(first), .. }, 200) if *first != body => wrong(
                 "keyed-write-runs-once",
                 format!("a write is answered with {first}, and under the same key with {body}"),
             ),
-            (Operation::Keyed { misuses_key: true, .. }, 200) => wrong(
-                "keyed-write-runs-once",
-                format!("another request gets the answer {body}"),
-            ),
+            (Operation::Keyed { misuses_key: true, .. }, 200) => {
+                wrong("keyed-write-runs-once", format!("another request gets the answer {body}"))
+            }
             (Operation::Keyed { answer: Some(_), .. }, 200) => {
                 self.marks.push("HTTP answers repeated");
                 Ok(Verdict::Served)
@@ -231,10 +207,9 @@ impl Counter {
             (_, 501) if version < FULL_VERSION => Ok(self.on_not_done(Verdict::Served)),
             // A deposed leader may not know of the upgrade.
             (_, 401 | 403 | 408 | 501 | 503 | 507) => Ok(self.on_not_done(Verdict::Failed)),
-            (operation, _) => wrong(
-                "api-error-states-outcome",
-                format!("{operation:?} gets status {status} with {body}"),
-            ),
+            (operation, _) => {
+                wrong("api-error-states-outcome", format!("{operation:?} gets status {status} with {body}"))
+            }
         }
     }
 
@@ -244,9 +219,7 @@ impl Counter {
             self.marks.push("HTTP writes settled by a retry");
         }
         match &mut self.operation {
-            Operation::Keyed {
-                answer, misuses_key, ..
-            } if rng.u8(..3) == 0 => {
+            Operation::Keyed { answer, misuses_key, .. } if rng.u8(..3) == 0 => {
                 (*answer, *misuses_key) = (Some(body), rng.u8(..3) == 0);
                 Ok(Verdict::Again)
             }
@@ -272,10 +245,7 @@ impl Counter {
             return wrong("keyed-write-runs-once", text);
         }
         if value < seen + raised {
-            return wrong(
-                "reads-see-done-writes",
-                format!("{key} is {value}, and was {seen} before the request"),
-            );
+            return wrong("reads-see-done-writes", format!("{key} is {value}, and was {seen} before the request"));
         }
         self.seen = value;
         Ok(())

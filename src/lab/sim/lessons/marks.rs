@@ -33,10 +33,7 @@ pub(super) fn marks(steps: &[Step], lines: &[Line]) -> Vec<Mark> {
     let texts: Vec<String> = lines.iter().map(plain).collect();
     let mut values = Values::new();
     let places = place(steps, &texts, &mut values).unwrap_or_default();
-    let mark = |(line, (_, note)): (usize, &Step)| Mark {
-        line,
-        note: filled(note, &values),
-    };
+    let mark = |(line, (_, note)): (usize, &Step)| Mark { line, note: filled(note, &values) };
     places.into_iter().zip(steps).map(mark).collect()
 }
 
@@ -129,13 +126,7 @@ mod tests {
     use synod_paxos::time::Time;
 
     fn marked(steps: &[Step], texts: &[&str]) -> Vec<(usize, String)> {
-        let line = |text: &&str| Line {
-            at: Time::ZERO,
-            scene: LineKind::Event {
-                host: None,
-                text: text.to_string(),
-            },
-        };
+        let line = |text: &&str| Line { at: Time::ZERO, scene: LineKind::Event { host: None, text: text.to_string() } };
         let lines: Vec<Line> = texts.iter().map(line).collect();
         let marks = marks(steps, &lines).into_iter();
         marks.map(|mark| (mark.line, mark.note)).collect()
@@ -158,11 +149,7 @@ mod tests {
         ];
         let expected = [(0, "n2 first, at 2:1.2."), (2, "then n1"), (5, "the end")];
         assert_eq!(marked(&steps, &texts), expected.map(|(line, note)| (line, note.into())));
-        assert_eq!(
-            marked(&steps, &texts[1..]),
-            [],
-            "n3 comes too late to be the other node"
-        );
+        assert_eq!(marked(&steps, &texts[1..]), [], "n3 comes too late to be the other node");
     }
 
     #[test]

@@ -50,10 +50,7 @@ pub fn page(told: &[(&Lesson, SmallestRun)]) -> String {
             put(&mut page, format_args!("{number}. {}", mark.note));
         }
         let diagram = lesson.diagram(&lines);
-        put(
-            &mut page,
-            format_args!("\n    make lesson-{name}\n\n```mermaid\n{diagram}```"),
-        );
+        put(&mut page, format_args!("\n    make lesson-{name}\n\n```mermaid\n{diagram}```"));
     }
     page
 }
@@ -61,13 +58,7 @@ pub fn page(told: &[(&Lesson, SmallestRun)]) -> String {
 impl Lesson {
     /// The text above the diagram.
     pub fn text(&self) -> String {
-        let Lesson {
-            name,
-            rule,
-            broken,
-            look,
-            ..
-        } = self;
+        let Lesson { name, rule, broken, look, .. } = self;
         format!("## {name}\n\n**The rule.** {rule}\n\n**Broken.** {broken}\n\n**Look for.** {look}\n")
     }
 
@@ -91,37 +82,23 @@ impl Lesson {
         let marks = self.marks(&lines);
         if !is_whole {
             let (steps, all) = (marks.len(), counted(lines.len() as u64, "line"));
-            put(
-                &mut told,
-                format_args!("its {steps} decisive steps (--whole shows all {all}, and a diagram):"),
-            );
+            put(&mut told, format_args!("its {steps} decisive steps (--whole shows all {all}, and a diagram):"));
         }
         told.push('\n');
         let mut marks = (1..).zip(marks).peekable();
         for (place, line) in lines.iter().enumerate() {
             match marks.next_if(|(_, mark)| mark.line == place) {
-                Some((number, mark)) => put(
-                    &mut told,
-                    format_args!("{number}.{line}\n{:NOTE_INDENT$}^ {}", "", mark.note),
-                ),
+                Some((number, mark)) => {
+                    put(&mut told, format_args!("{number}.{line}\n{:NOTE_INDENT$}^ {}", "", mark.note))
+                }
                 None if is_whole => put(&mut told, format_args!("  {line}")),
                 None => {}
             }
         }
-        let kept = if holds {
-            "holds"
-        } else {
-            "FAILS, too, which is a defect"
-        };
-        put(
-            &mut told,
-            format_args!("\nwhy it is wrong: {}", narrate::why(self.shows)),
-        );
+        let kept = if holds { "holds" } else { "FAILS, too, which is a defect" };
+        put(&mut told, format_args!("\nwhy it is wrong: {}", narrate::why(self.shows)));
         put(&mut told, format_args!("with the rule kept, the same seed {kept}"));
-        put(
-            &mut told,
-            format_args!("to run it again: {}", smallest.options.command()),
-        );
+        put(&mut told, format_args!("to run it again: {}", smallest.options.command()));
         if is_whole {
             put(&mut told, format_args!("\n```mermaid\n{}```", self.diagram(&lines)));
         }

@@ -42,10 +42,7 @@ fn without_entities(text: &str) -> String {
 #[test]
 fn a_run_makes_a_valid_diagram_of_bounded_length() {
     for seed in 1..6 {
-        let options = Options {
-            fault_duration: std::time::Duration::from_secs(3),
-            ..Options::new(seed)
-        };
+        let options = Options { fault_duration: std::time::Duration::from_secs(3), ..Options::new(seed) };
         let transcript = Transcript::whole();
         attempt(&options, &transcript).expect("it holds");
         let lines = transcript.lines();
@@ -62,28 +59,17 @@ fn a_run_makes_a_valid_diagram_of_bounded_length() {
 fn mermaid_syntax_is_escaped_in_texts() {
     let end = Host::Client(0);
     let text = "put k=#1; del <b> end \"x\"".to_string();
-    let message = LineKind::Message {
-        from: end,
-        to: Host::Node(0),
-        text: text.clone(),
-        way: Transit::Lost("cut off"),
-    };
+    let message = LineKind::Message { from: end, to: Host::Node(0), text: text.clone(), way: Transit::Lost("cut off") };
     let lines = [message, LineKind::Violation { text }].map(|scene| Line { at: Time::ZERO, scene });
     let drawn = diagram(&lines, "an end; of it");
     assert_eq!(faults_of(&drawn), Vec::<String>::new(), "{drawn}");
-    assert!(
-        drawn.contains("c0-xn1: put k=#35;1#59; del #60;b#62; #101;nd #34;x#34; (cut off)"),
-        "{drawn}"
-    );
+    assert!(drawn.contains("c0-xn1: put k=#35;1#59; del #60;b#62; #101;nd #34;x#34; (cut off)"), "{drawn}");
 }
 
 #[test]
 fn long_notes_have_several_lines() {
     let text = "a word ".repeat(30);
     let folded = folded(text.trim());
-    assert!(
-        folded.iter().all(|line| line.chars().count() <= NOTE_WIDTH),
-        "{folded:?}"
-    );
+    assert!(folded.iter().all(|line| line.chars().count() <= NOTE_WIDTH), "{folded:?}");
     assert_eq!(folded.join(" "), text.trim());
 }

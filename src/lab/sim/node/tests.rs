@@ -12,10 +12,7 @@ use synod_engine::machine::{DamageFinding, Note};
 
 /// A cluster of one, with a scrub that pauses for a millisecond.
 fn started() -> SimNode {
-    let pace = Pace {
-        bytes_per_second: 1 << 22,
-        rest: Duration::from_millis(1),
-    };
+    let pace = Pace { bytes_per_second: 1 << 22, rest: Duration::from_millis(1) };
     let clock = Clock::new(Time::ZERO, Time::ZERO, 0);
     let settings = Settings::new(NodeId(1), vec![NodeId(1)]);
     let sizes = (1 << 14, 1 << 11, pace);
@@ -45,21 +42,11 @@ fn scrub_twice(node: &mut SimNode) {
 
 /// A bit of the file has just flipped.
 fn rot_in(name: &str, node: &SimNode) -> FlippedBit {
-    FlippedBit {
-        name: name.into(),
-        offset: 7,
-        byte: Some(1),
-        passes: passes(node),
-    }
+    FlippedBit { name: name.into(), offset: 7, byte: Some(1), passes: passes(node) }
 }
 
 fn finding_in(name: &str) -> DamageFinding {
-    DamageFinding {
-        file: format!("n1/{name}"),
-        offset: 0,
-        kind: "snapshot_block",
-        what: "a block".into(),
-    }
+    DamageFinding { file: format!("n1/{name}"), offset: 0, kind: "snapshot_block", what: "a block".into() }
 }
 
 /// The node reports this, and ends a turn.

@@ -45,11 +45,10 @@ impl Dialect {
     /// The bytes of a request by the resident with this name. `serial` makes its value unique, as the checker requires.
     pub(super) fn encode(self, request: Request, name: usize, serial: u64) -> String {
         let form = match (request, self) {
-            (Request::Put(number), Dialect::Redis) => [
-                "SET KEY VALUE",
-                "GETSET KEY VALUE",
-                "EVAL return(redis.call('set',KEYS[1],ARGV[1])) 1 KEY VALUE",
-            ][number as usize % 3],
+            (Request::Put(number), Dialect::Redis) => {
+                ["SET KEY VALUE", "GETSET KEY VALUE", "EVAL return(redis.call('set',KEYS[1],ARGV[1])) 1 KEY VALUE"]
+                    [number as usize % 3]
+            }
             (Request::Put(_), Dialect::Http) => "PUT /v1/keys/KEY VALUE",
             (Request::Put(_), Dialect::Debug) => "put KEY VALUE",
             (Request::Get, _) => ["GET KEY", "GET /v1/keys/KEY", "get KEY"][self as usize],

@@ -63,10 +63,7 @@ struct Service<'a> {
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
 /// written, and one for each kind of misbehaviour.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
-    REFUSALS
-        .iter()
-        .flat_map(|refusal| refusal.events)
-        .chain(neighbour::EVENTS)
+    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS)
 }
 
 impl World {
@@ -109,10 +106,7 @@ impl World {
             let members = self.majority();
             let leader_of = |node: &usize| {
                 let machine = self.nodes[*node].machine()?;
-                machine
-                    .replica()
-                    .leader()
-                    .filter(|_| machine.state().version() >= version)
+                machine.replica().leader().filter(|_| machine.state().version() >= version)
             };
             let leader =
                 leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
@@ -161,12 +155,7 @@ impl Service<'_> {
         let members = world.majority();
         let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
         let resident = |(name, dialect)| Resident::new(name, dialect, members[rng.usize(..members.len())]);
-        Ok(Service {
-            residents: ports.enumerate().map(resident).collect(),
-            world,
-            host,
-            rng,
-        })
+        Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, rng })
     }
 
     /// Every resident meets a refusal, and goes on.
@@ -256,9 +245,7 @@ impl Service<'_> {
 
     /// The residents on some ports send one request.
     fn send_each(&mut self, is_healthy: bool, dialects: &[Dialect], request: Request) -> Result<(), Violation> {
-        self.talk(is_healthy, |resident, _| {
-            Vec::from_iter(dialects.contains(&resident.dialect).then_some(request))
-        })
+        self.talk(is_healthy, |resident, _| Vec::from_iter(dialects.contains(&resident.dialect).then_some(request)))
     }
 
     /// Each resident sends some requests at once, and checks their replies.
@@ -272,8 +259,7 @@ impl Service<'_> {
             let requests = requests(resident, &mut self.rng);
             deadline = deadline.max(self.world.now + REPLY_TIMEOUT * requests.len() as u32);
             if let Some((connection, bytes)) = resident.send(requests) {
-                self.world
-                    .send(connection, Host::Client(self.host), bytes, self.world.now);
+                self.world.send(connection, Host::Client(self.host), bytes, self.world.now);
             }
         }
         while self.residents.iter().any(Resident::is_waiting) {

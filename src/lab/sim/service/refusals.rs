@@ -36,11 +36,7 @@ macro_rules! refusal {
         Refusal {
             cause: $cause,
             requests: [$redis, $http, $debug],
-            events: [
-                concat!($name, ", Redis"),
-                concat!($name, ", HTTP"),
-                concat!($name, ", debug"),
-            ],
+            events: [concat!($name, ", Redis"), concat!($name, ", HTTP"), concat!($name, ", debug")],
         }
     };
 }
@@ -111,9 +107,7 @@ pub(super) static REFUSALS: [Refusal; 11] = [
     ),
     refusal!(
         "after no leader",
-        Cause::Cut {
-            since: Duration::from_secs(1)
-        },
+        Cause::Cut { since: Duration::from_secs(1) },
         ("SET KEY WORD", "-LOADING"),
         ("PUT /v1/keys/KEY WORD", "503 "),
         ("put KEY WORD", "outcome not_done")

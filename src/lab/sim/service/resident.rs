@@ -33,16 +33,7 @@ pub(super) struct Resident {
 
 impl Resident {
     pub(super) fn new(name: usize, dialect: Dialect, node: usize) -> Resident {
-        Resident {
-            name,
-            dialect,
-            node,
-            connection: None,
-            sent: VecDeque::new(),
-            puts: 0,
-            written: None,
-            met: None,
-        }
+        Resident { name, dialect, node, connection: None, sent: VecDeque::new(), puts: 0, written: None, met: None }
     }
 
     pub(super) fn has_connected(&self) -> bool {
@@ -149,19 +140,12 @@ impl Resident {
                 let (written, found) = (self.written, reply.value());
                 return Err(Violation {
                     rule: "reads-see-done-writes",
-                    text: format!(
-                        "{}: its write {written:?} was acknowledged, and it reads {found:?}",
-                        self.who()
-                    ),
+                    text: format!("{}: its write {written:?} was acknowledged, and it reads {found:?}", self.who()),
                 });
             }
             Request::Get => {
                 if let Some((refusal, true)) = self.met {
-                    world
-                        .shared
-                        .counts
-                        .borrow_mut()
-                        .mark(refusal.events[self.dialect as usize]);
+                    world.shared.counts.borrow_mut().mark(refusal.events[self.dialect as usize]);
                     self.met = None;
                 }
             }
@@ -171,10 +155,7 @@ impl Resident {
 
     fn unserved(&self, request: Request, answer: &str) -> Violation {
         let shown = |text: &str| text.chars().take(SHOWN_MAX).collect::<String>();
-        let (request, answer) = (
-            shown(&self.dialect.encode(request, self.name, self.puts)),
-            shown(answer),
-        );
+        let (request, answer) = (shown(&self.dialect.encode(request, self.name, self.puts)), shown(answer));
         Violation {
             rule: "ordinary-requests-succeed",
             text: format!("{} sends {request:?}, and gets {answer:?}", self.who()),

@@ -1,17 +1,10 @@
 use super::*;
 use crate::sim::report::Violation;
 
-const BUDGET: Budget = Budget {
-    runs: 600,
-    events: 8_000_000,
-    nodes_min: 1,
-};
+const BUDGET: Budget = Budget { runs: 600, events: 8_000_000, nodes_min: 1 };
 
 fn short(seed: u64) -> Options {
-    Options {
-        fault_duration: Duration::from_secs(5),
-        ..Options::new(seed)
-    }
+    Options { fault_duration: Duration::from_secs(5), ..Options::new(seed) }
 }
 
 #[test]
@@ -22,10 +15,7 @@ fn a_run_with_another_failure_is_not_kept() {
         let text = String::new();
         Err(Violation { rule, text })
     };
-    let options = Options {
-        nodes: Some(5),
-        ..short(1)
-    };
+    let options = Options { nodes: Some(5), ..short(1) };
     let smallest = shrink_by(&options, BUDGET, &mut |_| (), &mut judge).expect("it fails");
     assert_eq!((smallest.nodes, smallest.violation.rule), (3, "large"));
 }
@@ -55,10 +45,7 @@ fn leaving_out_a_fault_does_not_change_the_others() {
     let struck = transcript.summary().faults;
     let (left_out, kept) = struck.split_last().expect("there were faults");
     let transcript = Transcript::default();
-    let options = Options {
-        keep_faults: Some(kept.iter().copied().collect()),
-        ..whole
-    };
+    let options = Options { keep_faults: Some(kept.iter().copied().collect()), ..whole };
     attempt(&options, &transcript).expect("it holds without fault {left_out}, too");
     assert_eq!(transcript.summary().faults, kept, "without {left_out}");
 }

@@ -16,9 +16,7 @@ fn explains(current: &Value, rest: &mut Vec<&Operation>) -> bool {
     }
     for at in 0..rest.len() {
         let op = rest[at];
-        let too_early = rest
-            .iter()
-            .any(|other| matches!(other.end, End::Ok { time, .. } if time < op.invoked));
+        let too_early = rest.iter().any(|other| matches!(other.end, End::Ok { time, .. } if time < op.invoked));
         if too_early {
             continue;
         }

@@ -89,17 +89,10 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
     let decode = |bytes| text::decode(bytes).map_err(|fault| ReadError::Io(io::Error::other(fault.to_string())));
     let mut input = text::stream::utf8(input).map_err(ReadError::Io)?;
     let mut bytes = Vec::new();
-    input
-        .by_ref()
-        .take(HEAD_BYTES)
-        .read_to_end(&mut bytes)
-        .map_err(ReadError::Io)?;
+    input.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes).map_err(ReadError::Io)?;
     if bytes.len() as u64 == HEAD_BYTES {
         // Cut between two characters.
-        let end = bytes
-            .iter()
-            .rposition(u8::is_ascii)
-            .map_or(bytes.len(), |last| last + 1);
+        let end = bytes.iter().rposition(u8::is_ascii).map_or(bytes.len(), |last| last + 1);
         let head = decode(bytes[..end].to_vec())?;
         // The cut makes at most the last event bad, which may be the only one.
         let begins_well = head.trim_start().starts_with(['{', '[', '(', '#', ';']);
@@ -137,11 +130,7 @@ fn report_error(file: &Path, error: &ReadError) -> u8 {
 fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> u8 {
     let method = args.method.unwrap_or_else(|| Method::of(history));
     let verdict = check_by(method, history, args.max_time);
-    let text = if as_json {
-        escape::json_line(verdict_json(&verdict))
-    } else {
-        verdict_text(&verdict, args.max_time)
-    };
+    let text = if as_json { escape::json_line(verdict_json(&verdict)) } else { verdict_text(&verdict, args.max_time) };
     // The exit code reports the verdict, even if it could not be printed.
     let _ = print(text.as_bytes());
     if let (Verdict::Violation(_, violation), Some(path)) = (&verdict, &args.svg)
@@ -189,10 +178,7 @@ pub fn verdict_text(verdict: &Verdict, max_time: Duration) -> String {
             let keys: Vec<_> = open.iter().take(10).map(timeline::short_value).collect();
             let max_time = humantime::format_duration(max_time);
             let keys = keys.join(" ");
-            format!(
-                "undecided after {max_time} (--max-time): {checked}; {} keys are open: {keys}\n",
-                open.len()
-            )
+            format!("undecided after {max_time} (--max-time): {checked}; {} keys are open: {keys}\n", open.len())
         }
     }
 }
@@ -231,12 +217,7 @@ mod tests {
 
     #[test]
     fn endless_input_that_is_no_history_is_refused_by_its_beginning() {
-        for piece in [
-            "\0",
-            "y",
-            &format!("{}\n", "y".repeat(999)),
-            &format!("{{\"key\":\"{}\"}}\n", "k".repeat(999)),
-        ] {
+        for piece in ["\0", "y", &format!("{}\n", "y".repeat(999)), &format!("{{\"key\":\"{}\"}}\n", "k".repeat(999))] {
             let bytes = piece.repeat(2 * HEAD_BYTES as usize / piece.len());
             let mut rest = bytes.as_bytes();
             assert!(read_from(&mut rest).is_err(), "{piece}");

@@ -51,9 +51,7 @@ pub fn to_edn(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError>
 /// # Errors
 /// Those of [`to_edn`].
 pub fn to_jsonl(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError> {
-    convert(input, |event, time| {
-        writeln!(out, "{}", synod_gateway::text::escape::json(event.to_json(time)))
-    })
+    convert(input, |event, time| writeln!(out, "{}", synod_gateway::text::escape::json(event.to_json(time))))
 }
 
 fn convert(input: impl BufRead, mut write: impl FnMut(&Event, Option<u64>) -> io::Result<()>) -> Result<(), ReadError> {
@@ -100,12 +98,7 @@ fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, Lin
     let is_json = has_json_objects(&bytes);
     let mut keys = Keys::Unknown;
     std::iter::from_fn(move || {
-        let mut reader = FormReader {
-            bytes: &bytes,
-            at,
-            line,
-            is_json,
-        };
+        let mut reader = FormReader { bytes: &bytes, at, line, is_json };
         // A vector around all forms is skipped.
         while reader.next_byte().is_some_and(|byte| b"[]()".contains(&byte)) {
             reader.at += 1;
@@ -117,11 +110,7 @@ fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, Lin
         let form = reader.form(0);
         (at, line, broken) = (reader.at, reader.line, form.is_err());
         let form = form.map_err(LineError::NotEdn);
-        Some((
-            began,
-            form.and_then(|form| from_jepsen(form, &mut keys))
-                .and_then(history::parse),
-        ))
+        Some((began, form.and_then(|form| from_jepsen(form, &mut keys)).and_then(history::parse)))
     })
 }
 
@@ -384,12 +373,7 @@ mod tests {
     /// ones, lets a read of nil match any value, and requires that a cas finds the expected value.
     fn is_accepted_by_cas_register(edn: &str) -> bool {
         let mut register = Value::Null;
-        let mut reader = FormReader {
-            bytes: edn.as_bytes(),
-            at: 0,
-            line: 1,
-            is_json: false,
-        };
+        let mut reader = FormReader { bytes: edn.as_bytes(), at: 0, line: 1, is_json: false };
         while reader.next_byte().is_some() {
             let operation = reader.form(0).unwrap();
             let value = &operation["value"][1];
@@ -445,20 +429,9 @@ mod tests {
  {:process 4, :type :ok, :f :read, :value [7 3], :time 40}]
 "#;
         let history = read_either(text.as_bytes()).unwrap();
-        let seen: Vec<_> = history
-            .operations
-            .iter()
-            .map(|op| (op.function, &op.key, &op.end))
-            .collect();
-        let ok = |time| End::Ok {
-            value: json!(3),
-            time,
-            place: None,
-        };
-        assert_eq!(
-            seen,
-            [(Function::Put, &json!(7), &ok(20)), (Function::Get, &json!(7), &ok(40))]
-        );
+        let seen: Vec<_> = history.operations.iter().map(|op| (op.function, &op.key, &op.end)).collect();
+        let ok = |time| End::Ok { value: json!(3), time, place: None };
+        assert_eq!(seen, [(Function::Put, &json!(7), &ok(20)), (Function::Get, &json!(7), &ok(40))]);
     }
 
     proptest::proptest! {
@@ -506,10 +479,7 @@ mod tests {
             {:process 1, :type :invoke, :f :read, :value [7 nil]} {:process 1, :type :ok, :f :read, :value [7 1]}]";
         let history = read_either(line.as_bytes()).unwrap();
         let verdict = crate::workload::check::check(&history, std::time::Duration::from_secs(5));
-        assert!(
-            matches!(verdict, crate::workload::check::Verdict::Violation(..)),
-            "{verdict:?}"
-        );
+        assert!(matches!(verdict, crate::workload::check::Verdict::Violation(..)), "{verdict:?}");
     }
 
     #[test]

@@ -51,11 +51,7 @@ impl Method {
     pub fn of(history: &History) -> Method {
         let mut ends = history.operations.iter().map(|operation| &operation.end);
         let has_places = ends.any(|end| matches!(end, End::Ok { place: Some(_), .. }));
-        if has_places && replay::is_ordered(history) {
-            Method::Replay
-        } else {
-            Method::Search
-        }
+        if has_places && replay::is_ordered(history) { Method::Replay } else { Method::Search }
     }
 
     /// Whether the method can judge every operation of a history.
@@ -63,10 +59,7 @@ impl Method {
         let is_on_one_key = |function: Function| function.has_key();
         match self {
             Method::Replay => replay::is_ordered(history),
-            Method::Search => history
-                .operations
-                .iter()
-                .all(|operation| is_on_one_key(operation.function)),
+            Method::Search => history.operations.iter().all(|operation| is_on_one_key(operation.function)),
         }
     }
 }
@@ -159,10 +152,7 @@ fn count(history: &History, method: Method, keys: usize) -> Checked {
 }
 
 /// The verdict for a history in which `ops`, some or all operations of `key`, contradict each other.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "limits the time of shrinking; the verdict does not depend on it"
-)]
+#[expect(clippy::disallowed_methods, reason = "limits the time of shrinking; the verdict does not depend on it")]
 fn violation(history: &History, checked: Checked, key: &KeyHistory, ops: &[model::Op]) -> Verdict {
     let begun = Instant::now();
     let group = shrink::shrink(ops, &|| begun.elapsed() >= SHRINK_TIME);

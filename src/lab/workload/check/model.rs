@@ -124,14 +124,9 @@ pub(super) fn split(history: &History) -> Vec<KeyHistory> {
     let mut index: BTreeMap<String, (usize, Values)> = BTreeMap::new();
     for (origin, operation) in history.operations.iter().enumerate() {
         let place = keys.len();
-        let (at, values) = index
-            .entry(canonical(&operation.key))
-            .or_insert_with(|| (place, Values::default()));
+        let (at, values) = index.entry(canonical(&operation.key)).or_insert_with(|| (place, Values::default()));
         if *at == place {
-            keys.push(KeyHistory {
-                key: operation.key.clone(),
-                ops: Vec::new(),
-            });
+            keys.push(KeyHistory { key: operation.key.clone(), ops: Vec::new() });
         }
         if let Some(op) = meaning(operation, origin, values) {
             keys[*at].ops.push(op);
@@ -139,8 +134,7 @@ pub(super) fn split(history: &History) -> Vec<KeyHistory> {
     }
     for key in &mut keys {
         merge_unobserved(&mut key.ops);
-        key.ops
-            .sort_by_key(|op| (op.call, op.end.unwrap_or(u64::MAX), op.origin));
+        key.ops.sort_by_key(|op| (op.call, op.end.unwrap_or(u64::MAX), op.origin));
     }
     keys
 }
@@ -152,33 +146,23 @@ fn meaning(operation: &Operation, origin: usize, values: &mut Values) -> Option<
         End::Unknown => (None, None),
     };
     let mut op = Op {
-        step: Transition {
-            precondition: Precondition::Any,
-            effect: Effect::Keep,
-        },
+        step: Transition { precondition: Precondition::Any, effect: Effect::Keep },
         call: operation.invoked,
         end,
         origin,
     };
     op.step = match operation.function {
-        Function::Put => Transition {
-            precondition: Precondition::Any,
-            effect: Effect::Set(values.id_of(&operation.argument)),
-        },
-        Function::Get => Transition {
-            precondition: Precondition::Is(values.id_of(result?)),
-            effect: Effect::Keep,
-        },
+        Function::Put => {
+            Transition { precondition: Precondition::Any, effect: Effect::Set(values.id_of(&operation.argument)) }
+        }
+        Function::Get => Transition { precondition: Precondition::Is(values.id_of(result?)), effect: Effect::Keep },
         Function::Delete => delete(result),
         Function::Cas => {
             let [expected, new] = operation.argument.as_array()?.as_slice() else {
                 return None;
             };
             let (expected, new) = (values.id_of(expected), values.id_of(new));
-            let swap = Transition {
-                precondition: Precondition::Is(expected),
-                effect: Effect::Set(new),
-            };
+            let swap = Transition { precondition: Precondition::Is(expected), effect: Effect::Set(new) };
             match result {
                 None => swap,
                 Some(result) => cas(result, &operation.argument, swap, values).unwrap_or_else(|| {
@@ -217,10 +201,7 @@ fn cas(result: &Value, argument: &Value, swap: Transition, values: &mut Values) 
         },
         _ => return None,
     };
-    Some(Transition {
-        precondition,
-        effect: Effect::Keep,
-    })
+    Some(Transition { precondition, effect: Effect::Keep })
 }
 
 /// Numbers for the values of one key.
@@ -333,25 +314,14 @@ mod tests {
     /// The meaning of a single operation on its key. The values "a" and "b" get the numbers 2 and 3 if they occur in
     /// this order.
     fn meaning_of(function: Function, argument: Value, end: End) -> Option<(Transition, bool)> {
-        let operation = Operation {
-            process: 0,
-            function,
-            key: json!("k"),
-            argument,
-            invoked: 1,
-            end,
-        };
+        let operation = Operation { process: 0, function, key: json!("k"), argument, invoked: 1, end };
         meaning(&operation, 0, &mut Values::default()).map(|op| (op.step, op.end.is_some()))
     }
 
     #[test]
     fn results_say_what_the_format_says() {
         use Function::{Cas, Delete, Get, Put};
-        let ok = |value| End::Ok {
-            value,
-            time: 2,
-            place: None,
-        };
+        let ok = |value| End::Ok { value, time: 2, place: None };
         let (a, b) = (ValueId(2), ValueId(3));
         let step = |precondition, effect| Some((Transition { precondition, effect }, true));
         let open = |precondition, effect| Some((Transition { precondition, effect }, false));
@@ -393,19 +363,11 @@ mod tests {
             key,
             argument: value,
             invoked: 1,
-            end: End::Ok {
-                value: Value::Null,
-                time: 2,
-                place: None,
-            },
+            end: End::Ok { value: Value::Null, time: 2, place: None },
         };
         let get = Operation {
             function: Function::Get,
-            end: End::Ok {
-                value: json!("seen"),
-                time: 9,
-                place: None,
-            },
+            end: End::Ok { value: json!("seen"), time: 9, place: None },
             ..put(json!("k"), Value::Null)
         };
         let history = History {

@@ -23,10 +23,7 @@
 
 use super::model::{ABSENT, Effect, Op, Precondition, Transition, ValueId};
 use std::collections::BTreeMap;
-#[expect(
-    clippy::disallowed_types,
-    reason = "only looked up, never iterated: its order cannot matter"
-)]
+#[expect(clippy::disallowed_types, reason = "only looked up, never iterated: its order cannot matter")]
 use std::collections::HashMap;
 
 /// The search gives up when its memoized states take this many bytes.
@@ -125,10 +122,7 @@ struct Search {
     /// Classes of the used unknown operations, ascending, with one entry for each use.
     used: Vec<u32>,
     /// Memoized states: for each pair of taken operations and value, the minimal lists of used classes.
-    #[expect(
-        clippy::disallowed_types,
-        reason = "only looked up, never iterated: its order cannot matter"
-    )]
+    #[expect(clippy::disallowed_types, reason = "only looked up, never iterated: its order cannot matter")]
     seen: HashMap<(u128, ValueId), Vec<Box<[u32]>>>,
     seen_bytes: usize,
     moves: Vec<Move>,
@@ -137,10 +131,7 @@ struct Search {
 }
 
 impl Search {
-    #[expect(
-        clippy::disallowed_types,
-        reason = "only looked up, never iterated: its order cannot matter"
-    )]
+    #[expect(clippy::disallowed_types, reason = "only looked up, never iterated: its order cannot matter")]
     fn new(ops: &[Op]) -> Search {
         let completed: Vec<Completed> = ops
             .iter()
@@ -149,16 +140,9 @@ impl Search {
                 op.end.map(|end| Completed { step, call, end })
             })
             .collect();
-        assert!(
-            completed.is_sorted_by_key(|op| op.call),
-            "operations must come in the order of their calls"
-        );
+        assert!(completed.is_sorted_by_key(|op| op.call), "operations must come in the order of their calls");
         let count = completed.len();
-        let values = ops
-            .iter()
-            .map(|op| op.step.highest().0)
-            .max()
-            .map_or(1, |highest| highest as usize + 1);
+        let values = ops.iter().map(|op| op.step.highest().0).max().map_or(1, |highest| highest as usize + 1);
         let mut search = Search {
             // The sentinel is at index `count`, and its successor is the first operation.
             next: (1..=count).chain([0]).collect(),
@@ -199,10 +183,7 @@ impl Search {
     }
 
     fn run(&mut self, limit: &Limit<'_>) -> Outcome {
-        let mut frames = vec![Frame {
-            moves_from: 0,
-            undo_from: 0,
-        }];
+        let mut frames = vec![Frame { moves_from: 0, undo_from: 0 }];
         if self.expand() {
             return Outcome::Linearizable;
         }
@@ -217,10 +198,7 @@ impl Search {
             if late || self.steps > limit.steps || self.seen_bytes > MEMORY_BYTES_MAX {
                 return Outcome::Undecided;
             }
-            let frame = Frame {
-                undo_from: self.undo_log.len(),
-                moves_from: self.moves.len() - 1,
-            };
+            let frame = Frame { undo_from: self.undo_log.len(), moves_from: self.moves.len() - 1 };
             let taken = self.moves.pop().expect("the frame has a move left");
             if !self.apply_move(&taken) {
                 self.undo_to(frame.undo_from);

@@ -34,11 +34,7 @@ pub(super) fn shrink(ops: &[Op], out_of_time: &dyn Fn() -> bool) -> Group {
 /// Keeps the operations at the indexes `kept`, and weakens all others.
 pub(crate) fn weaken_except(ops: &[Op], kept: &[usize]) -> Vec<Op> {
     let weaken = |(at, op): (usize, &Op)| {
-        if kept.contains(&at) {
-            Some(*op)
-        } else {
-            op.with_unknown_end()
-        }
+        if kept.contains(&at) { Some(*op) } else { op.with_unknown_end() }
     };
     ops.iter().enumerate().filter_map(weaken).collect()
 }
@@ -49,10 +45,7 @@ struct Shrinker<'a> {
 
 impl Shrinker<'_> {
     fn is_violation(&self, ops: &[Op]) -> bool {
-        let limit = Limit {
-            steps: STEPS_PER_CANDIDATE,
-            out_of_time: self.out_of_time,
-        };
+        let limit = Limit { steps: STEPS_PER_CANDIDATE, out_of_time: self.out_of_time };
         search(ops, &limit).0 == Outcome::Violation
     }
 
@@ -81,9 +74,8 @@ impl Shrinker<'_> {
                 }
                 let to = (from + length).min(left.len());
                 let run = left[from..to].iter();
-                let weaker: Vec<Op> = run
-                    .filter_map(|op| if may(op) { op.with_unknown_end() } else { Some(*op) })
-                    .collect();
+                let weaker: Vec<Op> =
+                    run.filter_map(|op| if may(op) { op.with_unknown_end() } else { Some(*op) }).collect();
                 let next = from + weaker.len();
                 let candidate = [&left[..from], &weaker, &left[to..]].concat();
                 let changed = candidate != *left;
@@ -108,13 +100,7 @@ impl Shrinker<'_> {
 fn until(ops: &[Op], time: u64) -> Vec<Op> {
     ops.iter()
         .filter(|op| op.call <= time)
-        .filter_map(|op| {
-            if op.end > Some(time) {
-                op.with_unknown_end()
-            } else {
-                Some(*op)
-            }
-        })
+        .filter_map(|op| if op.end > Some(time) { op.with_unknown_end() } else { Some(*op) })
         .collect()
 }
 

@@ -32,11 +32,7 @@ fn history(lines: &str) -> History {
         let end = match *to {
             "?" => End::Unknown,
             "x" => End::Fail,
-            time => End::Ok {
-                value: result,
-                time: time.parse().unwrap(),
-                place: None,
-            },
+            time => End::Ok { value: result, time: time.parse().unwrap(), place: None },
         };
         Operation {
             process: process.parse().unwrap(),
@@ -48,10 +44,7 @@ fn history(lines: &str) -> History {
         }
     };
     let lines = lines.lines().filter(|line| !line.trim().is_empty());
-    History {
-        operations: lines.map(operation).collect(),
-        ..History::default()
-    }
+    History { operations: lines.map(operation).collect(), ..History::default() }
 }
 
 fn verdict(history: &History) -> Verdict {
@@ -71,66 +64,24 @@ fn histories_that_could_have_happened() {
         ("nothing at all", ""),
         ("a key begins absent", "0 1 2 get nil"),
         ("read what was written", "0 1 2 put a\n 1 3 4 get a"),
-        (
-            "a read beside a write sees either",
-            "0 1 9 put a\n 1 2 3 get nil\n 2 4 5 get a",
-        ),
+        ("a read beside a write sees either", "0 1 9 put a\n 1 2 3 get nil\n 2 4 5 get a"),
         ("at the same instant is concurrent", "0 1 2 put a\n 1 2 3 get nil"),
-        (
-            "two writes at once, in either order",
-            "0 1 9 put a\n 1 1 9 put b\n 2 10 11 get a",
-        ),
+        ("two writes at once, in either order", "0 1 9 put a\n 1 1 9 put b\n 2 10 11 get a"),
         ("an unknown write took effect at once", "0 1 ? put a\n 1 2 3 get a"),
-        (
-            "an unknown write took effect late",
-            "0 1 ? put a\n 1 2 3 get nil\n 1 100 101 get a",
-        ),
-        (
-            "an unknown write never took effect",
-            "0 1 ? put a\n 1 2 3 get nil\n 1 100 101 get nil",
-        ),
-        (
-            "an unknown delete",
-            "0 1 2 put a\n 1 3 ? del\n 0 4 5 get a\n 0 6 7 get nil",
-        ),
-        (
-            "an unknown cas",
-            "0 1 2 put a\n 1 3 ? cas a b\n 0 4 5 get a\n 0 6 7 get b",
-        ),
-        (
-            "unknown ones in a row",
-            "0 1 ? put a\n 1 1 ? cas a b\n 2 1 ? cas b c\n 3 2 3 get c",
-        ),
+        ("an unknown write took effect late", "0 1 ? put a\n 1 2 3 get nil\n 1 100 101 get a"),
+        ("an unknown write never took effect", "0 1 ? put a\n 1 2 3 get nil\n 1 100 101 get nil"),
+        ("an unknown delete", "0 1 2 put a\n 1 3 ? del\n 0 4 5 get a\n 0 6 7 get nil"),
+        ("an unknown cas", "0 1 2 put a\n 1 3 ? cas a b\n 0 4 5 get a\n 0 6 7 get b"),
+        ("unknown ones in a row", "0 1 ? put a\n 1 1 ? cas a b\n 2 1 ? cas b c\n 3 2 3 get c"),
         ("a failed write says nothing", "0 1 x put a\n 1 3 4 get nil"),
-        (
-            "cas from absent is put-if-absent",
-            "0 1 2 cas nil a true\n 0 3 4 cas nil b false\n 0 5 6 get a",
-        ),
-        (
-            "a cas that found another",
-            "0 1 2 put a\n 0 3 4 cas b c actual:a\n 0 5 6 get a",
-        ),
-        (
-            "delete tells whether it was there",
-            "0 1 2 del false\n 0 3 4 put a\n 0 5 6 del true\n 0 7 8 get nil",
-        ),
-        (
-            "a delete that tells nothing",
-            "0 1 2 del\n 0 3 4 put a\n 0 5 6 del\n 0 7 8 get nil",
-        ),
+        ("cas from absent is put-if-absent", "0 1 2 cas nil a true\n 0 3 4 cas nil b false\n 0 5 6 get a"),
+        ("a cas that found another", "0 1 2 put a\n 0 3 4 cas b c actual:a\n 0 5 6 get a"),
+        ("delete tells whether it was there", "0 1 2 del false\n 0 3 4 put a\n 0 5 6 del true\n 0 7 8 get nil"),
+        ("a delete that tells nothing", "0 1 2 del\n 0 3 4 put a\n 0 5 6 del\n 0 7 8 get nil"),
         ("a delete needs some unknown write", "0 1 ? put a\n 1 2 3 del true"),
-        (
-            "a mismatch needs some unknown write",
-            "0 1 2 put a\n 1 1 ? put b\n 0 3 4 cas a c false",
-        ),
-        (
-            "a value comes back",
-            "0 1 2 put a\n 0 3 4 put b\n 0 5 6 put a\n 0 7 8 get a",
-        ),
-        (
-            "a cas that changes nothing",
-            "0 1 2 put a\n 0 3 4 cas a a true\n 0 5 6 get a",
-        ),
+        ("a mismatch needs some unknown write", "0 1 2 put a\n 1 1 ? put b\n 0 3 4 cas a c false"),
+        ("a value comes back", "0 1 2 put a\n 0 3 4 put b\n 0 5 6 put a\n 0 7 8 get a"),
+        ("a cas that changes nothing", "0 1 2 put a\n 0 3 4 cas a a true\n 0 5 6 get a"),
     ];
     for (name, lines) in table {
         assert!(matches!(verdict(&history(lines)), Verdict::Linearizable(_)), "{name}");
@@ -169,13 +120,7 @@ fn histories_that_could_not() {
 fn a_contradiction_is_found_among_many_operations_and_shown_alone() {
     let mut lines = String::new();
     for at in 0..500 {
-        lines += &format!(
-            "0 {} {} put v{at}\n 1 {} {} get v{at}\n",
-            at * 10,
-            at * 10 + 1,
-            at * 10 + 2,
-            at * 10 + 3
-        );
+        lines += &format!("0 {} {} put v{at}\n 1 {} {} get v{at}\n", at * 10, at * 10 + 1, at * 10 + 2, at * 10 + 3);
     }
     lines += "2 2505 2506 get v249\n";
     let found = violation(&lines);
@@ -225,11 +170,7 @@ fn random_small(random: &mut fastrand::Rng) -> History {
         let invoked = random.u64(0..span);
         let end = match random.usize(0..4) {
             0 => End::Unknown,
-            _ => End::Ok {
-                value: result,
-                time: invoked + random.u64(0..=span / 2),
-                place: None,
-            },
+            _ => End::Ok { value: result, time: invoked + random.u64(0..=span / 2), place: None },
         };
         history.operations.push(Operation {
             process: process as u64,
@@ -269,20 +210,10 @@ fn zones_never_see_a_contradiction_that_is_none() {
         let keys = model::split(&history);
         if let Some(group) = zones::contradiction(&keys[0].ops) {
             seen += 1;
-            assert!(
-                !brute_force::is_linearizable(&history.operations),
-                "seed {seed}: {history:#?}"
-            );
+            assert!(!brute_force::is_linearizable(&history.operations), "seed {seed}: {history:#?}");
             let reduced = shrink::weaken_except(&keys[0].ops, &group);
-            let limit = Limit {
-                steps: 1_000,
-                out_of_time: &|| false,
-            };
-            assert_eq!(
-                search(&reduced, &limit).0,
-                Outcome::Violation,
-                "seed {seed}: {group:?} of {history:#?}"
-            );
+            let limit = Limit { steps: 1_000, out_of_time: &|| false };
+            assert_eq!(search(&reduced, &limit).0, Outcome::Violation, "seed {seed}: {group:?} of {history:#?}");
         }
     }
     assert!(seen > 500, "only {seen} contradictions were plain to see");
@@ -296,10 +227,7 @@ fn a_stale_read_on_one_crowded_key_is_found_at_once() {
         let Verdict::Violation(_, violation) = verdict(&history) else {
             panic!("{unknown}% unknown: not seen");
         };
-        assert!(
-            violation.minimal && violation.needed.len() <= 4,
-            "{unknown}% unknown: {violation}"
-        );
+        assert!(violation.minimal && violation.needed.len() <= 4, "{unknown}% unknown: {violation}");
     }
 }
 
@@ -312,10 +240,7 @@ fn it_agrees_with_brute_force_on_thousands_of_small_histories() {
         let expected = brute_force::is_linearizable(&history.operations);
         *(if expected { &mut linearizable } else { &mut not }) += 1;
         // `check` looks at the zones first, so the search is also tested alone.
-        let limit = Limit {
-            steps: 1_000_000,
-            out_of_time: &|| false,
-        };
+        let limit = Limit { steps: 1_000_000, out_of_time: &|| false };
         let alone = search(&model::split(&history)[0].ops, &limit).0;
         assert_eq!(alone == Outcome::Linearizable, expected, "seed {seed}: {history:#?}");
         match verdict(&history) {
@@ -323,27 +248,19 @@ fn it_agrees_with_brute_force_on_thousands_of_small_histories() {
             Verdict::Violation(_, violation) => {
                 assert!(!expected, "seed {seed}: {history:#?}");
                 assert!(violation.minimal, "seed {seed}");
-                assert!(
-                    !brute_force::is_linearizable(&weakened(&history, &violation)),
-                    "seed {seed}: {violation}"
-                );
+                assert!(!brute_force::is_linearizable(&weakened(&history, &violation)), "seed {seed}: {violation}");
             }
             Verdict::Undecided(..) => panic!("seed {seed}: undecided"),
         }
     }
-    assert!(
-        linearizable > 1_000 && not > 1_000,
-        "{linearizable} linearizable, {not} not: too one-sided"
-    );
+    assert!(linearizable > 1_000 && not > 1_000, "{linearizable} linearizable, {not} not: too one-sided");
 }
 
 /// A history of a correct store under concurrent `clients`. `unknown` percent of the operations lose their reply, and
 /// half of these never take effect. Written values are unique.
 fn simulated(seed: u64, operations: usize, keys: usize, clients: usize, unknown: u32) -> History {
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut free: Vec<(u64, u64)> = (0..clients as u64)
-        .map(|process| (random.u64(0..1_000), process))
-        .collect();
+    let mut free: Vec<(u64, u64)> = (0..clients as u64).map(|process| (random.u64(0..1_000), process)).collect();
     let mut next_process = clients as u64;
     let mut planned = Vec::new();
     for number in 0..operations {
@@ -363,15 +280,7 @@ fn simulated(seed: u64, operations: usize, keys: usize, clients: usize, unknown:
             (true, false) => Some(effect + random.u64(0..3_000)),
             (false, _) => Some(effect),
         };
-        planned.push((
-            effect.unwrap_or(u64::MAX),
-            invoked,
-            end,
-            lost,
-            process,
-            number,
-            random.usize(0..keys),
-        ));
+        planned.push((effect.unwrap_or(u64::MAX), invoked, end, lost, process, number, random.usize(0..keys)));
     }
     planned.sort_unstable();
     let mut store = vec![Value::Null; keys];
@@ -385,12 +294,7 @@ fn simulated(seed: u64, operations: usize, keys: usize, clients: usize, unknown:
             40..70 => (Function::Put, fresh.clone(), Value::Null, fresh),
             70..80 => (Function::Delete, Value::Null, json!(!current.is_null()), Value::Null),
             80..87 => (Function::Cas, json!([current.clone(), fresh]), json!(true), fresh),
-            87..94 => (
-                Function::Cas,
-                json!(["other", fresh]),
-                json!({ "actual": current.clone() }),
-                current.clone(),
-            ),
+            87..94 => (Function::Cas, json!(["other", fresh]), json!({ "actual": current.clone() }), current.clone()),
             _ => (Function::Cas, json!(["other", fresh]), json!(false), current.clone()),
         };
         if takes_effect {
@@ -402,15 +306,7 @@ fn simulated(seed: u64, operations: usize, keys: usize, clients: usize, unknown:
             key: json!(key),
             argument,
             invoked,
-            end: if lost {
-                End::Unknown
-            } else {
-                End::Ok {
-                    value: result,
-                    time: end,
-                    place: None,
-                }
-            },
+            end: if lost { End::Unknown } else { End::Ok { value: result, time: end, place: None } },
         });
     }
     history.operations.sort_by_key(|op| op.invoked);

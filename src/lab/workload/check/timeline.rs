@@ -35,11 +35,8 @@ impl<'a> Picture<'a> {
         let left_out = shown.len().saturating_sub(ROWS_MAX);
         shown.truncate(ROWS_MAX);
         shown.sort_by_key(|(operation, _)| operation.invoked);
-        let mut moments: Vec<u64> = shown
-            .iter()
-            .flat_map(|(operation, _)| [Some(operation.invoked), ended(operation)])
-            .flatten()
-            .collect();
+        let mut moments: Vec<u64> =
+            shown.iter().flat_map(|(operation, _)| [Some(operation.invoked), ended(operation)]).flatten().collect();
         moments.sort_unstable();
         moments.dedup();
         let rank = |time| moments.partition_point(|moment| *moment < time);
@@ -52,11 +49,7 @@ impl<'a> Picture<'a> {
                 to: ended(operation).map(rank),
             })
             .collect();
-        Picture {
-            rows,
-            moments: moments.len(),
-            left_out,
-        }
+        Picture { rows, moments: moments.len(), left_out }
     }
 }
 
@@ -80,11 +73,9 @@ impl fmt::Display for Violation {
         match &self.why {
             Some(why) if self.key.is_null() => writeln!(f, "{why}:")?,
             Some(why) => writeln!(f, "key {}: {why}:", short_value(&self.key))?,
-            None => writeln!(
-                f,
-                "key {}: {needed} of its {all} operations contradict each other:",
-                short_value(&self.key)
-            )?,
+            None => {
+                writeln!(f, "key {}: {needed} of its {all} operations contradict each other:", short_value(&self.key))?
+            }
         }
         text(self, f)?;
         if !self.minimal {
@@ -108,18 +99,10 @@ fn text(violation: &Violation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         bar.push_str(&"-".repeat(length.saturating_sub(2)));
         bar.push(if row.to.is_some() { '|' } else { '>' });
         let mark = if row.needed { ' ' } else { '?' };
-        writeln!(
-            f,
-            " {mark}{:margin$}  {bar:columns$} {}",
-            label(row),
-            describe(row.operation)
-        )?;
+        writeln!(f, " {mark}{:margin$}  {bar:columns$} {}", label(row), describe(row.operation))?;
     }
     if picture.rows.iter().any(|row| !row.needed) {
-        writeln!(
-            f,
-            " ? marks writes of these values that cannot explain it, whenever they took effect"
-        )?;
+        writeln!(f, " ? marks writes of these values that cannot explain it, whenever they took effect")?;
     }
     if picture.left_out > 0 {
         writeln!(f, " and {} more", picture.left_out)?;
@@ -138,21 +121,14 @@ fn svg(violation: &Violation) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" \
          font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"10\" y=\"24\">{}</text>\n",
-        escape::xml(&format!(
-            "key {}: these operations contradict each other",
-            short_value(&violation.key)
-        ))
+        escape::xml(&format!("key {}: these operations contradict each other", short_value(&violation.key)))
     );
     for (row, at) in picture.rows.iter().zip(0..) {
         let y = 40 + at * ROW;
         let x = 120 + row.from * STEP;
         let length = row.to.map_or(120 + bars, |to| 120 + to * STEP) - x;
         let fill = if row.needed { "#9ecae1" } else { "#dddddd" };
-        let dash = if row.to.is_some() {
-            ""
-        } else {
-            " stroke-dasharray=\"4\""
-        };
+        let dash = if row.to.is_some() { "" } else { " stroke-dasharray=\"4\"" };
         let text = escape::xml(&describe(row.operation));
         // Writing into a string cannot fail.
         let _ = write!(

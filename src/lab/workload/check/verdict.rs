@@ -78,18 +78,8 @@ impl Checked {
 
 impl fmt::Display for Checked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Checked {
-            method,
-            operations,
-            failed,
-            unknown,
-            keys,
-            states,
-        } = self;
-        write!(
-            f,
-            "{operations} operations on {keys} keys ({unknown} unknown, {failed} failed), "
-        )?;
+        let Checked { method, operations, failed, unknown, keys, states } = self;
+        write!(f, "{operations} operations on {keys} keys ({unknown} unknown, {failed} failed), ")?;
         match method {
             Method::Replay => write!(f, "replayed in the order of their slots"),
             Method::Search => write!(f, "{states} states tried in a search"),

@@ -65,11 +65,7 @@ fn within(zones: &[Zone], at: usize, op: &Op) -> Option<Vec<usize>> {
 fn uses(ops: &[Op]) -> Vec<ValueUses> {
     let highest = ops.iter().map(|op| op.step.highest().0).max().unwrap_or(0);
     let mut uses: Vec<ValueUses> = (0..=highest)
-        .map(|value| ValueUses {
-            value: ValueId(value),
-            writers: Vec::new(),
-            readers: Vec::new(),
-        })
+        .map(|value| ValueUses { value: ValueId(value), writers: Vec::new(), readers: Vec::new() })
         .collect();
     for (at, op) in ops.iter().enumerate() {
         if let Effect::Set(value) = op.step.effect {
@@ -94,11 +90,7 @@ impl ValueUses {
         if writer.is_some_and(|writer| ops[first].end < Some(ops[writer].call)) {
             return Some(vec![first]);
         }
-        let mut replacing = self
-            .readers
-            .iter()
-            .copied()
-            .filter(|at| ops[*at].step.apply(self.value) != self.value);
+        let mut replacing = self.readers.iter().copied().filter(|at| ops[*at].step.apply(self.value) != self.value);
         let replacing = (replacing.next(), replacing.next());
         if let (Some(one), Some(other)) = replacing {
             return Some(vec![one, other]);
@@ -122,18 +114,10 @@ impl ValueUses {
         let to = uses().map(|at| (ops[at].call, at)).max()?;
         let from = uses().filter_map(|at| ops[at].end.map(|end| (end, at))).min();
         if is_initial {
-            return Some(Zone {
-                value: self.value,
-                from: None,
-                to,
-            });
+            return Some(Zone { value: self.value, from: None, to });
         }
         let from = from.filter(|from| from.0 < to.0)?;
-        Some(Zone {
-            value: self.value,
-            from: Some(from),
-            to,
-        })
+        Some(Zone { value: self.value, from: Some(from), to })
     }
 }
 

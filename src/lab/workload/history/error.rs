@@ -16,11 +16,7 @@ pub enum LineError {
     /// A field is missing.
     Missing(&'static str),
     /// A field has an invalid value.
-    Field {
-        name: &'static str,
-        expected: &'static str,
-        found: String,
-    },
+    Field { name: &'static str, expected: &'static str, found: String },
     /// The process began a second operation before its first one ended.
     StillOpen {
         /// Line of the first invocation.

@@ -102,10 +102,7 @@ fn condition(value: &Value) -> Option<Condition> {
     } else if let Some(version) = value.get("version") {
         Test::Version(version.as_u64()?)
     } else if let Some(number) = value.get("number") {
-        Test::Number {
-            comparison: Comparison::of_symbol(number.get(0)?.as_str()?)?,
-            value: number.get(1)?.as_i64()?,
-        }
+        Test::Number { comparison: Comparison::of_symbol(number.get(0)?.as_str()?)?, value: number.get(1)?.as_i64()? }
     } else {
         Test::Value(bytes_of(value.get("value")?)?)
     };
@@ -147,10 +144,7 @@ fn action(value: &Value) -> Option<Action> {
     let Some(key) = bytes("key") else {
         let lease = bytes("lease")?;
         return match function {
-            "grant" => value
-                .get("ttl_ms")?
-                .as_u64()
-                .map(|ttl_ms| Action::Grant { lease, ttl_ms }),
+            "grant" => value.get("ttl_ms")?.as_u64().map(|ttl_ms| Action::Grant { lease, ttl_ms }),
             "keep_alive" => Some(Action::KeepAlive { lease }),
             "revoke" => Some(Action::Revoke { lease }),
             _ => None,
@@ -161,26 +155,14 @@ fn action(value: &Value) -> Option<Action> {
         "attach" => Action::attach(key, bytes("lease")?),
         "get" => Action::Get { key },
         "del" => Action::Del { key },
-        "put" => Action::Put {
-            key,
-            value: bytes("value")?,
-            ttl: ttl(value)?,
-        },
+        "put" => Action::Put { key, value: bytes("value")?, ttl: ttl(value)? },
         "expire" => Action::Expire { key, ttl: ttl(value)? },
-        "incr" => Action::Add {
-            key,
-            by: value.get("by")?.as_i64()?,
-        },
+        "incr" => Action::Add { key, by: value.get("by")?.as_i64()? },
         "add_decimal" => Action::AddDecimal { key, by: bytes("by")? },
-        "append" => Action::Append {
-            key,
-            suffix: bytes("value")?,
-        },
-        "set_range" => Action::SetRange {
-            key,
-            offset: value.get("offset")?.as_u64()?.try_into().ok()?,
-            part: bytes("value")?,
-        },
+        "append" => Action::Append { key, suffix: bytes("value")? },
+        "set_range" => {
+            Action::SetRange { key, offset: value.get("offset")?.as_u64()?.try_into().ok()?, part: bytes("value")? }
+        }
         _ => return None,
     })
 }
@@ -213,10 +195,7 @@ pub(crate) fn of_txn_answer(answer: &TxnAnswer) -> Value {
 
 /// Reads what [`of_txn_answer`] has written.
 pub(crate) fn txn_answer(value: &Value) -> Option<TxnAnswer> {
-    Some(TxnAnswer {
-        held: value.get("held")?.as_bool()?,
-        answers: items(Some(value.get("answers")?), action_answer)?,
-    })
+    Some(TxnAnswer { held: value.get("held")?.as_bool()?, answers: items(Some(value.get("answers")?), action_answer)? })
 }
 
 fn of_action_answer(answer: &ActionAnswer) -> Value {
@@ -262,20 +241,13 @@ fn of_found(value: &Versioned, ttl_ms: Option<u64>) -> Map<String, Value> {
 }
 
 fn found(value: &Value) -> Option<(Versioned, Option<u64>)> {
-    let found = versioned(
-        bytes_of(value.get("value")?)?,
-        value.get("version").and_then(Value::as_u64),
-    );
+    let found = versioned(bytes_of(value.get("value")?)?, value.get("version").and_then(Value::as_u64));
     Some((found, value.get("ttl_ms").and_then(Value::as_u64)))
 }
 
 /// A value as a history knows it: nobody records the revision that created its key.
 pub(crate) fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
-    Versioned {
-        value,
-        created: NO_VERSION,
-        version: version.unwrap_or(NO_VERSION),
-    }
+    Versioned { value, created: NO_VERSION, version: version.unwrap_or(NO_VERSION) }
 }
 
 /// A read of several keys as the argument of a `range`.
@@ -326,14 +298,8 @@ pub(crate) fn query(value: &Value) -> Option<Query> {
     }
     let range = range(value)?;
     Some(match (value.get("keys_of"), value.get("after")) {
-        (Some(lease), _) => Query::Leases(LeaseQuery::Keys {
-            lease: bytes_of(lease)?,
-            start: range.start,
-        }),
-        (None, Some(after)) => Query::Changes {
-            range,
-            after: after.as_u64()?,
-        },
+        (Some(lease), _) => Query::Leases(LeaseQuery::Keys { lease: bytes_of(lease)?, start: range.start }),
+        (None, Some(after)) => Query::Changes { range, after: after.as_u64()? },
         (None, None) => Query::Range(range),
     })
 }
@@ -427,9 +393,7 @@ pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
         Some(KeyChange {
             revision: value.get("revision")?.as_u64()?,
             key: bytes_of(value.get("key")?)?,
-            value: value
-                .get("value")
-                .map_or(Some(None), |value| bytes_of(value).map(Some))?,
+            value: value.get("value").map_or(Some(None), |value| bytes_of(value).map(Some))?,
         })
     };
     Some(KeyChanges {

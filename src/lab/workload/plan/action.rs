@@ -31,11 +31,7 @@ pub enum Action {
     /// Send an operation, and report its end with `super::Plan::on_operation_done`.
     Submit(Submission),
     /// Send a fault to a node's debug port, and report the result with `super::Plan::on_action_done`.
-    Fault {
-        worker: usize,
-        node: NodeId,
-        command: FaultCommand,
-    },
+    Fault { worker: usize, node: NodeId, command: FaultCommand },
     /// Kill a node's process, and report the result with `super::Plan::on_action_done`.
     Kill { worker: usize, node: NodeId },
     /// Start a node's process, and report the result with `super::Plan::on_action_done`.
@@ -49,12 +45,7 @@ pub enum Action {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Stop {
     /// An `expect` failed.
-    Unexpected {
-        at: Position,
-        client: String,
-        expected: String,
-        found: String,
-    },
+    Unexpected { at: Position, client: String, expected: String, found: String },
     /// A step cannot be executed with the current values of its variables.
     Script { at: Position, client: String, why: String },
     /// The keys could not be loaded.
@@ -71,20 +62,15 @@ pub enum Stop {
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stop::Unexpected {
-                at,
-                client,
-                expected,
-                found,
-            } => write!(f, "{at}: {client}: expected {expected}, and it was {found}"),
+            Stop::Unexpected { at, client, expected, found } => {
+                write!(f, "{at}: {client}: expected {expected}, and it was {found}")
+            }
             Stop::Script { at, client, why } => write!(f, "{at}: {client}: {why}"),
             Stop::Load { why, .. } => write!(f, "the keys could not be loaded: {why}"),
             Stop::Action { at, why } => write!(f, "{at}: {why}"),
-            Stop::Stuck { waits } => write!(
-                f,
-                "deadlock, the remaining clients wait for each other: {}",
-                waits.join(", ")
-            ),
+            Stop::Stuck { waits } => {
+                write!(f, "deadlock, the remaining clients wait for each other: {}", waits.join(", "))
+            }
         }
     }
 }

@@ -82,12 +82,7 @@ impl Plan {
         let mut groups = Vec::new();
         let mut clients = 0;
         for (number, group) in program.groups.iter().enumerate() {
-            groups.push(Progress {
-                first_worker: workers.len(),
-                begun: None,
-                alive: group.workers(),
-                issued: 0,
-            });
+            groups.push(Progress { first_worker: workers.len(), begun: None, alive: group.workers(), issued: 0 });
             for worker in 0..group.workers() {
                 let copy = worker / group.pipeline;
                 let rng = seeded(seed, workers.len() as u64);
@@ -133,9 +128,7 @@ impl Plan {
             }
         }
         if self.ready.is_empty() && self.timers.is_empty() && self.open == 0 && !self.is_over() {
-            self.stop(Stop::Stuck {
-                waits: self.waiting_clients(),
-            });
+            self.stop(Stop::Stuck { waits: self.waiting_clients() });
         }
         None
     }
@@ -269,10 +262,8 @@ impl Plan {
                 Flow::WaitThenNext
             }
             Step::Print(words) => {
-                let words: Result<Vec<_>, _> = words
-                    .iter()
-                    .map(|word| worker.render(&mut self.generators, program, word))
-                    .collect();
+                let words: Result<Vec<_>, _> =
+                    words.iter().map(|word| worker.render(&mut self.generators, program, word)).collect();
                 let words = words.map_err(|why| self.script_error(program, id, why))?;
                 let words: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
                 self.action = Some(Action::Print(words.join(" ")));
@@ -290,12 +281,7 @@ impl Plan {
             Step::Attempt { end } => worker.enter(Loop::Attempt, *end),
             Step::EndRound => worker.end_round(now),
             Step::Mix { arms, end } => {
-                worker.frames.push(Frame {
-                    kind: Loop::Arm,
-                    start: worker.pc,
-                    end: *end,
-                    round: 1,
-                });
+                worker.frames.push(Frame { kind: Loop::Arm, start: worker.pc, end: *end, round: 1 });
                 let total = arms.last().map_or(1, |(sum, _)| *sum);
                 let drawn = worker.rng.u64(0..total);
                 let arm = arms.partition_point(|(sum, _)| *sum <= drawn);
@@ -318,19 +304,11 @@ impl Plan {
                 self.count_from = now + *duration;
                 Flow::Next
             }
-            Step::Fault { node, command } => self.act(Action::Fault {
-                worker: id,
-                node: *node,
-                command: command.clone(),
-            }),
-            Step::Kill(node) => self.act(Action::Kill {
-                worker: id,
-                node: *node,
-            }),
-            Step::Start(node) => self.act(Action::Start {
-                worker: id,
-                node: *node,
-            }),
+            Step::Fault { node, command } => {
+                self.act(Action::Fault { worker: id, node: *node, command: command.clone() })
+            }
+            Step::Kill(node) => self.act(Action::Kill { worker: id, node: *node }),
+            Step::Start(node) => self.act(Action::Start { worker: id, node: *node }),
             Step::End => Flow::End,
         })
     }
@@ -429,13 +407,7 @@ impl Plan {
         };
         let client = worker.client;
         let op = self.request(program, id, command)?;
-        Ok(self.act(Action::Submit(Submission {
-            worker: id,
-            client,
-            op,
-            intended: now,
-            counted: None,
-        })))
+        Ok(self.act(Action::Submit(Submission { worker: id, client, op, intended: now, counted: None })))
     }
 
     fn expect(&mut self, program: &Program, id: usize, expectation: &Expectation) -> Result<Flow, Stop> {
@@ -443,12 +415,7 @@ impl Plan {
         let at = program.positions[worker.pc];
         match worker.check_expectation(&mut self.generators, program, expectation) {
             Ok(None) => Ok(Flow::Next),
-            Ok(Some((expected, found))) => Err(Stop::Unexpected {
-                at,
-                client: self.client_name(id),
-                expected,
-                found,
-            }),
+            Ok(Some((expected, found))) => Err(Stop::Unexpected { at, client: self.client_name(id), expected, found }),
             Err(why) => Err(self.script_error(program, id, why)),
         }
     }
@@ -464,10 +431,7 @@ impl Plan {
         let groups = &self.groups;
         let has_ended = |group: Option<usize>| match group {
             Some(group) => groups[group].alive == 0,
-            None => groups
-                .iter()
-                .skip(1)
-                .all(|group| group.alive == 0 || group.begun.is_none()),
+            None => groups.iter().skip(1).all(|group| group.alive == 0 || group.begun.is_none()),
         };
         let ready = &mut self.ready;
         self.waiting.retain(|(worker, group)| {
@@ -480,11 +444,7 @@ impl Plan {
     }
 
     fn script_error(&self, program: &Program, id: usize, why: String) -> Stop {
-        Stop::Script {
-            at: program.positions[self.workers[id].pc],
-            client: self.client_name(id),
-            why,
-        }
+        Stop::Script { at: program.positions[self.workers[id].pc], client: self.client_name(id), why }
     }
 
     fn waiting_clients(&self) -> Vec<String> {

@@ -107,12 +107,8 @@ impl World {
     fn apply(&mut self, op: &RequestOp) -> Ended {
         let answer = match op {
             RequestOp::Get { key } => self.map.get(key).cloned().map_or(Answer::NotFound, Answer::Found),
-            RequestOp::Write(Op::Put {
-                key, value, if_absent, ..
-            }) => match self.map.get(key) {
-                Some(current) if *if_absent => Answer::Exists {
-                    current: current.clone(),
-                },
+            RequestOp::Write(Op::Put { key, value, if_absent, .. }) => match self.map.get(key) {
+                Some(current) if *if_absent => Answer::Exists { current: current.clone() },
                 _ => self.write(key, value),
             },
             RequestOp::Write(Op::Cas { key, expect, value, .. }) => {
@@ -121,38 +117,22 @@ impl World {
                     Expect::Value(old) => current.value == *old,
                     Expect::Version(version) => current.version == *version,
                 });
-                if matches {
-                    self.write(key, value)
-                } else {
-                    Answer::CasFailed { current }
-                }
+                if matches { self.write(key, value) } else { Answer::CasFailed { current } }
             }
             RequestOp::Write(Op::Del { key, .. }) => match self.map.remove(key) {
-                Some(_) => Answer::Written {
-                    previous: Previous::NotAsked,
-                },
+                Some(_) => Answer::Written { previous: Previous::NotAsked },
                 None => Answer::NotFound,
             },
             other => panic!("{other:?}"),
         };
-        Ended::Done(Served::Done(Done {
-            slot: Slot(1),
-            revision: self.revision,
-            answer,
-        }))
+        Ended::Done(Served::Done(Done { slot: Slot(1), revision: self.revision, answer }))
     }
 
     fn write(&mut self, key: &Bytes, value: &Bytes) -> Answer {
         self.revision += 1;
-        let versioned = Versioned {
-            value: value.clone(),
-            created: self.revision,
-            version: self.revision,
-        };
+        let versioned = Versioned { value: value.clone(), created: self.revision, version: self.revision };
         self.map.insert(key.clone(), versioned);
-        Answer::Written {
-            previous: Previous::NotAsked,
-        }
+        Answer::Written { previous: Previous::NotAsked }
     }
 
     fn value(&self, key: &str) -> Option<&str> {
@@ -163,18 +143,12 @@ impl World {
 
 fn unknown() -> Option<Ended> {
     let why = "the leader was lost".to_owned();
-    Some(Ended::Unknown {
-        cause: synod_client::Cause::Code(synod_proto::wire::Code::LeaderLost),
-        why,
-    })
+    Some(Ended::Unknown { cause: synod_client::Cause::Code(synod_proto::wire::Code::LeaderLost), why })
 }
 
 fn not_done() -> Option<Ended> {
     let why = "no leader".to_owned();
-    Some(Ended::NotDone {
-        cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader),
-        why,
-    })
+    Some(Ended::NotDone { cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader), why })
 }
 
 #[test]
@@ -201,11 +175,7 @@ fn change_of_a(submission: &Submission, _: usize) -> Option<Ended> {
         key: Bytes::from_static(b"a"),
         value: (revision <= 10).then(|| Bytes::from_static(b"new")),
     };
-    Some(Ended::Done(Served::Changes(KeyChanges {
-        revision,
-        age_ms: 0,
-        changes: vec![change],
-    })))
+    Some(Ended::Done(Served::Changes(KeyChanges { revision, age_ms: 0, changes: vec![change] })))
 }
 
 #[test]
@@ -216,10 +186,7 @@ fn a_watch_goes_on_where_the_last_command_of_its_client_has_looked() {
     );
     world.refuse = change_of_a;
     assert_eq!(world.run_well().actions, ["6 6", "7", "12"]);
-    assert_eq!(
-        self::world("watch a").stopped(),
-        "line 1, column 1: main: $revision was not set yet"
-    );
+    assert_eq!(self::world("watch a").stopped(), "line 1, column 1: main: $revision was not set yet");
 }
 
 #[test]
@@ -228,16 +195,10 @@ fn an_expectation_that_fails_stops_the_run_and_says_what_was_found() {
         world("put a 1\nget a\nexpect value 2\nput a 3").stopped(),
         "line 3, column 1: main: expected value = \"2\", and it was done: found, value \"1\""
     );
-    assert_eq!(
-        world("get a\nexpect ok").stopped(),
-        "line 2, column 1: main: expected ok, and it was done: not_found"
-    );
+    assert_eq!(world("get a\nexpect ok").stopped(), "line 2, column 1: main: expected ok, and it was done: not_found");
     let mut lost = world("put a 1\nexpect done");
     lost.refuse = |_, _| unknown();
-    assert!(
-        lost.stopped()
-            .ends_with("expected done, and it was unknown: the leader was lost")
-    );
+    assert!(lost.stopped().ends_with("expected done, and it was unknown: the leader was lost"));
     let mut lost = world("put a 1\nexpect unknown\nexpect leader_lost");
     lost.refuse = |_, _| unknown();
     assert_eq!(lost.stopped(), "not stopped");
@@ -248,17 +209,11 @@ fn what_makes_no_sense_when_it_runs_is_named() {
     for (text, expected) in [
         ("get a\nput a $value", "line 2, column 1: main: $value holds no value"),
         ("put a $version", "line 1, column 1: main: $version was not set yet"),
-        (
-            "put a x\nget a\nlet y = $value + 1",
-            "line 3, column 1: main: \"x\" is not a whole number",
-        ),
+        ("put a x\nget a\nlet y = $value + 1", "line 3, column 1: main: \"x\" is not a whole number"),
         ("let x = 1 - 2", "line 1, column 1: main: 1 - 2 is not a number"),
         ("let x = 1 / 0", "line 1, column 1: main: 1 / 0 is not a number"),
         ("expect ok", "line 1, column 1: main: no command comes before"),
-        (
-            "let x = ''\nget a$x\nget $x",
-            "line 3, column 1: main: the key is empty",
-        ),
+        ("let x = ''\nget a$x\nget $x", "line 3, column 1: main: the key is empty"),
         ("start 1", "line 1, column 1: it is not ours"),
     ] {
         let said = world(text).stopped();
@@ -288,11 +243,7 @@ fn clients_wait_for_each_other_at_a_barrier() {
 
 #[test]
 fn a_barrier_does_not_wait_for_who_has_ended() {
-    let world = world(
-        "clients 3 a\n repeat $copy\n  barrier go\n end\nend"
-            .replace("$copy", "2")
-            .as_str(),
-    );
+    let world = world("clients 3 a\n repeat $copy\n  barrier go\n end\nend".replace("$copy", "2").as_str());
     world.run_well();
     // The short client may end before the others reach the barrier, which must then open for the rest.
     seeded_world(
@@ -305,10 +256,7 @@ fn a_barrier_does_not_wait_for_who_has_ended() {
 #[test]
 fn who_waits_for_nobody_is_stuck_and_said_so() {
     let said = world("client a\n barrier go\n barrier done\nend\nbarrier go\nwait\nbarrier done").stopped();
-    assert_eq!(
-        said,
-        "deadlock, the remaining clients wait for each other: 1 at barrier done, 1 at wait"
-    );
+    assert_eq!(said, "deadlock, the remaining clients wait for each other: 1 at barrier done, 1 at wait");
 }
 
 #[test]
@@ -323,11 +271,7 @@ fn with_a_rate_starts_are_intended_and_do_not_wait_for_answers() {
     idle.latency = Duration::from_millis(1);
     let idle = idle.run_well();
     assert_eq!(idle.log.len(), 10);
-    assert!(
-        idle.now < Time::from_millis(100),
-        "nobody waits for a start after the end: {}",
-        idle.now
-    );
+    assert!(idle.now < Time::from_millis(100), "nobody waits for a start after the end: {}", idle.now);
 }
 
 #[test]
@@ -339,9 +283,7 @@ fn what_begins_in_warm_up_or_loads_does_not_count() {
     while !plan.is_over() {
         let mut open = Vec::new();
         while let Some(action) = plan.next(now) {
-            let Action::Submit(submission) = action else {
-                panic!("{action:?}")
-            };
+            let Action::Submit(submission) = action else { panic!("{action:?}") };
             loaded += usize::from(submission.op.write().is_some());
             if submission.op.write().is_none() {
                 counts.push(submission.counted.is_some());
@@ -351,11 +293,7 @@ fn what_begins_in_warm_up_or_loads_does_not_count() {
         }
         now = now + Duration::from_millis(1);
         for worker in open {
-            let done = Done {
-                slot: Slot(1),
-                revision: 1,
-                answer: Answer::NotFound,
-            };
+            let done = Done { slot: Slot(1), revision: 1, answer: Answer::NotFound };
             plan.on_operation_done(worker, now, Ended::Done(Served::Done(done)));
         }
     }
@@ -376,10 +314,7 @@ fn mixes_follow_their_weights_and_keep_arms_together() {
     // A cas that expects an absent key is sent as a put with `if_absent`.
     let cas = count("Cas") + count("if_absent: true");
     for (found, share) in [(cas, 0.25), (count("Get"), 0.5), (count("Del"), 0.125)] {
-        assert!(
-            (found as f64 / draws - share).abs() < 0.04,
-            "{found} of {draws} for {share}"
-        );
+        assert!((found as f64 / draws - share).abs() < 0.04, "{found} of {draws} for {share}");
     }
     assert!(count("if_absent: true") > 10);
 }
@@ -458,11 +393,7 @@ fn a_run_that_is_recorded_has_keys_of_its_own() {
         plan.on_operation_done(
             0,
             Time::ZERO,
-            Ended::Done(Served::Done(Done {
-                slot: Slot(1),
-                revision: 1,
-                answer: Answer::NotFound,
-            })),
+            Ended::Done(Served::Done(Done { slot: Slot(1), revision: 1, answer: Answer::NotFound })),
         );
     }
     assert_eq!(keys[0], keys[1]);
@@ -475,11 +406,7 @@ fn a_run_that_is_recorded_has_keys_of_its_own() {
 fn faults_kills_and_starts_are_handed_on() {
     let world = world("fault 2 acceptor down 5s\nkill 1").run_well();
     assert_eq!(world.actions.len(), 2);
-    assert!(
-        world.actions[0].contains("fault acceptor down 5s"),
-        "{:?}",
-        world.actions
-    );
+    assert!(world.actions[0].contains("fault acceptor down 5s"), "{:?}", world.actions);
 }
 
 #[test]

@@ -82,11 +82,7 @@ mod tests {
                 assert_eq!(timers.next(), waiting.first().map(|(due, _)| *due), "seed {seed}");
                 let (due, later): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(due, _)| *due <= now);
                 let taken: Vec<usize> = std::iter::from_fn(|| timers.pop_due(now)).collect();
-                assert_eq!(
-                    taken,
-                    due.iter().map(|(_, worker)| *worker).collect::<Vec<_>>(),
-                    "seed {seed}"
-                );
+                assert_eq!(taken, due.iter().map(|(_, worker)| *worker).collect::<Vec<_>>(), "seed {seed}");
                 waiting = later;
             }
             assert_eq!(timers.is_empty(), waiting.is_empty(), "seed {seed}");

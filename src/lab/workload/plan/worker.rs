@@ -163,12 +163,7 @@ impl Worker {
     }
 
     pub(super) fn enter(&mut self, kind: Loop, end: usize) -> Flow {
-        self.frames.push(Frame {
-            kind,
-            start: self.pc + 1,
-            end,
-            round: 1,
-        });
+        self.frames.push(Frame { kind, start: self.pc + 1, end, round: 1 });
         Flow::Next
     }
 
@@ -201,10 +196,7 @@ impl Worker {
 
     /// Leaves the innermost block if it is an arm of a `mix`.
     pub(super) fn leave_arm(&mut self) {
-        if let Some(Frame {
-            kind: Loop::Arm, end, ..
-        }) = self.frames.last()
-        {
+        if let Some(Frame { kind: Loop::Arm, end, .. }) = self.frames.last() {
             self.pc = *end;
             self.frames.pop();
         }
@@ -288,10 +280,7 @@ impl Worker {
                 Datum::Bytes(bytes) => bytes.clone(),
                 Datum::Number(number) => Bytes::from(number.to_string()),
                 Datum::Absent => {
-                    return Err(format!(
-                        "${} holds no value: the key is absent",
-                        program.variables[*slot]
-                    ));
+                    return Err(format!("${} holds no value: the key is absent", program.variables[*slot]));
                 }
                 Datum::Unset => return Err(format!("${} was not set yet", program.variables[*slot])),
             },
@@ -324,14 +313,7 @@ impl Worker {
     ) -> Result<DataCommand, String> {
         let expects_absent = self.expects_absent(template);
         let mut command = match &template.pattern {
-            DataCommand::Cas {
-                key,
-                new,
-                prev,
-                ttl,
-                lease,
-                ..
-            } if expects_absent => DataCommand::Put {
+            DataCommand::Cas { key, new, prev, ttl, lease, .. } if expects_absent => DataCommand::Put {
                 key: key.clone(),
                 value: new.clone(),
                 if_absent: true,
@@ -358,9 +340,7 @@ impl Worker {
             | DataCommand::Lease {
                 command: LeaseCommand::List { prefix, .. } | LeaseCommand::Grant { prefix, id: None, .. },
             } if prefix.as_ref().is_none_or(Bytes::is_empty) => *prefix = Some(run()),
-            DataCommand::Watch {
-                prefix: Some(prefix), ..
-            } if prefix.is_empty() => *prefix = run(),
+            DataCommand::Watch { prefix: Some(prefix), .. } if prefix.is_empty() => *prefix = run(),
             _ => {}
         }
         command.name_lease(|| self.rng.u64(..));

@@ -37,11 +37,7 @@ pub(super) fn number(word: &Word, min: u64, max: u64) -> Result<u64, ScriptError
     let parsed = word.text.parse().ok().filter(|number| (min..=max).contains(number));
     parsed.ok_or_else(|| {
         let word_text = word.text.clone();
-        let kind = ScriptErrorKind::Number {
-            word: word_text,
-            min,
-            max,
-        };
+        let kind = ScriptErrorKind::Number { word: word_text, min, max };
         ScriptError::new(word.at, kind)
     })
 }

@@ -106,11 +106,7 @@ impl fmt::Display for ScriptErrorKind {
             ScriptErrorKind::NotText => write!(f, "not UTF-8"),
             ScriptErrorKind::Word(fault) => fault.fmt(f),
             ScriptErrorKind::UnknownVerb { verb } => {
-                write!(
-                    f,
-                    "unknown verb `{verb}`; verbs are {}",
-                    super::verbs::verbs().join(", ")
-                )
+                write!(f, "unknown verb `{verb}`; verbs are {}", super::verbs::verbs().join(", "))
             }
             ScriptErrorKind::Command(error) => error.fmt(f),
             ScriptErrorKind::Usage { usage } => write!(f, "write it as: {usage}"),
@@ -119,10 +115,7 @@ impl fmt::Display for ScriptErrorKind {
             }
             ScriptErrorKind::Unit(error) => error.fmt(f),
             ScriptErrorKind::BadName { word } => {
-                write!(
-                    f,
-                    "`{word}` is not a valid name: letters, digits and `_`, not beginning with a digit"
-                )
+                write!(f, "`{word}` is not a valid name: letters, digits and `_`, not beginning with a digit")
             }
             ScriptErrorKind::NameTaken { name } => write!(f, "`{name}` is already defined"),
             ScriptErrorKind::UnknownName { name, kind } => write!(f, "no {kind} is named `{name}` above this line"),

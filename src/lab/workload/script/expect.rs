@@ -164,10 +164,7 @@ impl fmt::Display for Comparison {
 
 /// Parses the arguments of `expect` as a condition on the run. `None`: they are a condition on a result.
 pub(super) fn parse_run_condition(words: &[Word]) -> Result<Option<RunExpectation>, ScriptError> {
-    let operation = words
-        .first()
-        .and_then(|word| Verb::parse(&word.bytes))
-        .filter(|verb| is_measured(*verb));
+    let operation = words.first().and_then(|word| Verb::parse(&word.bytes)).filter(|verb| is_measured(*verb));
     let rest = if operation.is_some() { &words[1..] } else { words };
     let [metric, comparison, limit] = rest else {
         return Ok(None);
@@ -213,10 +210,9 @@ pub(super) fn parse_result_condition(
             Err(ScriptError::new(at, ScriptErrorKind::Usage { usage }))
         }
         [word] => simple(&word.text).ok_or_else(|| unknown(word)),
-        [what, with] if what.text == "value" => Ok(Expectation::Value {
-            comparison: Comparison::Equal,
-            with: template(with)?,
-        }),
+        [what, with] if what.text == "value" => {
+            Ok(Expectation::Value { comparison: Comparison::Equal, with: template(with)? })
+        }
         [what, comparison, with] if what.text == "value" => Ok(Expectation::Value {
             comparison: Comparison::parse(&comparison.text).ok_or_else(|| unknown(comparison))?,
             with: template(with)?,
@@ -233,11 +229,7 @@ fn simple(word: &str) -> Option<Expectation> {
         _ => {}
     }
     let class = CLASSES.into_iter().find(|name| *name == word).map(Expectation::Class);
-    let answer = || {
-        AnswerKind::parse(word)
-            .filter(|kind| is_expectable(*kind))
-            .map(Expectation::Answer)
-    };
+    let answer = || AnswerKind::parse(word).filter(|kind| is_expectable(*kind)).map(Expectation::Answer);
     let causes = [
         Cause::NoEndpoint,
         Cause::Protocol,

@@ -32,9 +32,8 @@ pub(super) fn statements(text: &[u8]) -> impl Iterator<Item = Result<Vec<Word>, 
             });
             Ok(words.collect())
         }
-        Err(WordError { line, column, fault }) => Err(ScriptError::new(
-            Position { line, column },
-            ScriptErrorKind::Word(fault),
-        )),
+        Err(WordError { line, column, fault }) => {
+            Err(ScriptError::new(Position { line, column }, ScriptErrorKind::Word(fault)))
+        }
     })
 }

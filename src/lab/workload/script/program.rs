@@ -259,10 +259,7 @@ impl Program {
     pub(super) fn check_workers(&self) -> Result<(), ScriptError> {
         let wanted = self.groups.iter().map(|group| group.workers() as u64).sum();
         if wanted > WORKERS_MAX {
-            let kind = ScriptErrorKind::TooManyWorkers {
-                wanted,
-                max: WORKERS_MAX,
-            };
+            let kind = ScriptErrorKind::TooManyWorkers { wanted, max: WORKERS_MAX };
             return Err(ScriptError::new(Position::default(), kind));
         }
         Ok(())

@@ -89,10 +89,7 @@ fn what_is_wrong_is_named_with_line_and_column() {
         ("put a", "line 1, column 1: missing"),
         ("put '' v", "line 1, column 1: the key is empty"),
         ("put a 'b", "line 1, column 7: a quote is not closed"),
-        (
-            "get $k",
-            "line 1, column 5: no parameter, variable, keys or values is named `k`",
-        ),
+        ("get $k", "line 1, column 5: no parameter, variable, keys or values is named `k`"),
         ("keys k round 3", "line 1, column 8: write it as: keys NAME"),
         ("keys k zipf 0", "line 1, column 13: `0` is not a whole number from 1"),
         ("keys k zipf 9 theta 1", "line 1, column 21: write it as: theta"),
@@ -104,33 +101,18 @@ fn what_is_wrong_is_named_with_line_and_column() {
         ("mix\nend", "line 1, column 1: a mix needs"),
         ("mix\n  get a\nend", "line 2, column 3: `get` is not a whole number"),
         ("mix\n 1 repeat 2\n end\nend", "line 2, column 4: `a block` belongs"),
-        (
-            "client a\n client b\n end\nend",
-            "line 2, column 2: `client` belongs at the top",
-        ),
-        (
-            "client a\nend\nclient a\nend",
-            "line 3, column 8: `a` is already defined",
-        ),
+        ("client a\n client b\n end\nend", "line 2, column 2: `client` belongs at the top"),
+        ("client a\nend\nclient a\nend", "line 3, column 8: `a` is already defined"),
         ("let 1x = 3", "line 1, column 5: `1x` is not a valid name"),
         ("let round = 3", "line 1, column 5: `round` is already defined"),
         ("let x = 3 ^ 4", "line 1, column 11: write it as: let"),
-        (
-            "expect perhaps",
-            "line 1, column 8: `perhaps` is not a valid expectation",
-        ),
+        ("expect perhaps", "line 1, column 8: `perhaps` is not a valid expectation"),
         ("expect p99 < 50", "line 1, column 14: `50` is not a duration"),
         ("expect unknown < many", "line 1, column 18: write it as: a number"),
-        (
-            "client a\nexpect unknown < 3\nend",
-            "line 2, column 1: `expect of the whole run` belongs",
-        ),
+        ("client a\nexpect unknown < 3\nend", "line 2, column 1: `expect of the whole run` belongs"),
         ("fault 0 crash", "line 1, column 7: `0` is not a whole number from 1"),
         ("fault 2 explode", "line 1, column 9: no such fault"),
-        (
-            "clients 200000 a\nend",
-            "line 1, column 9: `200000` is not a whole number",
-        ),
+        ("clients 200000 a\nend", "line 1, column 9: `200000` is not a whole number"),
         ("clients 8000 a pipeline 200\nend", "clients times pipeline is 1600001"),
         ("wait bob", "line 1, column 6: no client is named `bob`"),
     ] {
@@ -138,9 +120,7 @@ fn what_is_wrong_is_named_with_line_and_column() {
         assert!(said.starts_with(expected), "{text:?}: {said}");
         assert!(!said.contains('\n'), "{said}");
     }
-    let said = parse(b"get a\n\xff", &BTreeMap::new())
-        .err()
-        .map(|error| error.to_string());
+    let said = parse(b"get a\n\xff", &BTreeMap::new()).err().map(|error| error.to_string());
     assert_eq!(said.as_deref(), Some("line 2, column 1: not UTF-8"));
 }
 
@@ -157,12 +137,8 @@ fn parameters_from_outside_replace_defaults_and_must_be_known() {
 #[test]
 fn a_loop_and_a_mix_know_where_they_end() {
     let program = read("repeat 2\nmix\n1 get a\n3 do\nget b\nend\nend\nend");
-    let Step::Repeat { end: loop_end, .. } = program.code[0] else {
-        panic!("{:?}", program.code[0])
-    };
-    let Step::Mix { arms, end } = &program.code[1] else {
-        panic!("{:?}", program.code[1])
-    };
+    let Step::Repeat { end: loop_end, .. } = program.code[0] else { panic!("{:?}", program.code[0]) };
+    let Step::Mix { arms, end } = &program.code[1] else { panic!("{:?}", program.code[1]) };
     assert_eq!(arms, &[(1, 2), (4, 4)]);
     assert!(matches!(program.code[*end], Step::EndRound), "{:?}", program.code);
     assert!(matches!(program.code[loop_end], Step::End), "{:?}", program.code);
@@ -175,11 +151,7 @@ fn a_history_takes_no_stale_read() {
         assert!(error.to_string().contains("a history cannot contain"), "{error}");
         assert_eq!(error.at.column, 1);
     }
-    for text in [
-        "get a\ncas a --old 1 b",
-        "cas a --version 3 b",
-        "list\nttl a\nincr a\nput a b --ttl 1s",
-    ] {
+    for text in ["get a\ncas a --old 1 b", "cas a --version 3 b", "list\nttl a\nincr a\nput a b --ttl 1s"] {
         assert_eq!(read(text).check_for_history(), Ok(()), "{text}");
     }
 }
@@ -207,9 +179,7 @@ fn the_scripts_of_workloads_can_be_read() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads");
     let scripts = std::fs::read_dir(directory).unwrap();
     let paths = scripts.map(|entry| entry.unwrap().path());
-    let paths: Vec<_> = paths
-        .filter(|path| path.extension().is_some_and(|end| end == "workload"))
-        .collect();
+    let paths: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "workload")).collect();
     assert!(paths.len() >= 5, "{paths:?}");
     for path in paths {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -248,10 +218,7 @@ fn words_are_quoted_as_list_prints_them_and_name_no_file() {
         });
         parts.collect::<Vec<u8>>()
     });
-    assert_eq!(
-        texts.collect::<Vec<_>>(),
-        [&b"k\xff\xfe"[..], b"one\ntwo", b"k", b"@file"]
-    );
+    assert_eq!(texts.collect::<Vec<_>>(), [&b"k\xff\xfe"[..], b"one\ntwo", b"k", b"@file"]);
     assert!(refused("put k 'one\ntwo'\nfrobnicate").starts_with("line 3, column 1"));
     assert!(refused("keys k uniform 5 prefix \"\\xff\"").contains("must be text"));
 }

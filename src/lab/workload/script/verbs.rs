@@ -31,9 +31,7 @@ pub(super) enum Keyword {
 
 /// The names of all verbs.
 pub fn verbs() -> Vec<String> {
-    let keywords = Keyword::value_variants()
-        .iter()
-        .filter_map(ValueEnum::to_possible_value);
+    let keywords = Keyword::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let keywords = keywords.map(|keyword| keyword.get_name().to_owned());
     Verb::names().map(str::to_owned).chain(keywords).collect()
 }

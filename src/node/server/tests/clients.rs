@@ -16,13 +16,7 @@ fn replies_come_in_any_order_under_their_ids_also_after_the_end_of_input() {
     for id in 100..110 {
         client.send(id, &Frame::Request(put(session, id - 99, b"key", b"value")));
     }
-    client.send(
-        200,
-        &Frame::Request(Request {
-            op: RequestOp::Status,
-            ..get(b"")
-        }),
-    );
+    client.send(200, &Frame::Request(Request { op: RequestOp::Status, ..get(b"") }));
     client.stream.shutdown(Shutdown::Write).unwrap();
     let mut ids = Vec::new();
     while let Some((id, Frame::Reply(reply))) = client.receive() {
@@ -52,13 +46,8 @@ fn every_kind_of_bad_bytes_has_its_error_and_hurts_nobody_else() {
         bytes
     };
     let then = |frame: &Frame| [hello.to_vec(), frame::encode_to_bytes(frame, 1).to_vec()].concat();
-    let twice = [
-        then(&Frame::Request(get(b"k"))),
-        frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec(),
-    ];
-    let hand_over = synod_paxos::Message::HandOver {
-        ballot: synod_paxos::Ballot::ZERO,
-    };
+    let twice = [then(&Frame::Request(get(b"k"))), frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec()];
+    let hand_over = synod_paxos::Message::HandOver { ballot: synod_paxos::Ballot::ZERO };
     // sent bytes, expected error
     let table = [
         (vec![0xff; 64], ErrorCode::BadLength),
@@ -69,21 +58,12 @@ fn every_kind_of_bad_bytes_has_its_error_and_hurts_nobody_else() {
         (sealed(8, 0x7f), ErrorCode::UnknownType),
         (sealed(9, 0x80), ErrorCode::BadBody),
         (sealed(20, b'X'), ErrorCode::BadMagic),
-        (
-            frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec(),
-            ErrorCode::NotAllowed,
-        ),
-        (
-            frame::encode_to_bytes(&client_hello("other"), 0).to_vec(),
-            ErrorCode::WrongCluster,
-        ),
+        (frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec(), ErrorCode::NotAllowed),
+        (frame::encode_to_bytes(&client_hello("other"), 0).to_vec(), ErrorCode::WrongCluster),
         (then(&client_hello("test")), ErrorCode::NotAllowed),
         (then(&Frame::Paxos(hand_over)), ErrorCode::NotAllowed),
         (
-            then(&Frame::ForwardReply(Reply {
-                outcome: Outcome::Unknown { code: Code::LeaderLost },
-                leader: None,
-            })),
+            then(&Frame::ForwardReply(Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None })),
             ErrorCode::NotAllowed,
         ),
         (twice.concat(), ErrorCode::NotAllowed),
@@ -140,17 +120,9 @@ pub(super) fn say(port: SocketAddr, pieces: &[&[u8]]) -> String {
 #[test]
 fn text_on_the_binary_port_is_told_where_the_debug_port_is() {
     let node = OneNode::start(100);
-    for text in [
-        "get x\n",
-        "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-        "p",
-        "\x16\x03\x01\x02\0\x01",
-    ] {
+    for text in ["get x\n", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "p", "\x16\x03\x01\x02\0\x01"] {
         let answer = say(node.address, &[text.as_bytes()]);
-        assert!(
-            answer.contains("binary port") && answer.contains("127.0.0.1:0"),
-            "{answer:?}"
-        );
+        assert!(answer.contains("binary port") && answer.contains("127.0.0.1:0"), "{answer:?}");
         assert_eq!(answer.starts_with("HTTP/1.1 400 "), text.contains("HTTP"), "{answer:?}");
         assert_eq!(answer.contains("no TLS"), text.starts_with('\x16'), "{answer:?}");
     }
@@ -274,9 +246,7 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
         let request = Frame::Request(put(session, 1, b"key", &vec![7; 1 << 20]));
         let (mut stream, bytes) = (client.stream.try_clone().unwrap(), frame::encode_to_bytes(&request, 9));
         let (input, stalled) = held();
-        writers.push(std::thread::spawn(move || {
-            stream.write_all(&bytes[..bytes.len() - 1]).unwrap()
-        }));
+        writers.push(std::thread::spawn(move || stream.write_all(&bytes[..bytes.len() - 1]).unwrap()));
         clients.push(client);
         while held().0 < input + (1 << 20) && held().1 <= stalled {
             std::thread::sleep(Duration::from_millis(1));
@@ -284,10 +254,7 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
     }
     // Small requests are served meanwhile.
     let (input, stalled) = held();
-    assert!(
-        input <= BUFFER_BYTES && stalled > 0,
-        "{input} bytes, {stalled} clients wait"
-    );
+    assert!(input <= BUFFER_BYTES && stalled > 0, "{input} bytes, {stalled} clients wait");
     node.assert_serves();
     // One client after another may finish its frame, which frees memory. A client that has not begun yet comes after
     // those that have.
@@ -337,11 +304,9 @@ fn is_busy(reply: &Reply) -> bool {
 #[test]
 fn new_clients_that_ask_for_much_at_once_and_read_nothing_stay_within_the_bound_and_hinder_nobody() {
     let node = node_with_a_large_value();
-    let greeting = [
-        frame::encode_to_bytes(&client_hello("test"), 0),
-        frame::encode_to_bytes(&Frame::Request(get(b"big")), 1),
-    ]
-    .concat();
+    let greeting =
+        [frame::encode_to_bytes(&client_hello("test"), 0), frame::encode_to_bytes(&Frame::Request(get(b"big")), 1)]
+            .concat();
     let mut clients: Vec<Client> = (0..200).map(|_| node.connect()).collect();
     for client in &mut clients {
         client.stream.write_all(&greeting).unwrap();
@@ -379,10 +344,7 @@ fn a_value_that_grew_after_its_readers_were_taken_stays_within_the_bound() {
     let mut readers: Vec<Client> = (0..50).map(|_| node.client()).collect();
     for reader in &mut readers {
         // The read waits for a slot that is not applied yet. The key is absent.
-        let op = RequestOp::GetStale {
-            key: Bytes::from_static(b"grows"),
-            at_least: Slot(applied.0 + 2),
-        };
+        let op = RequestOp::GetStale { key: Bytes::from_static(b"grows"), at_least: Slot(applied.0 + 2) };
         reader.send(1, &Frame::Request(Request { op, ..get(b"") }));
     }
     while node.gauges().in_flight < readers.len() {
@@ -429,12 +391,8 @@ fn a_burst_of_clients_has_places_in_the_queue_of_a_busy_node() {
     // The closure keeps the node's thread busy, so the node accepts no connection meanwhile.
     node.ask(move |_| {
         for port in [address, debug] {
-            let streams: Vec<_> = (0..count)
-                .map(|_| mio::net::TcpStream::connect(port).unwrap())
-                .collect();
-            wait_for("all are connected", || {
-                streams.iter().all(|stream| stream.peer_addr().is_ok())
-            });
+            let streams: Vec<_> = (0..count).map(|_| mio::net::TcpStream::connect(port).unwrap()).collect();
+            wait_for("all are connected", || streams.iter().all(|stream| stream.peer_addr().is_ok()));
         }
     });
 }
@@ -446,10 +404,7 @@ fn without_descriptors_the_loop_rests_and_then_accepts_again() {
         let server = node.server_mut();
         server.listeners.note_ready(0);
         let now = server.read_clock();
-        server.pause_accepting(
-            &io::Error::from_raw_os_error(rustix::io::Errno::MFILE.raw_os_error()),
-            now,
-        );
+        server.pause_accepting(&io::Error::from_raw_os_error(rustix::io::Errno::MFILE.raw_os_error()), now);
         // Other work of this turn would reduce the wait to zero.
         server.ready = PendingIds::default();
         (server.wait(None), server.listeners.resumes_at().map(|at| at.since(now)))
@@ -457,10 +412,7 @@ fn without_descriptors_the_loop_rests_and_then_accepts_again() {
     // So does a timer that happens to be due.
     wait_for("the loop rests", || {
         let (wait, pause) = node.ask(exhaust);
-        assert!(
-            wait.is_some() && wait <= pause,
-            "the poll waits {wait:?}, the pause is {pause:?}"
-        );
+        assert!(wait.is_some() && wait <= pause, "the poll waits {wait:?}, the pause is {pause:?}");
         wait > Some(Duration::ZERO)
     });
     node.assert_serves();
@@ -502,12 +454,7 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     let (mut writer, mut watcher) = (node.client(), node.client());
     let session = writer.open();
     let range = Range::of_prefix("");
-    let watch = || {
-        Frame::Request(Request::without_session(RequestOp::Watch {
-            range: range.clone(),
-            after: 0,
-        }))
-    };
+    let watch = || Frame::Request(Request::without_session(RequestOp::Watch { range: range.clone(), after: 0 }));
     watcher.send(1, &watch());
     for number in 1..=CHANGES {
         let reply = writer.ask(number, put(session, number, b"key", &vec![b'v'; 900_000]));
@@ -516,14 +463,7 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     let mut revisions = Vec::new();
     while revisions.len() < CHANGES as usize {
         let received = watcher.receive();
-        let Some((
-            1,
-            Frame::Reply(Reply {
-                outcome: Outcome::Done(Served::Changes(list)),
-                ..
-            }),
-        )) = received
-        else {
+        let Some((1, Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }))) = received else {
             panic!("{received:?}")
         };
         revisions.extend(list.changes.iter().map(|change| change.revision));

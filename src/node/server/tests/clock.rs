@@ -15,9 +15,7 @@ thread_local! {
 /// The time of the node on this thread.
 pub(super) fn elapsed(origin: &Instant) -> Duration {
     let real = origin.elapsed();
-    let now = LAST
-        .get()
-        .map_or(real, |(before, shown)| shown + (real - before).min(STEP));
+    let now = LAST.get().map_or(real, |(before, shown)| shown + (real - before).min(STEP));
     LAST.set(Some((real, now)));
     now
 }

@@ -10,9 +10,7 @@ use synod_proto::kv::query::Range;
 fn get_page(port: SocketAddr, path: &str) -> (u16, String) {
     let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\n\r\n");
     let response = say(port, &[request.as_bytes()]);
-    let (head, body) = response
-        .split_once("\r\n\r\n")
-        .unwrap_or_else(|| panic!("{path}: {response:?}"));
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{path}: {response:?}"));
     (head[9..12].parse().unwrap(), body.to_string())
 }
 
@@ -33,10 +31,7 @@ fn machines_get_metrics_and_probes_at_both_ports() {
         assert_eq!(samples["synod_request_duration_seconds_count{kind=\"read\"}"], 1.0);
         assert!(samples["synod_request_duration_seconds_count{kind=\"write\"}"] >= 2.0);
         assert!(samples["synod_log_sync_duration_seconds_sum"] > 0.0);
-        assert!(
-            !text.contains("key\"") && !text.contains("=\"value\""),
-            "no data of clients"
-        );
+        assert!(!text.contains("key\"") && !text.contains("=\"value\""), "no data of clients");
     }
 }
 
@@ -46,18 +41,12 @@ fn browsers_get_the_page_at_the_debug_port_and_machines_a_list_at_theirs() {
     let (code, page) = get_page(node.debug, "/");
     assert!(code == 200 && page.starts_with("<!doctype html>"), "{page}");
     let (code, list) = get_page(node.http, "/");
-    assert!(
-        code == 200 && list.contains("/metrics") && list.contains("/readyz"),
-        "{list}"
-    );
+    assert!(code == 200 && list.contains("/metrics") && list.contains("/readyz"), "{list}");
 }
 
 /// The response to a POST of the page.
 fn command(port: SocketAddr, body: &str) -> (u16, String) {
-    let head = format!(
-        "POST /do HTTP/1.1\r\nHost: {port}\r\nX-Synod: page\r\nContent-Length: {}",
-        body.len()
-    );
+    let head = format!("POST /do HTTP/1.1\r\nHost: {port}\r\nX-Synod: page\r\nContent-Length: {}", body.len());
     let response = say(port, &[format!("{head}\r\n\r\n").as_bytes(), body.as_bytes()]);
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head[9..12].parse().unwrap(), body.to_string())
@@ -108,10 +97,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
         }
         if let Some(rest) = line.strip_prefix("# TYPE ") {
             let (name, kind) = rest.split_once(' ').unwrap();
-            assert!(
-                name == family && ["counter", "gauge", "histogram"].contains(&kind),
-                "{line}"
-            );
+            assert!(name == family && ["counter", "gauge", "histogram"].contains(&kind), "{line}");
             assert_eq!(kind == "counter", name.ends_with("_total"), "{line}");
             kinds.insert(name, kind);
             continue;
@@ -123,10 +109,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
             "histogram" => &["_bucket", "_sum", "_count"],
             _ => &[""],
         };
-        assert!(
-            part.is_some_and(|part| parts.contains(&part)),
-            "{line} follows {family}"
-        );
+        assert!(part.is_some_and(|part| parts.contains(&part)), "{line} follows {family}");
         if part == Some("_bucket") {
             let is_first = name.contains("le=\"0.0001\"");
             assert!(is_first || value >= bucket, "{line} is below the bucket before");
@@ -147,10 +130,7 @@ fn the_http_port_serves_nothing_else() {
         assert!(response.starts_with("HTTP/1.1 400 "), "{response:?}");
     }
     assert_eq!(say(node.http, &[]), "");
-    let both = format!(
-        "GET /livez HTTP/1.1\r\nHost: {0}\r\n\r\nGET / HTTP/1.1\r\nHost: {0}\r\n\r\n",
-        node.http
-    );
+    let both = format!("GET /livez HTTP/1.1\r\nHost: {0}\r\n\r\nGET / HTTP/1.1\r\nHost: {0}\r\n\r\n", node.http);
     let response = say(node.http, &[both.as_bytes()]);
     assert_eq!(response.matches("HTTP/1.1 ").count(), 1, "{response:?}");
     assert!(say(node.debug, &[b"get hacked"]).ends_with("\nERR not_found\n"));
@@ -170,9 +150,7 @@ fn an_unfinished_request_ends_in_time_and_silent_connections_keep_no_probe_away(
     assert!(cut.text().ends_with("\r\n\r\nthe request is not complete\n"));
     assert_eq!(silent.text(), "");
 
-    let many: Vec<TcpStream> = (0..2 * HTTP_CONNECTIONS_MAX)
-        .map(|_| TcpStream::connect(node.http).unwrap())
-        .collect();
+    let many: Vec<TcpStream> = (0..2 * HTTP_CONNECTIONS_MAX).map(|_| TcpStream::connect(node.http).unwrap()).collect();
     assert_eq!(get_page(node.http, "/livez").0, 200);
     assert_eq!(get_page(node.debug, "/livez").0, 200);
     assert!(open() <= HTTP_CONNECTIONS_MAX);
@@ -189,12 +167,6 @@ fn a_watch_and_its_end_are_not_in_flight() {
     let watch = RequestOp::Watch { range, after: 0 };
     client.ask(8, Request { op: watch, ..get(b"") });
     let unwatch = RequestOp::Unwatch { request_id: 8 };
-    client.ask(
-        9,
-        Request {
-            op: unwatch,
-            ..get(b"")
-        },
-    );
+    client.ask(9, Request { op: unwatch, ..get(b"") });
     assert_eq!(node.gauges().in_flight, 0);
 }

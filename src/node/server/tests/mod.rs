@@ -69,10 +69,7 @@ impl OneNode {
 
     fn start_with(max_connections: usize, others: Vec<Member>, change: impl FnOnce(&mut Config)) -> OneNode {
         let directory = tempfile::tempdir().unwrap();
-        let own = Member {
-            node: NodeId(1),
-            address: "127.0.0.1:1".into(),
-        };
+        let own = Member { node: NodeId(1), address: "127.0.0.1:1".into() };
         let mut config = Config {
             data_dir: directory.path().join("data"),
             listen: "127.0.0.1:0".into(),
@@ -114,14 +111,7 @@ impl OneNode {
             }
         });
         let (address, debug, http) = addresses.recv().unwrap();
-        OneNode {
-            address,
-            debug,
-            http,
-            errands,
-            thread: Some(thread),
-            _directory: directory,
-        }
+        OneNode { address, debug, http, errands, thread: Some(thread), _directory: directory }
     }
 
     /// Runs `question` on the node's thread, between two turns, and returns the result.
@@ -171,21 +161,12 @@ impl OneNode {
         assert!(
             matches!(
                 &put.outcome,
-                Outcome::Done(Served::Done(Done {
-                    answer: Answer::Written {
-                        previous: Previous::NotAsked
-                    },
-                    ..
-                }))
+                Outcome::Done(Served::Done(Done { answer: Answer::Written { previous: Previous::NotAsked }, .. }))
             ),
             "{put:?}"
         );
         let get = client.ask(2, get(b"key"));
-        let Outcome::Done(Served::Done(Done {
-            answer: Answer::Found(found),
-            ..
-        })) = get.outcome
-        else {
+        let Outcome::Done(Served::Done(Done { answer: Answer::Found(found), .. })) = get.outcome else {
             panic!("{get:?}")
         };
         assert_eq!(&found.value[..], b"value");
@@ -211,11 +192,7 @@ struct Client {
 impl Client {
     fn new(stream: TcpStream) -> Client {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        Client {
-            stream,
-            tls: None,
-            input: BytesMut::new(),
-        }
+        Client { stream, tls: None, input: BytesMut::new() }
     }
 
     fn send(&mut self, id: u64, frame: &Frame) {
@@ -258,13 +235,8 @@ impl Client {
             match self.receive() {
                 Some((answered, Frame::Reply(reply))) if answered == id => return reply,
                 // An open watch may report its progress at any time.
-                Some((
-                    _,
-                    Frame::Reply(Reply {
-                        outcome: Outcome::Done(Served::Changes(list)),
-                        ..
-                    }),
-                )) if list.changes.is_empty() => {}
+                Some((_, Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. })))
+                    if list.changes.is_empty() => {}
                 other => panic!("{other:?} instead of a reply"),
             }
         }
@@ -275,17 +247,10 @@ impl Client {
         let id = fastrand::u128(1..);
         let mut session = None;
         wait_for("the node leads", || {
-            let request = Request {
-                session: SessionRef { id, opened: Slot::ZERO },
-                op: RequestOp::Write(Op::Open),
-                ..get(b"")
-            };
+            let request =
+                Request { session: SessionRef { id, opened: Slot::ZERO }, op: RequestOp::Write(Op::Open), ..get(b"") };
             let reply = self.ask(7, request);
-            if let Outcome::Done(Served::Done(Done {
-                answer: Answer::Opened { opened },
-                ..
-            })) = reply.outcome
-            {
+            if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = reply.outcome {
                 session = Some(SessionRef { id, opened });
             }
             session.is_some()
@@ -328,9 +293,7 @@ fn get(key: &'static [u8]) -> Request {
         session: SessionRef::default(),
         number: 0,
         low: 0,
-        op: RequestOp::Get {
-            key: Bytes::from_static(key),
-        },
+        op: RequestOp::Get { key: Bytes::from_static(key) },
     }
 }
 
@@ -341,11 +304,5 @@ fn put(session: SessionRef, number: u64, key: &'static [u8], value: &[u8]) -> Re
         if_absent: false,
         want_previous: false,
     };
-    Request {
-        session,
-        number,
-        low: number,
-        op: RequestOp::Write(op),
-        ..get(b"")
-    }
+    Request { session, number, low: number, op: RequestOp::Write(op), ..get(b"") }
 }

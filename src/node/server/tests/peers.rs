@@ -14,14 +14,8 @@ const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS;
 /// Starts node 1 of three. The test plays node 2 and listens at its address. Nothing listens at the address of node 3.
 fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let others = [
-        (2, listener.local_addr().unwrap().to_string()),
-        (3, "127.0.0.1:1".into()),
-    ];
-    let others = others.map(|(node, address)| Member {
-        node: NodeId(node),
-        address,
-    });
+    let others = [(2, listener.local_addr().unwrap().to_string()), (3, "127.0.0.1:1".into())];
+    let others = others.map(|(node, address)| Member { node: NodeId(node), address });
     (OneNode::start_among(100, others.into()), listener)
 }
 
@@ -44,13 +38,8 @@ fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
 /// The same for a build of node 2 with these features.
 fn take_dialled_with(node: &OneNode, listener: &std::net::TcpListener, features: u64) -> Client {
     let mut link = Client::new(listener.accept().unwrap().0);
-    assert!(
-        matches!(link.receive(), Some((_, Frame::Hello(_)))),
-        "the dialler speaks first"
-    );
-    let Frame::Hello(mut hello) = hello_of_two(node) else {
-        unreachable!()
-    };
+    assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))), "the dialler speaks first");
+    let Frame::Hello(mut hello) = hello_of_two(node) else { unreachable!() };
     hello.features = features;
     link.send(0, &Frame::Hello(hello));
     while !node.ask(|node| node.server().connections.peers()[&NodeId(2)].is_up()) {
@@ -94,12 +83,7 @@ fn both_sides_give_a_frame_the_same_number() {
     while dialled.receive().expect("a PONG").1 != (Frame::Pong { nonce: 5 }) {}
     let received = Event::Received(NodeId(2), FrameSummary::of(&answer, 0));
     let places: Vec<Option<Place>> = places_of(&node, received).collect();
-    let expected = [2, 3].map(|number| {
-        Some(Place {
-            dialled_by: NodeId(1),
-            number,
-        })
-    });
+    let expected = [2, 3].map(|number| Some(Place { dialled_by: NodeId(1), number }));
     assert_eq!(places, expected);
 }
 
@@ -119,11 +103,7 @@ fn a_peers_newer_connection_replaces_its_older_one() {
     assert_eq!(links.pop().unwrap().error(), Some(ErrorCode::Replaced));
     let mut newer = newer;
     newer.send(0, &Frame::Ping { nonce: 77 });
-    assert_eq!(
-        newer.receive_past_pings(),
-        Some((0, Frame::Pong { nonce: 77 })),
-        "pong on the same connection"
-    );
+    assert_eq!(newer.receive_past_pings(), Some((0, Frame::Pong { nonce: 77 })), "pong on the same connection");
 }
 
 #[test]
@@ -135,9 +115,7 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         Frame::Paxos(Message::Nack { ballot, promised })
     };
     for (features, round) in [(FEATURES, 7), (FEATURES & !hello::FEATURE_ANSWERS, 8)] {
-        let Frame::Hello(mut hello) = hello_of_two(&node) else {
-            unreachable!()
-        };
+        let Frame::Hello(mut hello) = hello_of_two(&node) else { unreachable!() };
         hello.features = features;
         let mut accepted = node.connect();
         accepted.send(0, &Frame::Hello(hello));
@@ -148,24 +126,12 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         assert_eq!(asked_on.receive_past_pings(), Some((0, promised(round))));
     }
     // On a connection that the node opened, the peer may send answers, but no requests.
-    let (answer, question) = (
-        promised(9),
-        Frame::Paxos(Message::Fetch {
-            from: Slot(1),
-            to: Slot(1),
-        }),
-    );
+    let (answer, question) = (promised(9), Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) }));
     dialled.send(0, &answer);
     dialled.send(0, &question);
     assert_eq!(dialled.error(), Some(ErrorCode::NotAllowed));
-    assert!(happened(
-        &node,
-        Event::Received(NodeId(2), FrameSummary::of(&answer, 0))
-    ));
-    assert!(!happened(
-        &node,
-        Event::Received(NodeId(2), FrameSummary::of(&question, 0))
-    ));
+    assert!(happened(&node, Event::Received(NodeId(2), FrameSummary::of(&answer, 0))));
+    assert!(!happened(&node, Event::Received(NodeId(2), FrameSummary::of(&question, 0))));
 }
 
 #[test]
@@ -174,19 +140,11 @@ fn a_closed_link_is_redialled_at_once_and_a_refused_redial_is_a_death() {
     let link = take_dialled(&node, &listener);
     drop(link);
     let link = take_dialled(&node, &listener);
-    assert!(
-        !happened(&node, Event::PeerDied(NodeId(2))),
-        "it was redialled and answered"
-    );
+    assert!(!happened(&node, Event::PeerDied(NodeId(2))), "it was redialled and answered");
     drop(listener);
     drop(link);
-    wait_for("the refused redial is noticed", || {
-        happened(&node, Event::PeerDied(NodeId(2)))
-    });
-    assert!(
-        !happened(&node, Event::PeerDied(NodeId(3))),
-        "who was never met cannot die"
-    );
+    wait_for("the refused redial is noticed", || happened(&node, Event::PeerDied(NodeId(2))));
+    assert!(!happened(&node, Event::PeerDied(NodeId(3))), "who was never met cannot die");
 }
 
 #[test]
@@ -206,9 +164,7 @@ fn a_peer_that_answers_no_ping_is_dialled_anew() {
 fn a_dialled_node_that_is_another_or_refuses_does_not_come_up() {
     let (node, listener) = node_with_a_played_peer();
     let mut wrong = Client::new(listener.accept().unwrap().0);
-    let Frame::Hello(mut hello) = hello_of_two(&node) else {
-        unreachable!()
-    };
+    let Frame::Hello(mut hello) = hello_of_two(&node) else { unreachable!() };
     if let HelloKind::Node(of_two) = &mut hello.kind {
         of_two.node = NodeId(3);
     }
@@ -216,21 +172,11 @@ fn a_dialled_node_that_is_another_or_refuses_does_not_come_up() {
     assert_eq!(wrong.error(), Some(ErrorCode::UnknownNode));
 
     let mut refusing = Client::new(listener.accept().unwrap().0);
-    let refusal = Frame::Error {
-        code: ErrorCode::WrongIncarnation,
-        detail: "you have lost your memory".into(),
-    };
-    let words = [
-        frame::encode_to_bytes(&hello_of_two(&node), 0),
-        frame::encode_to_bytes(&refusal, 0),
-    ]
-    .concat();
+    let refusal = Frame::Error { code: ErrorCode::WrongIncarnation, detail: "you have lost your memory".into() };
+    let words = [frame::encode_to_bytes(&hello_of_two(&node), 0), frame::encode_to_bytes(&refusal, 0)].concat();
     refusing.stream.write_all(&words).unwrap();
     let _next = listener.accept().unwrap();
-    assert!(
-        !happened(&node, Event::LinkUp(NodeId(2))),
-        "a refused link was taken for up"
-    );
+    assert!(!happened(&node, Event::LinkUp(NodeId(2))), "a refused link was taken for up");
 }
 
 #[test]
@@ -253,8 +199,7 @@ fn a_hundred_large_answers_at_once_go_to_a_peer_one_behind_the_other() {
     // This happens when a hundred clients of node 2 read a value of 1 MiB, and one round confirms all reads.
     node.ask(move |node| {
         for relay in 1..=100 {
-            node.server_mut()
-                .send(NodeId(2), relay, Frame::ForwardReply(reply.clone()));
+            node.server_mut().send(NodeId(2), relay, Frame::ForwardReply(reply.clone()));
         }
     });
     let mut relay = 1;
@@ -309,16 +254,10 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
         let server = node.server_mut();
         let look_up = move |name: &str| {
             questions.send(name.to_owned()).unwrap();
-            answer
-                .recv()
-                .unwrap_or_else(|_| Err(io::Error::other("the test is over")))
+            answer.recv().unwrap_or_else(|_| Err(io::Error::other("the test is over")))
         };
         server.resolver.start(look_up).unwrap();
-        server
-            .addresses
-            .entry(NodeId(3))
-            .or_default()
-            .set(&["three.test:7003".into()]);
+        server.addresses.entry(NodeId(3)).or_default().set(&["three.test:7003".into()]);
         server.connections.hurry_dial(server.clock, NodeId(3));
     });
     assert_eq!(asked.recv_timeout(PATIENCE).unwrap(), "three.test:7003");
@@ -352,10 +291,7 @@ fn the_system_looks_after_machines_that_vanish_on_every_connection() {
         };
         numbers.filter_map(of).collect::<Vec<(bool, bool)>>()
     });
-    assert!(
-        options.len() >= 3 && options.iter().all(|has| *has == (true, true)),
-        "{options:?}"
-    );
+    assert!(options.len() >= 3 && options.iter().all(|has| *has == (true, true)), "{options:?}");
 }
 
 /// The problems of the other nodes in the trace that the node shows now.
@@ -386,10 +322,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
     let no_connection = || Some("no connection".to_string());
     let older = take_dialled_with(&node, &listener, FEATURES & !hello::FEATURE_DEBUG);
     let found = problems(&trace().join().unwrap());
-    assert!(
-        found[0].as_ref().is_some_and(|why| why.contains("older build")),
-        "{found:?}"
-    );
+    assert!(found[0].as_ref().is_some_and(|why| why.contains("older build")), "{found:?}");
     assert_eq!(found[1], no_connection());
     older.stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     let unread = (&older.stream).read(&mut [0; 1]).map_err(|error| error.kind());
@@ -404,10 +337,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
     // The second answer is for a question that nobody asked.
     link.send(question, &Frame::DebugReply { text: text.clone() });
     link.send(question + 9, &Frame::DebugReply { text });
-    assert_eq!(
-        problems(&asked.join().unwrap()),
-        [Some("ERR busy try again".into()), no_connection()]
-    );
+    assert_eq!(problems(&asked.join().unwrap()), [Some("ERR busy try again".into()), no_connection()]);
 
     let asked = trace();
     next_question(&mut link);
@@ -443,9 +373,7 @@ fn a_peer_may_ask_for_a_few_commands_only() {
     ] {
         let question = Bytes::from_static(line.as_bytes());
         link.send(7, &Frame::Debug { line: question });
-        let Some((7, Frame::DebugReply { text })) = link.receive() else {
-            panic!("{line}: no reply")
-        };
+        let Some((7, Frame::DebugReply { text })) = link.receive() else { panic!("{line}: no reply") };
         let text = String::from_utf8(text.to_vec()).unwrap();
         assert!(text.contains(end), "{line}: {text}");
     }
@@ -466,12 +394,6 @@ fn a_report_for_another_node_has_as_much_as_fits() {
     assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
     let line = Bytes::from_static(b"json report 4096");
     link.send(7, &Frame::Debug { line });
-    let Some((7, Frame::DebugReply { text })) = link.receive() else {
-        panic!("no reply")
-    };
-    assert!(
-        text.ends_with(b"}\nOK\n") && text.len() > 1 << 19,
-        "{} bytes",
-        text.len()
-    );
+    let Some((7, Frame::DebugReply { text })) = link.receive() else { panic!("no reply") };
+    assert!(text.ends_with(b"}\nOK\n") && text.len() > 1 << 19, "{} bytes", text.len());
 }

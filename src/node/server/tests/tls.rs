@@ -26,13 +26,8 @@ impl Played {
         let files = authority.issue("one", &["synod://test/node/1"], |_| {});
         let two = TcpListener::bind("127.0.0.1:0").unwrap();
         let others = [(2, two.local_addr().unwrap().to_string()), (3, "127.0.0.1:1".into())];
-        let others = others.map(|(node, address)| Member {
-            node: NodeId(node),
-            address,
-        });
-        let node = OneNode::start_with(1000, others.into(), |config| {
-            config.tls = Some(TlsConfig { files, mode })
-        });
+        let others = others.map(|(node, address)| Member { node: NodeId(node), address });
+        let node = OneNode::start_with(1000, others.into(), |config| config.tls = Some(TlsConfig { files, mode }));
         Played { node, two, authority }
     }
 
@@ -43,10 +38,7 @@ impl Played {
 
     /// Connects to the node, with TLS.
     fn connect(&self, credentials: &Credentials) -> Client {
-        let expected = Expected::Node {
-            cluster: "test".into(),
-            node: NodeId(1),
-        };
+        let expected = Expected::Node { cluster: "test".into(), node: NodeId(1) };
         let mut client = self.node.connect();
         let mut session = Session::dial(credentials, expected);
         session.complete_handshake(&mut client.stream).unwrap();
@@ -109,16 +101,10 @@ fn nobody_answers_the_dial_to_a_node_without_its_certificate() {
     let mut plain = accept();
     plain.send(0, &played.hello_of(2));
     let user = "synod://test/user/2";
-    for (name, why) in [
-        (user, "of user \"2\", not of a node"),
-        ("synod://test/node/3", "of node 3, not of node 2"),
-    ] {
+    for (name, why) in [(user, "of user \"2\", not of a node"), ("synod://test/node/3", "of node 3, not of node 2")] {
         let mut session = Session::accept(&played.authority.credentials(name));
         let refused = session.complete_handshake(&mut accept().stream).unwrap_err();
-        assert!(
-            matches!(Failure::of(&refused), Some(Failure::RefusedByPeer(_))),
-            "{refused}"
-        );
+        assert!(matches!(Failure::of(&refused), Some(Failure::RefusedByPeer(_))), "{refused}");
         assert!(played.failure().contains(why), "{}, not {why}", played.failure());
     }
     assert!(!played.has_link());
@@ -158,11 +144,7 @@ fn clients_need_tls_and_the_certificate_of_a_user() {
         ["synod://test/node/1", "synod://test/user/alice"].map(|name| played.authority.credentials(name));
     let plain = played.node.connect();
     let others = [&played.nobody(), &one].map(|credentials| played.connect(credentials));
-    for (mut client, words) in [plain]
-        .into_iter()
-        .chain(others)
-        .zip(["--tls-ca", "--tls-cert", "of a user"])
-    {
+    for (mut client, words) in [plain].into_iter().chain(others).zip(["--tls-ca", "--tls-cert", "of a user"]) {
         client.send(0, &client_hello("test"));
         assert!(matches!(client.receive(), Some((_, Frame::Hello(_)))));
         match client.receive() {
@@ -190,9 +172,7 @@ fn clients_need_tls_and_the_certificate_of_a_user() {
 fn a_connection_ends_when_a_certificate_of_its_user_expires() {
     let played = Played::start(TlsMode::Require);
     let alice = "synod://test/user/alice";
-    let short = played.authority.issue("short", &[alice], |params| {
-        params.not_after = rcgen::date_time_ymd(2100, 1, 1)
-    });
+    let short = played.authority.issue("short", &[alice], |params| params.not_after = rcgen::date_time_ymd(2100, 1, 1));
     let chain = played.authority.issue_chain("chain", alice, 2200);
     let credentials = [short, chain].map(|files| Credentials::load(&files).unwrap());
     let clients = credentials.each_ref().map(|credentials| {
@@ -229,9 +209,7 @@ fn talk_securely(credentials: &Credentials, port: SocketAddr, text: &str) -> Str
     let expected = Expected::AnyNode { cluster: String::new() };
     let mut session = Session::dial(credentials, expected);
     session.complete_handshake(&mut stream).unwrap();
-    session
-        .write_vectored(&mut stream, &[IoSlice::new(text.as_bytes())])
-        .unwrap();
+    session.write_vectored(&mut stream, &[IoSlice::new(text.as_bytes())]).unwrap();
     let (mut answer, mut buffer) = (Vec::new(), [0; 4096]);
     while let count @ 1.. = session.read(&mut stream, &mut buffer).unwrap() {
         answer.extend_from_slice(&buffer[..count]);
@@ -256,19 +234,10 @@ fn every_port_speaks_both() {
 #[test]
 fn a_debug_port_that_others_can_reach_asks_for_a_certificate() {
     let played = Played::start(TlsMode::Require);
-    played.node.ask(|node| {
-        node.server_mut()
-            .gateway
-            .listening(Port::Debug, ([192, 0, 2, 1], 1).into())
-    });
-    let (debug, alice) = (
-        played.node.debug,
-        played.authority.credentials("synod://test/user/alice"),
-    );
-    for (ask, refusal, answer) in [
-        ("help\nquit\n", "ERR not_allowed", "status"),
-        (PROBE, "400 Bad Request", "200 OK"),
-    ] {
+    played.node.ask(|node| node.server_mut().gateway.listening(Port::Debug, ([192, 0, 2, 1], 1).into()));
+    let (debug, alice) = (played.node.debug, played.authority.credentials("synod://test/user/alice"));
+    for (ask, refusal, answer) in [("help\nquit\n", "ERR not_allowed", "status"), (PROBE, "400 Bad Request", "200 OK")]
+    {
         let refused = [talk(debug, ask), talk_securely(&played.nobody(), debug, ask)];
         for (text, flag) in refused.iter().zip(["--tls-ca", "--tls-cert"]) {
             assert!(text.contains(refusal) && text.contains(flag), "{text:?}");
@@ -323,9 +292,7 @@ fn a_handshake_that_a_client_calls_off_is_no_failure_but_one_that_is_cut_is() {
         }
         stream.shutdown(Shutdown::Write).unwrap();
         let _ = stream.read_to_end(&mut Vec::new()); // the node may reset the connection
-        let counted = played
-            .node
-            .ask(|node| node.server_mut().gateway.monitor().metrics.tls_failures);
+        let counted = played.node.ask(|node| node.server_mut().gateway.monitor().metrics.tls_failures);
         assert_eq!(counted, failures);
     }
 }

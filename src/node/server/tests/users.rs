@@ -50,10 +50,7 @@ impl Guarded {
 
     fn client_of(&self, version_max: u16, secret: Option<Secret>) -> Client {
         let mut client = self.node.connect();
-        let hello = Hello {
-            version_max,
-            ..Hello::of_client("test".into(), 0)
-        };
+        let hello = Hello { version_max, ..Hello::of_client("test".into(), 0) };
         client.send(0, &Frame::Hello(hello.with_secret(secret)));
         assert!(matches!(client.receive(), Some((0, Frame::Hello(_)))));
         client
@@ -91,40 +88,22 @@ fn a_request_without_the_right_to_it_never_reaches_the_store() {
     let begun = |node: &mut Node| {
         let log = &node.server_mut().gateway.monitor().event_log;
         let events = log.since(log.last(1000)).1;
-        events
-            .filter(|logged| matches!(logged.event, Event::Request { .. }))
-            .count()
+        events.filter(|logged| matches!(logged.event, Event::Request { .. })).count()
     };
     let before = guarded.node.ask(begun);
     let forbidden = |client: &mut Client, request: Request, words: &str| {
         let (code, detail) = refusal(client.ask(5, request));
         assert!(code == Code::Forbidden && detail.contains(words), "{code:?} {detail}");
     };
-    forbidden(
-        &mut writer,
-        put(session, 2, b"other", b"1"),
-        "writer may not write \"other\"",
-    );
-    forbidden(
-        &mut guarded.client(1),
-        put(session, 2, b"app/x", b"2"),
-        "reader may not write",
-    );
+    forbidden(&mut writer, put(session, 2, b"other", b"1"), "writer may not write \"other\"");
+    forbidden(&mut guarded.client(1), put(session, 2, b"app/x", b"2"), "reader may not write");
     forbidden(&mut guarded.client(1), get(b"other"), "reader may not read \"other\"");
-    forbidden(
-        &mut guarded.client(9),
-        get(b"app/x"),
-        "no user of this node has the client's secret",
-    );
+    forbidden(&mut guarded.client(9), get(b"app/x"), "no user of this node has the client's secret");
     let mut stranger = guarded.client_of(2, None);
     forbidden(&mut stranger, get(b"app/x"), "this needs a user");
     forbidden(&mut stranger, status(), "this needs a user");
     let range = Range::default();
-    forbidden(
-        &mut writer,
-        op(RequestOp::Watch { range, after: 0 }),
-        "may not read all keys",
-    );
+    forbidden(&mut writer, op(RequestOp::Watch { range, after: 0 }), "may not read all keys");
     stranger.send(0, &Frame::Ping { nonce: 4 });
     assert_eq!(stranger.receive(), Some((0, Frame::Pong { nonce: 4 })));
 
@@ -132,14 +111,7 @@ fn a_request_without_the_right_to_it_never_reaches_the_store() {
     assert_eq!(refusal(old.ask(1, get(b"app/x"))).0, Code::BadRequest);
     assert_eq!(guarded.node.ask(begun), before, "the node has begun none of them");
 
-    writer.send(
-        0,
-        &Frame::Transfer(synod_proto::wire::Transfer::Ask {
-            slot: Slot(1),
-            offset: 0,
-            length: 1,
-        }),
-    );
+    writer.send(0, &Frame::Transfer(synod_proto::wire::Transfer::Ask { slot: Slot(1), offset: 0, length: 1 }));
     assert_eq!(writer.error(), Some(ErrorCode::NotAllowed), "a backup has all keys");
 }
 
@@ -168,10 +140,7 @@ fn only_admins_see_digests_and_counts_in_the_status() {
     };
     let (reader, admin) = (status_of(1), status_of(3));
     for name in ["\"digest\"", "\"keys\"", "\"users_problem\""] {
-        assert!(
-            !reader.contains(name) && admin.contains(name),
-            "{name}: {reader}\n{admin}"
-        );
+        assert!(!reader.contains(name) && admin.contains(name), "{name}: {reader}\n{admin}");
     }
     assert!(reader.contains("\"role\"") && reader.contains("\"users\""), "{reader}");
 }
@@ -181,26 +150,16 @@ fn the_debug_port_takes_a_secret_and_http_a_bearer_token() {
     let guarded = Guarded::start();
     let (debug, http) = (guarded.node.debug, guarded.node.http);
     let run = |byte: Option<u8>, command: &str| {
-        let auth = byte
-            .map(|byte| format!("auth {}\n", secret(byte).text()))
-            .unwrap_or_default();
+        let auth = byte.map(|byte| format!("auth {}\n", secret(byte).text())).unwrap_or_default();
         say(debug, &[format!("{auth}{command}\n").as_bytes()])
     };
     assert_eq!(run(None, "ping"), "OK pong\n");
     assert!(run(None, "status").starts_with("ERR forbidden this needs a user"));
-    assert!(
-        run(Some(9), "ping").starts_with("ERR forbidden no user"),
-        "{}",
-        run(Some(9), "ping")
-    );
+    assert!(run(Some(9), "ping").starts_with("ERR forbidden no user"), "{}", run(Some(9), "ping"));
     assert!(run(Some(2), "config").starts_with("OK writer\nERR forbidden writer may not do this"));
     assert!(run(Some(3), "config").starts_with("OK admin\nid 1\n"));
     assert!(run(Some(2), "put other 1").contains("\nERR forbidden writer may not write \"other\""));
-    assert!(
-        run(Some(2), "put app/x 1").ends_with("OK\n"),
-        "{}",
-        run(Some(2), "put app/x 1")
-    );
+    assert!(run(Some(2), "put app/x 1").ends_with("OK\n"), "{}", run(Some(2), "put app/x 1"));
     assert!(
         run(Some(2), "watch other").contains("\nERR forbidden writer may not read"),
         "{}",
@@ -253,19 +212,7 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
         let range = Range::of_prefix("app/");
         client.send(7, &Frame::Request(op(RequestOp::Watch { range, after: 0 })));
         let first = client.receive();
-        assert!(
-            matches!(
-                &first,
-                Some((
-                    7,
-                    Frame::Reply(Reply {
-                        outcome: Outcome::Done(_),
-                        ..
-                    })
-                ))
-            ),
-            "{first:?}"
-        );
+        assert!(matches!(&first, Some((7, Frame::Reply(Reply { outcome: Outcome::Done(_), .. })))), "{first:?}");
     };
     watch(&mut reader);
     watch(&mut admin);
@@ -278,18 +225,12 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
     };
     assert_eq!(ended, Code::Forbidden);
     assert_eq!(refusal(reader.ask(8, get(b"app/x"))).0, Code::Forbidden);
-    assert!(
-        matches!(reader.ask(9, get(b"other/x")).outcome, Outcome::Done(_)),
-        "the connection stays"
-    );
+    assert!(matches!(reader.ask(9, get(b"other/x")).outcome, Outcome::Done(_)), "the connection stays");
     assert_eq!(writer.receive(), None, "closed");
     let done = admin.ask(8, put(session, 1, b"app/x", b"1"));
     assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
     let change = admin.receive();
-    assert!(
-        matches!(change, Some((7, Frame::Reply(_)))),
-        "other watches go on: {change:?}"
-    );
+    assert!(matches!(change, Some((7, Frame::Reply(_)))), "other watches go on: {change:?}");
 }
 
 #[test]
@@ -300,9 +241,6 @@ fn a_metric_shows_a_refused_users_file() {
         let mut stream = TcpStream::connect(guarded.node.http).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         let metrics = Client::new(stream).text();
-        assert!(
-            metrics.contains(&format!("\nsynod_users_file_refused {value}\n")),
-            "{metrics}"
-        );
+        assert!(metrics.contains(&format!("\nsynod_users_file_refused {value}\n")), "{metrics}");
     }
 }

@@ -27,65 +27,33 @@ pub(super) fn init() -> impl Strategy<Value = InitRequest> {
 }
 
 pub(super) fn announcement() -> impl Strategy<Value = Option<Announcement>> {
-    let fields = (
-        2..=CONFIG_MAX,
-        (1..1_u64 << 60).prop_map(Slot),
-        nodes(1..99, 1),
-        nodes(99..200, 0),
-    );
-    option::of(fields.prop_map(|(number, first, voters, learners)| Announcement {
-        number,
-        first,
-        voters,
-        learners,
-    }))
+    let fields = (2..=CONFIG_MAX, (1..1_u64 << 60).prop_map(Slot), nodes(1..99, 1), nodes(99..200, 0));
+    option::of(fields.prop_map(|(number, first, voters, learners)| Announcement { number, first, voters, learners }))
 }
 
 /// Node 1 is a voter that stays one.
 pub(super) fn configuration() -> impl Strategy<Value = Configuration> {
-    let others = btree_map(
-        2..=u16::MAX,
-        (ADDRESS, role(), option::of(role()), any::<([bool; 2], u32, u64)>()),
-        0..5,
-    );
+    let others = btree_map(2..=u16::MAX, (ADDRESS, role(), option::of(role()), any::<([bool; 2], u32, u64)>()), 0..5);
     (2..=CONFIG_MAX, (1..1_u64 << 60).prop_map(Slot), others).prop_map(|(number, first, mut members)| {
-        members.insert(
-            1,
-            (
-                String::new(),
-                MemberRole::Voter,
-                Some(MemberRole::Voter),
-                Default::default(),
-            ),
-        );
-        let members = members.into_iter().map(
-            |(id, (address, role, target, ([is_new, is_preferred], generation, token)))| Member {
-                target,
-                incarnation: (role == MemberRole::Voter).then_some(Incarnation { generation, token }),
-                is_new,
-                is_preferred,
-                ..Member::new(NodeId(id), address, role)
-            },
-        );
-        Configuration {
-            number,
-            first,
-            members: members.collect(),
-        }
+        members.insert(1, (String::new(), MemberRole::Voter, Some(MemberRole::Voter), Default::default()));
+        let members =
+            members.into_iter().map(|(id, (address, role, target, ([is_new, is_preferred], generation, token)))| {
+                Member {
+                    target,
+                    incarnation: (role == MemberRole::Voter).then_some(Incarnation { generation, token }),
+                    is_new,
+                    is_preferred,
+                    ..Member::new(NodeId(id), address, role)
+                }
+            });
+        Configuration { number, first, members: members.collect() }
     })
 }
 
 pub(super) fn request() -> impl Strategy<Value = MembersRequest> {
     let change = (nodes(1..99, 0), ADDRESS, role(), nodes(99..200, 0)).prop_map(|(add, address, role, remove)| {
-        let new = |node| NewMember {
-            node,
-            address: address.clone(),
-            role,
-        };
-        MembersOp::Change {
-            add: add.into_iter().map(new).collect(),
-            remove,
-        }
+        let new = |node| NewMember { node, address: address.clone(), role };
+        MembersOp::Change { add: add.into_iter().map(new).collect(), remove }
     });
     let op = prop_oneof![
         select(vec![MembersOp::List, MembersOp::Cancel, MembersOp::Leader(NodeId(7))]),

@@ -21,10 +21,7 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         encoded: Bytes::new(),
         reply: Some("reply".into()),
     });
-    let write = |op: &Op| RequestOp::WriteOnce {
-        valid_until,
-        op: op.clone(),
-    };
+    let write = |op: &Op| RequestOp::WriteOnce { valid_until, op: op.clone() };
     for (op, is_of_nodes) in [
         (write(&program), true),
         (RequestOp::ReadProgram("program".into()), true),
@@ -34,29 +31,10 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         let request = Request::without_session(op);
         assert_eq!(read(&frame::encode_to_bytes(&Frame::Request(request.clone()), 1)), None);
         let (principal, heartbeat) = (Vec::new(), None);
-        assert_eq!(
-            survives(&Frame::Forward {
-                principal,
-                request,
-                heartbeat
-            }),
-            is_of_nodes
-        );
+        assert_eq!(survives(&Frame::Forward { principal, request, heartbeat }), is_of_nodes);
     }
-    let (mut batch, writer) = (
-        Batch::new(LogTime(1), Some(1), 0),
-        Writer::Client { id: 1, valid_until },
-    );
-    let pushed = [program, effects].map(|op| {
-        batch
-            .try_push(&Command {
-                writer,
-                number: 1,
-                low: 1,
-                op,
-            })
-            .is_ok()
-    });
+    let (mut batch, writer) = (Batch::new(LogTime(1), Some(1), 0), Writer::Client { id: 1, valid_until });
+    let pushed = [program, effects].map(|op| batch.try_push(&Command { writer, number: 1, low: 1, op }).is_ok());
     assert_eq!(pushed, [false, true]);
 }
 
@@ -69,22 +47,9 @@ fn replies_of_programs_and_pages_of_elements_decode_as_they_were_encoded() {
         total: 6,
         elements: vec![("subkey".into(), "".into()), ("".into(), "value".into())],
     };
-    let answers = [
-        Answer::Program("reply".into()),
-        Answer::ReplyLost,
-        Answer::Elements(page.into()),
-    ];
-    let done = answers.map(|answer| {
-        Served::Done(Done {
-            slot: Slot(1),
-            revision: 2,
-            answer,
-        })
-    });
-    for served in done.into_iter().chain([Served::ReplyPart {
-        offset: 7,
-        part: "part".into(),
-    }]) {
+    let answers = [Answer::Program("reply".into()), Answer::ReplyLost, Answer::Elements(page.into())];
+    let done = answers.map(|answer| Served::Done(Done { slot: Slot(1), revision: 2, answer }));
+    for served in done.into_iter().chain([Served::ReplyPart { offset: 7, part: "part".into() }]) {
         let (outcome, leader) = (Outcome::Done(served), None);
         assert!(survives(&Frame::ForwardReply(Reply { outcome, leader })));
     }

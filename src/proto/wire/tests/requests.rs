@@ -27,23 +27,13 @@ fn session() -> impl Strategy<Value = SessionRef> {
 }
 
 fn expect() -> impl Strategy<Value = Expect> {
-    prop_oneof![
-        bytes(40).prop_map(Expect::Value),
-        any::<u64>().prop_map(Expect::Version)
-    ]
+    prop_oneof![bytes(40).prop_map(Expect::Value), any::<u64>().prop_map(Expect::Version)]
 }
 
 /// The writes that both versions have.
 fn op_on_key() -> BoxedStrategy<Op> {
-    let put =
-        (bytes(20), bytes(80), any::<bool>(), any::<bool>()).prop_map(|(key, value, if_absent, want_previous)| {
-            Op::Put {
-                key,
-                value,
-                if_absent,
-                want_previous,
-            }
-        });
+    let put = (bytes(20), bytes(80), any::<bool>(), any::<bool>())
+        .prop_map(|(key, value, if_absent, want_previous)| Op::Put { key, value, if_absent, want_previous });
     let del = (bytes(20), any::<bool>()).prop_map(|(key, want_previous)| Op::Del { key, want_previous });
     let cas = (bytes(20), expect(), bytes(80), any::<bool>()).prop_map(|(key, expect, value, want_previous)| Op::Cas {
         key,
@@ -59,12 +49,7 @@ fn op_in_session() -> BoxedStrategy<Op> {
 }
 
 fn ttl() -> impl Strategy<Value = Ttl> {
-    prop_oneof![
-        Just(Ttl::Never),
-        Just(Ttl::Keep),
-        count().prop_map(Ttl::After),
-        count().prop_map(Ttl::At)
-    ]
+    prop_oneof![Just(Ttl::Never), Just(Ttl::Keep), count().prop_map(Ttl::After), count().prop_map(Ttl::At)]
 }
 
 fn action() -> BoxedStrategy<Action> {
@@ -99,11 +84,7 @@ fn txn() -> BoxedStrategy<Txn> {
     ];
     let condition = (bytes(20), test).prop_map(|(key, test)| Condition { key, test });
     (vec(condition, 0..4), vec(action(), 0..6), vec(action(), 0..3))
-        .prop_map(|(conditions, then, otherwise)| Txn {
-            conditions,
-            then,
-            otherwise,
-        })
+        .prop_map(|(conditions, then, otherwise)| Txn { conditions, then, otherwise })
         .boxed()
 }
 
@@ -126,10 +107,7 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
 pub(super) fn command_of_client() -> impl Strategy<Value = Command> {
     let numbers = (count(), count(), count());
     (any::<u128>(), numbers, op_of_client()).prop_map(|(id, (until, number, low), op)| Command {
-        writer: Writer::Client {
-            id,
-            valid_until: LogTime(until),
-        },
+        writer: Writer::Client { id, valid_until: LogTime(until) },
         number,
         low,
         op,
@@ -139,13 +117,7 @@ pub(super) fn command_of_client() -> impl Strategy<Value = Command> {
 fn range() -> BoxedStrategy<Range> {
     let content = select(vec![RangeContent::Values, RangeContent::Keys, RangeContent::Count]);
     let range = (bytes(20), bytes(20), any::<u32>(), content, any::<bool>());
-    let range = range.prop_map(|(start, end, limit, content, reverse)| Range {
-        start,
-        end,
-        limit,
-        content,
-        reverse,
-    });
+    let range = range.prop_map(|(start, end, limit, content, reverse)| Range { start, end, limit, content, reverse });
     range.boxed()
 }
 
@@ -162,10 +134,8 @@ fn query() -> BoxedStrategy<Query> {
 }
 
 pub(super) fn request() -> BoxedStrategy<Request> {
-    let write_once = (count(), op_of_client()).prop_map(|(until, op)| RequestOp::WriteOnce {
-        valid_until: LogTime(until),
-        op,
-    });
+    let write_once =
+        (count(), op_of_client()).prop_map(|(until, op)| RequestOp::WriteOnce { valid_until: LogTime(until), op });
     let asked = prop_oneof![
         4 => op_in_session().prop_map(RequestOp::Write),
         4 => write_once,
@@ -184,23 +154,13 @@ pub(super) fn request() -> BoxedStrategy<Request> {
             if let RequestOp::WriteOnce { .. } = op {
                 session.opened = Slot::ZERO; // the time is sent in its place
             }
-            Request {
-                deadline_ms,
-                session,
-                number,
-                low,
-                op,
-            }
+            Request { deadline_ms, session, number, low, op }
         })
         .boxed()
 }
 
 fn versioned() -> impl Strategy<Value = Versioned> {
-    (bytes(60), count(), count()).prop_map(|(value, created, version)| Versioned {
-        value,
-        created,
-        version,
-    })
+    (bytes(60), count(), count()).prop_map(|(value, created, version)| Versioned { value, created, version })
 }
 
 fn txn_answer() -> BoxedStrategy<TxnAnswer> {
@@ -214,9 +174,7 @@ fn txn_answer() -> BoxedStrategy<TxnAnswer> {
         count().prop_map(ActionAnswer::Length),
         error.prop_map(ActionAnswer::Failed),
     ];
-    (any::<bool>(), vec(answer, 0..6))
-        .prop_map(|(held, answers)| TxnAnswer { held, answers })
-        .boxed()
+    (any::<bool>(), vec(answer, 0..6)).prop_map(|(held, answers)| TxnAnswer { held, answers }).boxed()
 }
 
 fn page() -> BoxedStrategy<Page> {
@@ -235,11 +193,7 @@ fn page() -> BoxedStrategy<Page> {
 }
 
 pub(super) fn answer() -> BoxedStrategy<Answer> {
-    let previous = prop_oneof![
-        Just(Previous::NotAsked),
-        Just(Previous::Absent),
-        versioned().prop_map(Previous::Was),
-    ];
+    let previous = prop_oneof![Just(Previous::NotAsked), Just(Previous::Absent), versioned().prop_map(Previous::Was),];
     prop_oneof![
         slot().prop_map(|opened| Answer::Opened { opened }),
         Just(Answer::Closed),
@@ -261,19 +215,8 @@ fn node_list() -> BoxedStrategy<NodeList> {
     let nodes = btree_map(node(), (role, ".{0,20}", ".{0,20}", ".{0,20}"), 0..5);
     (any::<u16>(), count(), count(), nodes)
         .prop_map(|(version, log_time, config, nodes)| {
-            let record = |(node, (role, advertise, debug, redis))| NodeRecord {
-                node,
-                role,
-                advertise,
-                debug,
-                redis,
-            };
-            NodeList {
-                version,
-                log_time: LogTime(log_time),
-                config,
-                nodes: nodes.into_iter().map(record).collect(),
-            }
+            let record = |(node, (role, advertise, debug, redis))| NodeRecord { node, role, advertise, debug, redis };
+            NodeList { version, log_time: LogTime(log_time), config, nodes: nodes.into_iter().map(record).collect() }
         })
         .boxed()
 }
@@ -292,17 +235,9 @@ fn key_changes() -> impl Strategy<Value = KeyChanges> {
 }
 
 fn served() -> BoxedStrategy<Served> {
-    let done = (slot(), count(), answer())
-        .prop_map(|(slot, revision, answer)| Done { slot, revision, answer })
-        .boxed();
-    let stale = (slot(), count(), any::<u32>(), option::of(versioned())).prop_map(|(slot, revision, age_ms, found)| {
-        Served::Stale {
-            slot,
-            revision,
-            age_ms,
-            found,
-        }
-    });
+    let done = (slot(), count(), answer()).prop_map(|(slot, revision, answer)| Done { slot, revision, answer }).boxed();
+    let stale = (slot(), count(), any::<u32>(), option::of(versioned()))
+        .prop_map(|(slot, revision, age_ms, found)| Served::Stale { slot, revision, age_ms, found });
     prop_oneof![
         4 => done.clone().prop_map(Served::Done),
         1 => (done, any::<u32>()).prop_map(|(done, age_ms)| Served::StaleDone { done, age_ms }),
@@ -318,14 +253,7 @@ fn served() -> BoxedStrategy<Served> {
 }
 
 pub(super) fn reply() -> BoxedStrategy<Reply> {
-    let code = |unknown: bool| {
-        select(
-            Code::ALL
-                .into_iter()
-                .filter(|c| c.is_unknown() == unknown)
-                .collect::<Vec<_>>(),
-        )
-    };
+    let code = |unknown: bool| select(Code::ALL.into_iter().filter(|c| c.is_unknown() == unknown).collect::<Vec<_>>());
     let outcome = prop_oneof![
         3 => served().prop_map(Outcome::Done),
         1 => (code(false), any::<u32>(), ".{0,20}").prop_map(|(code, retry_after_ms, detail)| Outcome::NotDone {

@@ -37,10 +37,7 @@ pub(super) fn node() -> impl Strategy<Value = NodeId> {
 }
 
 fn ballot() -> impl Strategy<Value = Ballot> {
-    (count(), any::<u16>()).prop_map(|(round, node)| Ballot {
-        round,
-        node: NodeId(node),
-    })
+    (count(), any::<u16>()).prop_map(|(round, node)| Ballot { round, node: NodeId(node) })
 }
 
 fn incarnation() -> impl Strategy<Value = Incarnation> {
@@ -56,19 +53,13 @@ fn base() -> impl Strategy<Value = Base> {
 }
 
 fn voter() -> impl Strategy<Value = Voter> {
-    (incarnation(), btree_map(node(), 0..1000u32, 0..8)).prop_map(|(incarnation, generations)| Voter {
-        incarnation,
-        generations: generations.into_iter().collect(),
-    })
+    (incarnation(), btree_map(node(), 0..1000u32, 0..8))
+        .prop_map(|(incarnation, generations)| Voter { incarnation, generations: generations.into_iter().collect() })
 }
 
 pub(super) fn roster() -> impl Strategy<Value = Vec<RosterEntry>> {
     btree_map(node(), (incarnation(), base()), 0..8).prop_map(|nodes| {
-        let entry = |(node, (incarnation, base))| RosterEntry {
-            node,
-            incarnation,
-            base,
-        };
+        let entry = |(node, (incarnation, base))| RosterEntry { node, incarnation, base };
         nodes.into_iter().map(entry).collect()
     })
 }
@@ -101,12 +92,7 @@ pub(super) fn promise() -> impl Strategy<Value = Promise> {
         let (attempt, is_last, chosen_upto, log_time) = ends;
         let first = accepted.keys().next().copied().unwrap_or(Slot(1));
         let last = accepted.keys().next_back().copied().unwrap_or(Slot::ZERO);
-        let reported = |(slot, (ballot, chosen, entry))| AcceptedEntry {
-            slot,
-            ballot,
-            chosen,
-            entry,
-        };
+        let reported = |(slot, (ballot, chosen, entry))| AcceptedEntry { slot, ballot, chosen, entry };
         Promise {
             ballot,
             attempt,
@@ -162,12 +148,7 @@ fn heartbeat_ack() -> impl Strategy<Value = Message> {
 fn position_answer() -> impl Strategy<Value = Message> {
     let log_time = option::of(count().prop_map(LogTime));
     (position_ask(), ballot(), slot(), log_time).prop_map(|(ask, ballot, chosen_upto, log_time)| {
-        Message::ReadPositionAnswer {
-            ask,
-            ballot,
-            chosen_upto,
-            log_time,
-        }
+        Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time }
     })
 }
 
@@ -191,31 +172,15 @@ pub(super) fn stamp() -> impl Strategy<Value = Stamp> {
 }
 
 fn phase_messages() -> BoxedStrategy<Message> {
-    let prepare = (ballot(), any::<u32>(), count(), open_slot()).prop_map(|(ballot, attempt, config, from_slot)| {
-        Message::Prepare {
-            ballot,
-            attempt,
-            config,
-            from_slot,
-        }
-    });
+    let prepare = (ballot(), any::<u32>(), count(), open_slot())
+        .prop_map(|(ballot, attempt, config, from_slot)| Message::Prepare { ballot, attempt, config, from_slot });
     let accept =
         (ballot(), count(), open_slot(), slot(), entry()).prop_map(|(ballot, config, slot, chosen_upto, entry)| {
-            Message::Accept {
-                ballot,
-                config,
-                slot,
-                chosen_upto,
-                entry,
-            }
+            Message::Accept { ballot, config, slot, chosen_upto, entry }
         });
-    let accepted =
-        (ballot(), 1..COUNT_MAX / 2, 0..1000u64, voter()).prop_map(|(ballot, first, more, voter)| Message::Accepted {
-            ballot,
-            first: Slot(first),
-            last: Slot(first + more),
-            voter,
-        });
+    let accepted = (ballot(), 1..COUNT_MAX / 2, 0..1000u64, voter()).prop_map(|(ballot, first, more, voter)| {
+        Message::Accepted { ballot, first: Slot(first), last: Slot(first + more), voter }
+    });
     let nack = (ballot(), ballot()).prop_map(|(ballot, promised)| Message::Nack { ballot, promised });
     prop_oneof![prepare, promise().prop_map(Message::Promise), accept, accepted, nack].boxed()
 }
@@ -225,30 +190,16 @@ fn recover_answer() -> BoxedStrategy<Message> {
     let lives = btree_map(node(), life, 0..5);
     (any::<u64>(), ballot(), lives, promise())
         .prop_map(|(nonce, highest, lives, promise)| {
-            Message::RecoverAnswer(RecoverAnswer {
-                nonce,
-                highest,
-                lives: lives.into_iter().collect(),
-                promise,
-            })
+            Message::RecoverAnswer(RecoverAnswer { nonce, highest, lives: lives.into_iter().collect(), promise })
         })
         .boxed()
 }
 
 fn message() -> BoxedStrategy<Message> {
     let pre_vote = (any::<u32>(), ballot()).prop_map(|(attempt, highest)| Message::PreVote { attempt, highest });
-    let answer = (any::<u32>(), any::<bool>(), ballot(), voter()).prop_map(|(attempt, granted, highest, voter)| {
-        Message::PreVoteAnswer {
-            attempt,
-            granted,
-            highest,
-            voter,
-        }
-    });
-    let fetch = (open_slot(), open_slot()).prop_map(|(a, b)| Message::Fetch {
-        from: a.min(b),
-        to: a.max(b),
-    });
+    let answer = (any::<u32>(), any::<bool>(), ballot(), voter())
+        .prop_map(|(attempt, granted, highest, voter)| Message::PreVoteAnswer { attempt, granted, highest, voter });
+    let fetch = (open_slot(), open_slot()).prop_map(|(a, b)| Message::Fetch { from: a.min(b), to: a.max(b) });
     let chosen = (open_slot(), vec(entry(), 0..4), slot()).prop_map(|(first, entries, chosen_upto)| Message::Chosen {
         first,
         entries,
@@ -292,10 +243,7 @@ fn message() -> BoxedStrategy<Message> {
 }
 
 fn position_ask() -> impl Strategy<Value = ReadPositionId> {
-    (any::<u64>(), slot()).prop_map(|(start, number)| ReadPositionId {
-        start,
-        number: number.0,
-    })
+    (any::<u64>(), slot()).prop_map(|(start, number)| ReadPositionId { start, number: number.0 })
 }
 
 fn node_hello() -> impl Strategy<Value = NodeHello> {
@@ -363,10 +311,7 @@ fn client_hello() -> BoxedStrategy<HelloKind> {
 }
 
 fn any_hello() -> BoxedStrategy<Hello> {
-    let kind = prop_oneof![
-        client_hello(),
-        node_hello().prop_map(|node| HelloKind::Node(Box::new(node)))
-    ];
+    let kind = prop_oneof![client_hello(), node_hello().prop_map(|node| HelloKind::Node(Box::new(node)))];
     let version_max = hello::PROTOCOL_VERSION_MIN..=hello::PROTOCOL_VERSION_MAX;
     (version_max, any::<u64>(), kind, "[a-zäöü]{0,20}", any::<u64>())
         .prop_map(|(version_max, features, kind, cluster_name, cluster_id)| Hello {

@@ -69,11 +69,7 @@ pub(super) fn get(value: &[u8], offset: usize) -> bool {
 /// Sets a bit of a value that is long enough.
 pub(super) fn set(value: &mut [u8], offset: usize, is_set: bool) {
     let byte = &mut value[offset / 8];
-    *byte = if is_set {
-        *byte | mask(offset)
-    } else {
-        *byte & !mask(offset)
-    };
+    *byte = if is_set { *byte | mask(offset) } else { *byte & !mask(offset) };
 }
 
 fn mask(offset: usize) -> u8 {
@@ -86,10 +82,7 @@ pub(super) fn count(value: &[u8], part: Option<Part>) -> usize {
         return 0;
     };
     // Whole bytes, and the bits before and after them.
-    let (first, last) = (
-        start.next_multiple_of(8).min(end),
-        (end / 8 * 8).max(start.next_multiple_of(8).min(end)),
-    );
+    let (first, last) = (start.next_multiple_of(8).min(end), (end / 8 * 8).max(start.next_multiple_of(8).min(end)));
     let ones = |byte: &u8| byte.count_ones() as usize;
     let edges = (start..first).chain(last..end).filter(|offset| get(value, *offset));
     edges.count() + value[first / 8..last / 8].iter().map(ones).sum::<usize>()
@@ -116,11 +109,7 @@ pub(super) fn position(value: &[u8], is_set: bool, part: Option<Part>) -> Option
 
 /// The first bit of a part and the one after its last; `None`: the part is empty.
 fn range(value: &[u8], part: Option<Part>) -> Option<(usize, usize)> {
-    let Part { start, end, is_bits } = part.unwrap_or(Part {
-        start: 0,
-        end: None,
-        is_bits: false,
-    });
+    let Part { start, end, is_bits } = part.unwrap_or(Part { start: 0, end: None, is_bits: false });
     let unit = if is_bits { 1 } else { 8 };
     let length = i64::try_from(value.len() * 8 / unit).unwrap_or(i64::MAX);
     let end = end.unwrap_or(-1);
@@ -190,11 +179,7 @@ fn read(value: &[u8], field: Field) -> i128 {
     let bits = (field.offset..).take(field.bits as usize);
     let number = bits.fold(0_i128, |number, offset| number * 2 + i128::from(get(value, offset)));
     let size = 1_i128 << field.bits;
-    if field.is_signed && number >= size / 2 {
-        number - size
-    } else {
-        number
-    }
+    if field.is_signed && number >= size / 2 { number - size } else { number }
 }
 
 fn write(value: &mut [u8], field: Field, number: i128) {

@@ -96,23 +96,12 @@ impl Request {
         if count < 1 {
             let stem = ["zunion", "zinter", "zdiff"][operation as usize];
             let suffix = ["", "store", "card"][output as usize];
-            return Err(Error::new(format!(
-                "ERR at least 1 input key is needed for '{stem}{suffix}' command"
-            )));
+            return Err(Error::new(format!("ERR at least 1 input key is needed for '{stem}{suffix}' command")));
         }
         let (names, mut options) = args[1..].split_at_checked(count as usize).ok_or(error::SYNTAX)?;
-        let inputs = names
-            .iter()
-            .map(|name| Input::open(cx, name))
-            .collect::<Result<_, _>>()?;
+        let inputs = names.iter().map(|name| Input::open(cx, name)).collect::<Result<_, _>>()?;
         let sum = |one, other| zero_if_nan(one + other);
-        let mut request = Request {
-            operation,
-            inputs,
-            aggregate: sum,
-            with_scores: false,
-            limit: 0,
-        };
+        let mut request = Request { operation, inputs, aggregate: sum, with_scores: false, limit: 0 };
         let has_weights = operation != Operation::Difference && output != Output::Count;
         while let [word, rest @ ..] = options {
             options = match rest {
@@ -152,16 +141,9 @@ impl Request {
 
     /// The result, in the order of a sorted set.
     fn evaluate(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
-        let mut result = if self.operation == Operation::Union {
-            self.union(cx)?
-        } else {
-            self.filter(cx)?
-        };
-        result.sort_unstable_by(|one, other| {
-            (one.1 + 0.0)
-                .total_cmp(&(other.1 + 0.0))
-                .then_with(|| one.0.cmp(other.0))
-        });
+        let mut result = if self.operation == Operation::Union { self.union(cx)? } else { self.filter(cx)? };
+        result
+            .sort_unstable_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)).then_with(|| one.0.cmp(other.0)));
         Ok(result)
     }
 
@@ -169,10 +151,7 @@ impl Request {
         let mut scores = BTreeMap::new();
         for (member, score) in self.inputs.iter().flat_map(Input::members) {
             spend_sorting(cx, member)?;
-            scores
-                .entry(member)
-                .and_modify(|total| *total = (self.aggregate)(*total, score))
-                .or_insert(score);
+            scores.entry(member).and_modify(|total| *total = (self.aggregate)(*total, score)).or_insert(score);
         }
         Ok(scores.into_iter().collect())
     }

@@ -95,8 +95,7 @@ impl Members {
     }
 
     fn walk(&self, ranks: Range<usize>, from: End) -> impl Iterator<Item = Scored<'_>> {
-        from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end)
-            .map(decode)
+        from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end).map(decode)
     }
 
     /// Removes the members with these ranks, and the key if none is left.
@@ -166,10 +165,7 @@ struct AddOptions {
 impl AddOptions {
     /// Reads the options at the start of `words`, and returns the pairs of score and member after them.
     fn parse(mut words: &[Bytes], is_increment: bool) -> Result<(AddOptions, &[[Bytes; 2]]), Error> {
-        let mut options = AddOptions {
-            is_increment,
-            ..AddOptions::default()
-        };
+        let mut options = AddOptions { is_increment, ..AddOptions::default() };
         while let Some((word, rest)) = words.split_first() {
             *match word {
                 _ if is(word, "nx") => &mut options.only_new,
@@ -215,10 +211,7 @@ impl AddOptions {
 
 fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
     let (options, pairs) = AddOptions::parse(&args[1..], is_increment)?;
-    let scores: Vec<f64> = pairs
-        .iter()
-        .map(|[score, _]| number::double(score))
-        .collect::<Result<_, _>>()?;
+    let scores: Vec<f64> = pairs.iter().map(|[score, _]| number::double(score)).collect::<Result<_, _>>()?;
     let key = cx.key(&args[0])?;
     let (mut added, mut changed, mut last) = (0, 0, None);
     for ([_, member], given) in pairs.iter().zip(scores) {
@@ -240,14 +233,7 @@ fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply
         changed += 1;
     }
     if changed > 0 {
-        cx.notify(
-            &key,
-            if options.is_increment {
-                Event::Zincr
-            } else {
-                Event::Zadd
-            },
-        )?;
+        cx.notify(&key, if options.is_increment { Event::Zincr } else { Event::Zadd })?;
     }
     Ok(match options.is_increment {
         true => last.map_or(Reply::Null, Reply::Double),
@@ -280,18 +266,14 @@ fn zscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn zmscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
     cx.spend(SCORE_STEPS * (args.len() as u64 - 1))?;
-    let scores = args[1..]
-        .iter()
-        .map(|member| Ok(members.score(cx, member)?.map_or(Reply::Null, Reply::Double)));
+    let scores = args[1..].iter().map(|member| Ok(members.score(cx, member)?.map_or(Reply::Null, Reply::Double)));
     scores.collect::<Result<_, _>>().map(Reply::Array)
 }
 
 fn rank(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
     let rank = members.score(cx, &args[1])?.map(|score| members.rank(score, &args[1]));
-    Ok(rank.map_or(Reply::Null, |rank| {
-        Reply::count(if from == First { rank } else { members.len() - 1 - rank })
-    }))
+    Ok(rank.map_or(Reply::Null, |rank| Reply::count(if from == First { rank } else { members.len() - 1 - rank })))
 }
 
 fn zrandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -309,12 +291,7 @@ fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<
     let members = Members::of(cx, key)?;
     let ranks = end.take(0..members.len(), count);
     let popped = pairs(cx, &mut members.walk(ranks.clone(), end))?;
-    members.remove(
-        cx,
-        key,
-        ranks,
-        if end == First { Event::Zpopmin } else { Event::Zpopmax },
-    )?;
+    members.remove(cx, key, ranks, if end == First { Event::Zpopmin } else { Event::Zpopmax })?;
     Ok(popped)
 }
 
@@ -326,10 +303,7 @@ fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let popped = pop_up_to(cx, &key, end, count.unwrap_or(1))?;
     // Without a count, the reply is flat in both protocols.
-    Ok(Reply::pairs(
-        popped,
-        if count.is_some() { cx.protocol } else { Protocol::Resp2 },
-    ))
+    Ok(Reply::pairs(popped, if count.is_some() { cx.protocol } else { Protocol::Resp2 }))
 }
 
 fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
@@ -337,9 +311,7 @@ fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply,
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
     let popped = pop_up_to(cx, &key, end, 1)?.into_iter().flat_map(<[Reply; 2]>::from);
-    Ok(Reply::Array(
-        std::iter::once(Reply::Bulk(name.clone())).chain(popped).collect(),
-    ))
+    Ok(Reply::Array(std::iter::once(Reply::Bulk(name.clone())).chain(popped).collect()))
 }
 
 fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {

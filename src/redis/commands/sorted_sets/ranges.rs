@@ -140,22 +140,14 @@ impl<'a> Query<'a> {
             return Err(error::fixed(text));
         }
         if by == By::Lex && with_scores {
-            return Err(error::fixed(
-                "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
-            ));
+            return Err(error::fixed("ERR syntax error, WITHSCORES not supported in combination with BYLEX"));
         }
         let bounds = match from == End::Last && by != By::Rank {
             true => Bounds::parse(by, &args[1], &args[0])?,
             false => Bounds::parse(by, &args[0], &args[1])?,
         };
         let offset = if by == By::Rank { 0 } else { offset };
-        Ok(Query {
-            bounds,
-            from,
-            offset,
-            limit,
-            with_scores,
-        })
+        Ok(Query { bounds, from, offset, limit, with_scores })
     }
 
     fn ranks(&self, cx: &mut Context<'_>, members: &Members) -> Result<Range<usize>, Error> {

@@ -35,16 +35,7 @@ impl<'a> GroupHandle<'a> {
         cx.spend_bytes(name.len())?;
         let (key, stream) = Stream::open(cx, key)?;
         let group = stream.and_then(|stream| stream.group(name));
-        Ok(group.map(|group| {
-            (
-                GroupHandle {
-                    key,
-                    name,
-                    pending_prefix: layout::pending_prefix(name),
-                },
-                group,
-            )
-        }))
+        Ok(group.map(|group| (GroupHandle { key, name, pending_prefix: layout::pending_prefix(name) }, group)))
     }
 
     /// The group for a subcommand whose arguments begin with key and group. `no_stream` is the error for an absent key.
@@ -108,18 +99,9 @@ impl<'a> GroupHandle<'a> {
         let old_owner = self.owner(cx, id)?;
         if old_owner.as_deref() != Some(pending.owner) {
             if let Some(old_owner) = old_owner {
-                common::remove(
-                    cx,
-                    &self.key,
-                    Kind::Stream,
-                    &id.subkey(&layout::owned_prefix(self.name, &old_owner)),
-                )?;
+                common::remove(cx, &self.key, Kind::Stream, &id.subkey(&layout::owned_prefix(self.name, &old_owner)))?;
             }
-            cx.insert(
-                &self.key,
-                &id.subkey(&layout::owned_prefix(self.name, pending.owner)),
-                b"",
-            )?;
+            cx.insert(&self.key, &id.subkey(&layout::owned_prefix(self.name, pending.owner)), b"")?;
         }
         cx.insert(&self.key, &subkey, &pending.encode())
     }
@@ -130,12 +112,7 @@ impl<'a> GroupHandle<'a> {
         let Some(owner) = self.owner(cx, id)? else {
             return Ok(false);
         };
-        common::remove(
-            cx,
-            &self.key,
-            Kind::Stream,
-            &id.subkey(&layout::owned_prefix(self.name, &owner)),
-        )?;
+        common::remove(cx, &self.key, Kind::Stream, &id.subkey(&layout::owned_prefix(self.name, &owner)))?;
         common::remove(cx, &self.key, Kind::Stream, &subkey)
     }
 
@@ -163,11 +140,7 @@ impl Stream {
             cx.spend(2 * LOOKUP_STEPS + subkey.len() as u64 / 8)?;
             let name = &subkey[prefix.len()..];
             let owned = self.0.prefix_ranks(&layout::owned_prefix(group, name));
-            consumers.push(Consumer {
-                name,
-                seen_ms: layout::decode_seen_ms(value),
-                owned,
-            });
+            consumers.push(Consumer { name, seen_ms: layout::decode_seen_ms(value), owned });
         }
         Ok(consumers)
     }
@@ -176,9 +149,7 @@ impl Stream {
 /// The error of a command whose key or group is absent.
 pub(super) fn no_group(key: &[u8], group: &[u8], context: &str) -> Error {
     let [key, group] = [key, group].map(|word| error::quoted(word, 0));
-    Error::new(format!(
-        "NOGROUP No such key '{key}' or consumer group '{group}'{context}"
-    ))
+    Error::new(format!("NOGROUP No such key '{key}' or consumer group '{group}'{context}"))
 }
 
 /// What is needed to count the entries that a group has read. Entries that XDEL removed make some counts unknown.
@@ -191,11 +162,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn of(stream: &Stream) -> History {
         let first_id = stream.id_at(End::First).unwrap_or_default();
-        History {
-            counters: stream.counters(),
-            length: stream.entries().len() as u64,
-            first_id,
-        }
+        History { counters: stream.counters(), length: stream.entries().len() as u64, first_id }
     }
 
     /// Whether an entry with at least this id may have been removed from the middle of the stream.
@@ -206,9 +173,7 @@ impl History {
 
     /// The number of entries that were ever added up to an id, if the counters show it.
     fn added_up_to(&self, id: Id) -> Option<u64> {
-        let Counters {
-            last_id, entries_added, ..
-        } = self.counters;
+        let Counters { last_id, entries_added, .. } = self.counters;
         if entries_added == 0 || id == last_id || self.length == 0 && id < last_id {
             return Some(entries_added);
         }
@@ -229,20 +194,14 @@ impl History {
     /// The number of entries that a group has yet to read, if it is known.
     pub(super) fn lag(&self, group: Group) -> Option<i64> {
         let added = self.counters.entries_added;
-        let counted = group
-            .entries_read
-            .filter(|_| added > 0 && !self.has_gap_from(group.last_id));
-        counted
-            .or_else(|| self.added_up_to(group.last_id))
-            .map(|read| added.wrapping_sub(read) as i64)
+        let counted = group.entries_read.filter(|_| added > 0 && !self.has_gap_from(group.last_id));
+        counted.or_else(|| self.added_up_to(group.last_id)).map(|read| added.wrapping_sub(read) as i64)
     }
 }
 
 /// The error for arguments that do not fit a subcommand.
 pub(super) fn subcommand_syntax(container: &str, subcommand: &str) -> Error {
-    Error::new(format!(
-        "ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP."
-    ))
+    Error::new(format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP."))
 }
 
 /// Reads the options of CREATE or SETID. Returns ENTRIESREAD, and whether MKSTREAM was given.
@@ -282,11 +241,7 @@ pub(super) fn create(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
             cx.insert(&key, COUNTERS, &Counters::default().encode())?;
         }
     }
-    cx.insert(
-        &key,
-        &layout::group_subkey(&args[1]),
-        &Group { last_id, entries_read }.encode(),
-    )?;
+    cx.insert(&key, &layout::group_subkey(&args[1]), &Group { last_id, entries_read }.encode())?;
     cx.notify(&key, Event::XgroupCreate).map(|()| OK)
 }
 

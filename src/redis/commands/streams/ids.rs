@@ -40,11 +40,7 @@ pub(super) fn interval_start(word: &[u8]) -> Result<Id, Error> {
     let Some(excluded) = word.strip_prefix(b"(") else {
         return or_extreme(word, 0);
     };
-    parse(excluded, 0)?
-        .0
-        .checked_add(1)
-        .map(Id)
-        .ok_or(error::fixed("ERR invalid start ID for the interval"))
+    parse(excluded, 0)?.0.checked_add(1).map(Id).ok_or(error::fixed("ERR invalid start ID for the interval"))
 }
 
 /// The last id of an interval.
@@ -52,11 +48,7 @@ pub(super) fn interval_end(word: &[u8]) -> Result<Id, Error> {
     let Some(excluded) = word.strip_prefix(b"(") else {
         return or_extreme(word, u64::MAX);
     };
-    parse(excluded, u64::MAX)?
-        .0
-        .checked_sub(1)
-        .map(Id)
-        .ok_or(error::fixed("ERR invalid end ID for the interval"))
+    parse(excluded, u64::MAX)?.0.checked_sub(1).map(Id).ok_or(error::fixed("ERR invalid end ID for the interval"))
 }
 
 /// The id that XADD is given.

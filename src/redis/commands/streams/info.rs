@@ -27,15 +27,11 @@ fn unsigned(number: u64) -> Reply {
 
 /// A map with named fields, within the budget.
 fn map(cx: &mut Context<'_>, fields: Fields) -> Result<Reply, Error> {
-    cx.spend(ITEM_STEPS * fields.len() as u64)
-        .map(|()| Reply::fields(fields))
+    cx.spend(ITEM_STEPS * fields.len() as u64).map(|()| Reply::fields(fields))
 }
 
 fn all_groups(stream: &Stream) -> impl ExactSizeIterator<Item = (&[u8], Group)> {
-    stream
-        .0
-        .prefix(&[GROUP])
-        .map(|(subkey, value)| (&subkey[1..], Group::decode(value)))
+    stream.0.prefix(&[GROUP]).map(|(subkey, value)| (&subkey[1..], Group::decode(value)))
 }
 
 fn position(history: &History, group: Group) -> [(&'static str, Reply); 3] {
@@ -52,11 +48,7 @@ pub(super) fn consumers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, E
     let mut described = Vec::new();
     for Consumer { name, seen_ms, owned } in stream.consumers(cx, handle.name)? {
         let idle = unsigned(cx.unix_ms().saturating_sub(seen_ms));
-        let fields = vec![
-            ("name", cx.bulk(name)?),
-            ("pending", Reply::count(owned.len())),
-            ("idle", idle),
-        ];
+        let fields = vec![("name", cx.bulk(name)?), ("pending", Reply::count(owned.len())), ("idle", idle)];
         described.push(map(cx, fields)?);
     }
     Ok(Reply::Array(described))
@@ -99,31 +91,16 @@ pub(super) fn stream(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
         ("last-generated-id", id_reply(counters.last_id)),
         ("max-deleted-entry-id", id_reply(counters.max_deleted_id)),
         ("entries-added", unsigned(counters.entries_added)),
-        (
-            "recorded-first-entry-id",
-            id_reply(stream.id_at(First).unwrap_or_default()),
-        ),
+        ("recorded-first-entry-id", id_reply(stream.id_at(First).unwrap_or_default())),
     ];
     if let Some(count) = full_count {
-        fields.push((
-            "entries",
-            Reply::Array(stream.entry_replies(cx, entries, First, count)?),
-        ));
+        fields.push(("entries", Reply::Array(stream.entry_replies(cx, entries, First, count)?)));
         let groups = all_groups(&stream).map(|(name, group)| full_group(cx, &stream, name, group, count));
         fields.push(("groups", Reply::Array(groups.collect::<Result<_, _>>()?)));
     } else {
-        let mut entry = |end: End| {
-            Ok(stream
-                .entry_replies(cx, entries.clone(), end, 1)?
-                .pop()
-                .unwrap_or(Reply::Null))
-        };
+        let mut entry = |end: End| Ok(stream.entry_replies(cx, entries.clone(), end, 1)?.pop().unwrap_or(Reply::Null));
         let groups = Reply::count(all_groups(&stream).len());
-        fields.extend([
-            ("groups", groups),
-            ("first-entry", entry(First)?),
-            ("last-entry", entry(Last)?),
-        ]);
+        fields.extend([("groups", groups), ("first-entry", entry(First)?), ("last-entry", entry(Last)?)]);
     }
     map(cx, fields)
 }
@@ -132,19 +109,10 @@ fn full_group(cx: &mut Context<'_>, stream: &Stream, name: &[u8], group: Group, 
     let prefix = layout::pending_prefix(name);
     let list = |cx: &mut Context<'_>, ranks, with_owner: bool| {
         let mut items = Vec::new();
-        for id in stream
-            .0
-            .ranks(ranks)
-            .take(count)
-            .map(|(subkey, _)| Id::of_subkey(subkey))
-        {
+        for id in stream.0.ranks(ranks).take(count).map(|(subkey, _)| Id::of_subkey(subkey)) {
             cx.spend(ITEM_STEPS)?;
             let pending = Pending::decode(lookup(cx, &stream.0, &id.subkey(&prefix))?.unwrap_or_default());
-            let mut item = vec![
-                id_reply(id),
-                unsigned(pending.delivered_ms),
-                unsigned(pending.deliveries),
-            ];
+            let mut item = vec![id_reply(id), unsigned(pending.delivered_ms), unsigned(pending.deliveries)];
             if with_owner {
                 item.insert(1, cx.bulk(pending.owner)?);
             }
@@ -165,10 +133,7 @@ fn full_group(cx: &mut Context<'_>, stream: &Stream, name: &[u8], group: Group, 
     let pending = stream.0.prefix_ranks(&prefix);
     let mut fields = vec![("name", cx.bulk(name)?)];
     fields.extend(position(&History::of(stream), group));
-    fields.extend([
-        ("pel-count", Reply::count(pending.len())),
-        ("pending", list(cx, pending, true)?),
-    ]);
+    fields.extend([("pel-count", Reply::count(pending.len())), ("pending", list(cx, pending, true)?)]);
     fields.push(("consumers", Reply::Array(consumers)));
     map(cx, fields)
 }

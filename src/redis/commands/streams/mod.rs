@@ -80,26 +80,18 @@ impl Stream {
 
     /// The id of the first or the last entry.
     fn id_at(&self, end: End) -> Option<Id> {
-        end.walk(&self.0, self.entries())
-            .next()
-            .map(|(subkey, _)| Id::of_subkey(subkey))
+        end.walk(&self.0, self.entries()).next().map(|(subkey, _)| Id::of_subkey(subkey))
     }
 
     /// The ranks of the subkeys that consist of `prefix` and an id from `first` to `last`.
     fn ranks(&self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
         let start = self.0.rank(&first.subkey(prefix));
-        start
-            ..self
-                .0
-                .find(&last.subkey(prefix))
-                .map_or_else(|rank| rank, |rank| rank + 1)
-                .max(start)
+        start..self.0.find(&last.subkey(prefix)).map_or_else(|rank| rank, |rank| rank + 1).max(start)
     }
 
     /// The ranks of the subkeys that consist of `prefix` and an id above `id`.
     fn ranks_after(&self, prefix: &[u8], id: Id) -> Range<usize> {
-        id.0.checked_add(1)
-            .map_or(0..0, |next| self.ranks(prefix, Id(next), Id::MAX))
+        id.0.checked_add(1).map_or(0..0, |next| self.ranks(prefix, Id(next), Id::MAX))
     }
 
     fn fields(&self, cx: &mut Context<'_>, id: Id) -> Result<Option<&[u8]>, Error> {
@@ -119,9 +111,7 @@ impl Stream {
         count: usize,
     ) -> Result<Vec<Reply>, Error> {
         let entries = from.walk(&self.0, from.take(ranks, count));
-        entries
-            .map(|(subkey, fields)| entry_reply(cx, Id::of_subkey(subkey), fields))
-            .collect()
+        entries.map(|(subkey, fields)| entry_reply(cx, Id::of_subkey(subkey), fields)).collect()
     }
 }
 
@@ -132,10 +122,7 @@ fn id_reply(id: Id) -> Reply {
 
 fn entry_reply(cx: &mut Context<'_>, id: Id, fields: &[u8]) -> Result<Reply, Error> {
     cx.spend(ITEM_STEPS)?;
-    Ok(Reply::Array(vec![
-        id_reply(id),
-        Reply::Array(cx.bulks(&mut layout::decode_fields(fields))?),
-    ]))
+    Ok(Reply::Array(vec![id_reply(id), Reply::Array(cx.bulks(&mut layout::decode_fields(fields))?)]))
 }
 
 fn xadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -173,9 +160,7 @@ fn xadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn xtrim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let trim = Options::parse(&args[1..], false)?.0.trim()?;
-    let trim = trim.ok_or(error::fixed(
-        "ERR syntax error, XTRIM must be called with a trimming strategy",
-    ))?;
+    let trim = trim.ok_or(error::fixed("ERR syntax error, XTRIM must be called with a trimming strategy"))?;
     let key = cx.key(&args[0])?;
     trim.apply(cx, &key).map(Reply::count)
 }
@@ -200,11 +185,7 @@ fn xdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let too_small = |than: &str| {
-        Err(Error::new(format!(
-            "ERR The ID specified in XSETID is smaller than {than}"
-        )))
-    };
+    let too_small = |than: &str| Err(Error::new(format!("ERR The ID specified in XSETID is smaller than {than}")));
     let last_id = ids::strict(&args[1])?;
     let (mut entries_added, mut max_deleted_id) = (None, Id::ZERO);
     for option in args[2..].chunks(2) {
@@ -227,17 +208,11 @@ fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         return too_small("the target stream top item");
     }
     if entries_added.is_some_and(|added| added < stream.entries().len() as u64) {
-        return Err(error::fixed(
-            "ERR The entries_added specified in XSETID is smaller than the target stream length",
-        ));
+        return Err(error::fixed("ERR The entries_added specified in XSETID is smaller than the target stream length"));
     }
     let counters = Counters {
         last_id,
-        max_deleted_id: if max_deleted_id == Id::ZERO {
-            old.max_deleted_id
-        } else {
-            max_deleted_id
-        },
+        max_deleted_id: if max_deleted_id == Id::ZERO { old.max_deleted_id } else { max_deleted_id },
         entries_added: entries_added.unwrap_or(old.entries_added),
     };
     cx.insert(&key, COUNTERS, &counters.encode())?;
@@ -245,11 +220,7 @@ fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn range(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
-    let (start, end) = if from == First {
-        (&args[1], &args[2])
-    } else {
-        (&args[2], &args[1])
-    };
+    let (start, end) = if from == First { (&args[1], &args[2]) } else { (&args[2], &args[1]) };
     let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
     let mut count = usize::MAX;
     for option in args[3..].chunks(2) {
@@ -261,8 +232,6 @@ fn range(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error
     match Stream::open(cx, &args[0])?.1 {
         None => Ok(Reply::Array(Vec::new())),
         Some(_) if count == 0 => Ok(Reply::NullArray),
-        Some(stream) => stream
-            .entry_replies(cx, stream.ranks(ENTRIES, first, last), from, count)
-            .map(Reply::Array),
+        Some(stream) => stream.entry_replies(cx, stream.ranks(ENTRIES, first, last), from, count).map(Reply::Array),
     }
 }

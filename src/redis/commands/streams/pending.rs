@@ -48,31 +48,18 @@ pub(super) fn xpending(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Er
     let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
-    let owned = consumer
-        .first()
-        .map(|consumer| layout::owned_prefix(handle.name, consumer));
+    let owned = consumer.first().map(|consumer| layout::owned_prefix(handle.name, consumer));
     let mut items = Vec::new();
-    for (subkey, _) in stream
-        .0
-        .ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last))
-    {
+    for (subkey, _) in stream.0.ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last)) {
         if items.len() == count {
             break;
         }
         let id = Id::of_subkey(subkey);
-        if let Some(pending) = handle
-            .pending(cx, &stream, id)?
-            .filter(|pending| idle_ms(cx, pending) >= min_idle_ms)
-        {
+        if let Some(pending) = handle.pending(cx, &stream, id)?.filter(|pending| idle_ms(cx, pending) >= min_idle_ms) {
             cx.spend(ITEM_STEPS)?;
             let [idle, deliveries] =
                 [idle_ms(cx, &pending), pending.deliveries].map(|count| Reply::count(count as usize));
-            items.push(Reply::Array(vec![
-                id_reply(id),
-                cx.bulk(pending.owner)?,
-                idle,
-                deliveries,
-            ]));
+            items.push(Reply::Array(vec![id_reply(id), cx.bulk(pending.owner)?, idle, deliveries]));
         }
     }
     Ok(Reply::Array(items))
@@ -88,21 +75,10 @@ fn summary(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         outermost.map_or(Reply::Null, |(subkey, _)| id_reply(Id::of_subkey(subkey)))
     });
     let mut owners = Vec::new();
-    for consumer in stream
-        .consumers(cx, handle.name)?
-        .iter()
-        .filter(|consumer| !consumer.owned.is_empty())
-    {
-        owners.push(Reply::Array(vec![
-            cx.bulk(consumer.name)?,
-            Reply::text(consumer.owned.len().to_string()),
-        ]));
+    for consumer in stream.consumers(cx, handle.name)?.iter().filter(|consumer| !consumer.owned.is_empty()) {
+        owners.push(Reply::Array(vec![cx.bulk(consumer.name)?, Reply::text(consumer.owned.len().to_string())]));
     }
-    let owners = if ranks.is_empty() {
-        Reply::NullArray
-    } else {
-        Reply::Array(owners)
-    };
+    let owners = if ranks.is_empty() { Reply::NullArray } else { Reply::Array(owners) };
     Ok(Reply::Array(vec![Reply::count(ranks.len()), first, last, owners]))
 }
 
@@ -152,27 +128,13 @@ impl<'a> Claim<'a> {
             None if self.is_forced => 1,
             _ => return Ok(()),
         };
-        self.claimed.push(if self.is_only_id {
-            id_reply(id)
-        } else {
-            entry_reply(cx, id, fields)?
-        });
+        self.claimed.push(if self.is_only_id { id_reply(id) } else { entry_reply(cx, id, fields)? });
         drop(stream);
         if self.claimed.len() == 1 {
             self.handle.touch_consumer(cx, self.consumer)?;
         }
-        let deliveries = self
-            .deliveries
-            .unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
-        self.handle.set_pending(
-            cx,
-            id,
-            Pending {
-                delivered_ms: self.delivered_ms,
-                deliveries,
-                owner: self.consumer,
-            },
-        )
+        let deliveries = self.deliveries.unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
+        self.handle.set_pending(cx, id, Pending { delivered_ms: self.delivered_ms, deliveries, owner: self.consumer })
     }
 }
 
@@ -182,12 +144,7 @@ fn integer_argument(word: &[u8], what: &str, command: &str) -> Result<i64, Error
 
 pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (handle, group) = open(cx, args)?;
-    let mut claim = Claim::new(
-        cx,
-        handle,
-        &args[2],
-        integer_argument(&args[3], "min-idle-time", "XCLAIM")?,
-    );
+    let mut claim = Claim::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
     let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
     let (now, mut last_id) = (cx.unix_ms(), Id::ZERO);
     let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
@@ -205,17 +162,12 @@ pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
                 (claim.delivered_ms, options) = (past(integer_argument(value, "TIME option", "XCLAIM")?), rest);
             }
             [value, rest @ ..] if is(name, "retrycount") => {
-                (claim.deliveries, options) = (
-                    integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok(),
-                    rest,
-                );
+                (claim.deliveries, options) =
+                    (integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok(), rest);
             }
             [value, rest @ ..] if is(name, "lastid") => (last_id, options) = (ids::strict(value)?, rest),
             _ => {
-                return Err(Error::new(format!(
-                    "ERR Unrecognized XCLAIM option '{}'",
-                    error::quoted(name, 0)
-                )));
+                return Err(Error::new(format!("ERR Unrecognized XCLAIM option '{}'", error::quoted(name, 0))));
             }
         }
     }
@@ -247,10 +199,7 @@ pub(super) fn xautoclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, 
     let stream = handle.stream(cx)?;
     let ranks = stream.ranks(&handle.pending_prefix, first, Id::MAX);
     let mut candidates = stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey));
-    let mut claim = Claim {
-        is_only_id,
-        ..Claim::new(cx, handle, &args[2], min_idle_ms)
-    };
+    let mut claim = Claim { is_only_id, ..Claim::new(cx, handle, &args[2], min_idle_ms) };
     for id in candidates.by_ref().take(count * ATTEMPTS_PER_ENTRY) {
         claim.take(cx, id)?;
         if claim.claimed.len() + claim.deleted.len() == count {
@@ -258,9 +207,5 @@ pub(super) fn xautoclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, 
         }
     }
     let cursor = id_reply(candidates.next().unwrap_or_default());
-    Ok(Reply::Array(vec![
-        cursor,
-        Reply::Array(claim.claimed),
-        Reply::Array(claim.deleted),
-    ]))
+    Ok(Reply::Array(vec![cursor, Reply::Array(claim.claimed), Reply::Array(claim.deleted)]))
 }

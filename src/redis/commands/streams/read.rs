@@ -30,14 +30,8 @@ impl<'a> Request<'a> {
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
             ))),
         };
-        let mut request = Request {
-            member: None,
-            count: usize::MAX,
-            may_block: false,
-            needs_ack: true,
-            names: &[],
-            ids: &[],
-        };
+        let mut request =
+            Request { member: None, count: usize::MAX, may_block: false, needs_ack: true, names: &[], ids: &[] };
         loop {
             match words {
                 [name, timeout, rest @ ..] if is(name, "block") => match number::parse(timeout) {
@@ -76,12 +70,9 @@ impl<'a> Request<'a> {
 fn reply(cx: &Context<'_>, found: Vec<(Reply, Reply)>) -> Reply {
     match cx.protocol {
         _ if found.is_empty() => Reply::NullArray,
-        Protocol::Resp2 => Reply::Array(
-            found
-                .into_iter()
-                .map(|(name, entries)| Reply::Array(vec![name, entries]))
-                .collect(),
-        ),
+        Protocol::Resp2 => {
+            Reply::Array(found.into_iter().map(|(name, entries)| Reply::Array(vec![name, entries])).collect())
+        }
         Protocol::Resp3 => Reply::Map(found),
     }
 }
@@ -108,20 +99,14 @@ pub(super) fn xread(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error
     }
     if found.is_empty() && request.may_block {
         let before_ids = args[..args.len() - positions.len()].iter().cloned();
-        cx.blocked = Some(
-            before_ids
-                .chain(positions.iter().map(|id| id.to_string().into()))
-                .collect(),
-        );
+        cx.blocked = Some(before_ids.chain(positions.iter().map(|id| id.to_string().into())).collect());
     }
     Ok(reply(cx, found))
 }
 
 pub(super) fn xreadgroup(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, true)?;
-    let (group, consumer) = request
-        .member
-        .ok_or(error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
+    let (group, consumer) = request.member.ok_or(error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let mut reads = Vec::new();
     for (name, id) in request.names.iter().zip(request.ids) {
         let opened = GroupHandle::open(cx, name, group)?;
@@ -178,15 +163,7 @@ fn deliver_new(
         entries.push(entry_reply(cx, id, fields)?);
         history.advance(&mut group, id);
         if request.needs_ack {
-            handle.set_pending(
-                cx,
-                id,
-                Pending {
-                    delivered_ms: cx.unix_ms(),
-                    deliveries: 1,
-                    owner,
-                },
-            )?;
+            handle.set_pending(cx, id, Pending { delivered_ms: cx.unix_ms(), deliveries: 1, owner })?;
         }
     }
     handle.save(cx, group)?;
@@ -202,10 +179,7 @@ fn deliver_again(
     count: usize,
 ) -> Result<Vec<Reply>, Error> {
     let stream = handle.stream(cx)?;
-    let ranks = First.take(
-        stream.ranks_after(&layout::owned_prefix(handle.name, owner), after),
-        count,
-    );
+    let ranks = First.take(stream.ranks_after(&layout::owned_prefix(handle.name, owner), after), count);
     let mut entries = Vec::new();
     for id in stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)) {
         let Some(fields) = stream.fields(cx, id)? else {
@@ -213,19 +187,8 @@ fn deliver_again(
             continue;
         };
         entries.push(entry_reply(cx, id, fields)?);
-        let deliveries = handle
-            .pending(cx, &stream, id)?
-            .map_or(0, |old| old.deliveries)
-            .saturating_add(1);
-        handle.set_pending(
-            cx,
-            id,
-            Pending {
-                delivered_ms: cx.unix_ms(),
-                deliveries,
-                owner,
-            },
-        )?;
+        let deliveries = handle.pending(cx, &stream, id)?.map_or(0, |old| old.deliveries).saturating_add(1);
+        handle.set_pending(cx, id, Pending { delivered_ms: cx.unix_ms(), deliveries, owner })?;
     }
     Ok(entries)
 }

@@ -79,11 +79,7 @@ impl Options {
 
     /// Checks that the options fit together.
     pub(super) fn trim(&self) -> Result<Option<Trim>, Error> {
-        let without = |what: &str| {
-            Err(Error::new(format!(
-                "ERR syntax error, LIMIT cannot be used without {what}"
-            )))
-        };
+        let without = |what: &str| Err(Error::new(format!("ERR syntax error, LIMIT cannot be used without {what}")));
         let approximate_limit = match (self.limit, self.is_approximate) {
             (Some(1..), _) if self.threshold.is_none() => return without("specifying a trimming strategy"),
             (Some(_), false) => return without("the special ~ option"),
@@ -92,10 +88,7 @@ impl Options {
             (Some(0), true) => Some(usize::MAX),
             (limit, true) => limit,
         };
-        Ok(self.threshold.map(|threshold| Trim {
-            threshold,
-            approximate_limit,
-        }))
+        Ok(self.threshold.map(|threshold| Trim { threshold, approximate_limit }))
     }
 }
 
@@ -112,12 +105,8 @@ impl Trim {
             count = count.min(limit);
             if count < entries.len() {
                 cx.spend(count as u64)?;
-                count = whole_blocks(
-                    stream
-                        .0
-                        .ranks(entries.start..entries.start + count)
-                        .map(|(_, fields)| fields.len()),
-                );
+                count =
+                    whole_blocks(stream.0.ranks(entries.start..entries.start + count).map(|(_, fields)| fields.len()));
             }
         }
         drop(stream);

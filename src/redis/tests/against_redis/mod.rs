@@ -50,21 +50,13 @@ fn protocol_of(seed: u64) -> Protocol {
 /// The commands on collections that are not among these.
 fn missing_commands(succeeded: &BTreeSet<&str>) -> Vec<&'static str> {
     let groups = ["hash", "set", "list", "sorted-set", "stream"];
-    let names = table::all()
-        .filter(|spec| groups.contains(&spec.group()))
-        .map(|spec| spec.name);
-    names
-        .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
-        .collect()
+    let names = table::all().filter(|spec| groups.contains(&spec.group())).map(|spec| spec.name);
+    names.filter(|name| !succeeded.contains(name) && !name.ends_with("|help")).collect()
 }
 
 impl Sequence {
     fn new(server: &Server, protocol: Protocol) -> Sequence {
-        Sequence {
-            synod: Synod::new(protocol),
-            redis: Redis::new(server, protocol),
-            history: Vec::new(),
-        }
+        Sequence { synod: Synod::new(protocol), redis: Redis::new(server, protocol), history: Vec::new() }
     }
 
     /// Runs a request on both sides and compares them. Returns whether it succeeded.
@@ -79,16 +71,10 @@ impl Sequence {
             let is_intended = DIFFERENCES
                 .iter()
                 .any(|row| like(row.0, line) && like(row.1, &expected_text) && like(row.2, &found_text));
-            return Err(if is_intended {
-                End::Intended
-            } else {
-                End::Difference(format!("not {found}"))
-            });
+            return Err(if is_intended { End::Intended } else { End::Difference(format!("not {found}")) });
         }
         if found_events != expected_events {
-            return Err(End::Difference(format!(
-                "with events {expected_events:?}, not {found_events:?}"
-            )));
+            return Err(End::Difference(format!("with events {expected_events:?}, not {found_events:?}")));
         }
         if line.starts_with("SPOP") && found != expected {
             self.pop_the_same(&words(line)[1], expected.strings(), found.strings());
@@ -99,9 +85,7 @@ impl Sequence {
     /// Makes Redis' set lack the members that Synod popped, instead of those that Redis popped.
     fn pop_the_same(&mut self, key: &Bytes, by_redis: Vec<Bytes>, by_synod: Vec<Bytes>) {
         for (command, members) in [("SADD", by_redis), ("SREM", by_synod)] {
-            self.redis
-                .connection
-                .call(&[vec![command.into(), key.clone()], members].concat());
+            self.redis.connection.call(&[vec![command.into(), key.clone()], members].concat());
         }
         self.redis.take_events();
     }
@@ -129,17 +113,12 @@ impl Sequence {
     fn exchange_dumps(&mut self, key: &str) -> Result<(), End> {
         let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
         let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
-        let (of_redis, of_synod) = (
-            request(self.redis.connection.call(&dump)),
-            request(self.synod.store.call(dump)),
-        );
+        let (of_redis, of_synod) = (request(self.redis.connection.call(&dump)), request(self.synod.store.call(dump)));
         let replies =
             [self.redis.connection.call(&of_synod), self.synod.store.call(of_redis)].map(|reply| reply.to_string());
         self.history.push(restore);
         self.redis.take_events();
-        (replies == ["+OK"; 2])
-            .then_some(())
-            .ok_or(End::Difference(format!("{replies:?}")))
+        (replies == ["+OK"; 2]).then_some(()).ok_or(End::Difference(format!("{replies:?}")))
     }
 }
 
@@ -164,20 +143,13 @@ fn commands_on_collections_behave_as_on_a_real_server() {
                     history[history.len() - 1].clone()
                 };
                 let command = history[history.len() - 1].split(' ').next().unwrap().to_string();
-                differences
-                    .entry(command)
-                    .or_insert(format!("SEED={seed}: {shown}\n  {what}"));
+                differences.entry(command).or_insert(format!("SEED={seed}: {shown}\n  {what}"));
             }
         }
     }
     println!("{intended} of the sequences {seeds:?} ended at an intended difference");
     let differences: Vec<String> = differences.into_values().collect();
-    assert!(
-        differences.is_empty(),
-        "{} commands differ:\n{}",
-        differences.len(),
-        differences.join("\n")
-    );
+    assert!(differences.is_empty(), "{} commands differ:\n{}", differences.len(), differences.join("\n"));
     if seeds.end - seeds.start >= SEQUENCES {
         assert!(intended < seeds.end / 3, "{intended} sequences ended early");
         let missed = missing_commands(&succeeded);

@@ -77,10 +77,6 @@ fn round_times(value: &mut Value, unix_ms: u64) {
             round_time(item, unix_ms);
         }
         round_times(item, unix_ms);
-        name = if let Value::Bulk(_, bytes) = item {
-            bytes.clone()
-        } else {
-            Vec::new()
-        };
+        name = if let Value::Bulk(_, bytes) = item { bytes.clone() } else { Vec::new() };
     }
 }

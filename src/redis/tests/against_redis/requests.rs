@@ -6,9 +6,8 @@
 use fastrand::Rng;
 
 /// The keys of each type. `zl` has only equal scores.
-pub(super) const KEYS: [&str; 16] = [
-    "h1", "h2", "s1", "s2", "s3", "l1", "l2", "z1", "z2", "zl", "x1", "x2", "w_a", "w_1", "o_b", "o_2",
-];
+pub(super) const KEYS: [&str; 16] =
+    ["h1", "h2", "s1", "s2", "s3", "l1", "l2", "z1", "z2", "zl", "x1", "x2", "w_a", "w_1", "o_b", "o_2"];
 
 const WORDS: &[(&str, &str)] = &[
     ("%H", "h1|h1|h2"),

@@ -21,10 +21,7 @@ pub(super) struct Redis {
 
 #[expect(clippy::disallowed_methods, reason = "a real server has a clock")]
 pub(super) fn unix_ms() -> u64 {
-    std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as u64
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
 fn may_block(request: &[Bytes]) -> bool {
@@ -85,28 +82,20 @@ impl Synod {
     pub(super) fn is_defined(&mut self, line: &str, history: &[String]) -> bool {
         let request: Vec<&str> = line.split(' ').collect();
         let has = |word: &str| request.contains(&word);
-        let key = request
-            .get(if request[0] == "ZRANGESTORE" { 2 } else { 1 })
-            .unwrap_or(&"none");
+        let key = request.get(if request[0] == "ZRANGESTORE" { 2 } else { 1 }).unwrap_or(&"none");
         if matches!(request[0], "SSCAN" | "ZSCAN") {
             // Otherwise Redis may return only a page.
             return request.get(2) == Some(&"0") && line.ends_with(" COUNT 100");
         }
         if line.contains("LEX") {
-            return self
-                .store
-                .call(words(&format!("ZRANGE {key} 0 -1")))
-                .strings()
-                .is_sorted();
+            return self.store.call(words(&format!("ZRANGE {key} 0 -1"))).strings().is_sorted();
         }
         if request[0].starts_with("SORT") && history.iter().any(|line| line.contains("1e999")) {
             return false; // after that overflow, Redis may refuse valid weights, too
         }
         if request[0].starts_with("SORT") && has("BY") {
-            let (kind, by) = (
-                self.store.ask(&format!("TYPE {key}")),
-                request.iter().skip_while(|word| **word != "BY").nth(1),
-            );
+            let (kind, by) =
+                (self.store.ask(&format!("TYPE {key}")), request.iter().skip_while(|word| **word != "BY").nth(1));
             return match by.is_some_and(|pattern| pattern.contains('*')) {
                 true => !has("ALPHA") || kind == "+list" && !has("LIMIT"),
                 false => kind != "+set" || has("STORE") && !has("ALPHA"),
@@ -153,11 +142,7 @@ impl Redis {
     pub(super) fn take_events(&mut self) -> Vec<String> {
         let (mut events, mut message) = (Vec::new(), self.events.call(&words("PING")));
         while let [_, _, channel, event] = &message.strings()[..] {
-            events.push(format!(
-                "{} {}",
-                event.escape_ascii(),
-                channel["__keyspace@0__:".len()..].escape_ascii()
-            ));
+            events.push(format!("{} {}", event.escape_ascii(), channel["__keyspace@0__:".len()..].escape_ascii()));
             message = self.events.reply();
         }
         events

@@ -25,9 +25,7 @@ pub fn parse<'a>(
         Ok(None) if has_ended && !input.is_empty() => Err(Refusal::Incomplete.response()),
         found => found,
     };
-    found
-        .map_err(|refusal| refusal.encode(input.starts_with(b"HEAD ")))
-        .transpose()
+    found.map_err(|refusal| refusal.encode(input.starts_with(b"HEAD "))).transpose()
 }
 
 /// The response to a request that has no route.

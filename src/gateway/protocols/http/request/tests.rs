@@ -30,14 +30,8 @@ fn shown(asked: &HttpRequest) -> Response {
 fn answer(input: &str) -> (u16, String) {
     let response = ask(input).unwrap_or_else(|| panic!("{input:?} is taken for incomplete"));
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    assert!(
-        head.contains("\r\nConnection: close") && !head.contains("Access-Control"),
-        "{head}"
-    );
-    assert!(
-        head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())),
-        "{head}"
-    );
+    assert!(head.contains("\r\nConnection: close") && !head.contains("Access-Control"), "{head}");
+    assert!(head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())), "{head}");
     assert!(body.ends_with('\n') && body.lines().count() == 1, "{body:?}");
     (head[9..12].parse().unwrap(), body.trim_end().to_string())
 }
@@ -98,11 +92,7 @@ fn the_host_must_name_this_node() {
         "DB-1.example.:7101",
         "metrics:9",
     ] {
-        assert_eq!(
-            answer(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")).0,
-            200,
-            "{host}"
-        );
+        assert_eq!(answer(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")).0, 200, "{host}");
     }
     for host in [
         "evil.example",
@@ -122,10 +112,7 @@ fn the_host_must_name_this_node() {
         let (code, words) = answer(&format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
         assert!(code == 403 && words.contains("--http-host"), "{host}: {code} {words}");
     }
-    assert_eq!(
-        answer("GET / HTTP/1.0\r\n\r\n"),
-        (400, "the request has no Host".into())
-    );
+    assert_eq!(answer("GET / HTTP/1.0\r\n\r\n"), (400, "the request has no Host".into()));
     let twice = "GET / HTTP/1.1\r\nHost: localhost\r\nhost: evil.example\r\n\r\n";
     assert_eq!(answer(twice).0, 400);
 }
@@ -186,11 +173,7 @@ fn the_response_to_a_head_has_all_but_the_body() {
     let get = ask("GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     let head = ask("HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     assert!(head.ends_with("\r\n\r\n") && get.strip_prefix(&head) == Some("Live\n"));
-    assert!(
-        ask("HEAD /x HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            .unwrap()
-            .ends_with("\r\n\r\n")
-    );
+    assert!(ask("HEAD /x HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap().ends_with("\r\n\r\n"));
     let post = ask("POST / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     assert!(post.contains("\r\nAllow: GET, HEAD\r\n"));
 }
@@ -207,10 +190,7 @@ fn a_request_that_is_too_large_is_refused_as_soon_as_that_is_known() {
     assert_eq!(answer(&large(1 << 20)[..HEAD_BYTES_MAX]).0, 431);
     assert_eq!(answer(&format!("GET /{}", "a".repeat(HEAD_BYTES_MAX))).0, 431);
     let many = "A: b\r\n".repeat(HEADERS_MAX);
-    assert_eq!(
-        answer(&format!("GET / HTTP/1.1\r\nHost: localhost\r\n{many}\r\n")).0,
-        431
-    );
+    assert_eq!(answer(&format!("GET / HTTP/1.1\r\nHost: localhost\r\n{many}\r\n")).0, 431);
 }
 
 /// A POST of the page, with these headers between the first line and the end of the head.
@@ -228,36 +208,16 @@ fn only_the_page_of_this_node_sends_commands() {
     assert_eq!(asked(&post(own, "2 get ke")), None);
     for (request, code, words) in [
         (post("Content-Length: 0\r\n", ""), 403, "X-Synod: page"),
-        (
-            post("X-Synod: other\r\nContent-Length: 0\r\n", ""),
-            403,
-            "X-Synod: page",
-        ),
+        (post("X-Synod: other\r\nContent-Length: 0\r\n", ""), 403, "X-Synod: page"),
         (post("X-Synod: page\r\n", "2 get key"), 411, "Content-Length"),
-        (
-            post("X-Synod: page\r\nTransfer-Encoding: chunked\r\n", ""),
-            411,
-            "Content-Length",
-        ),
+        (post("X-Synod: page\r\nTransfer-Encoding: chunked\r\n", ""), 411, "Content-Length"),
         (post("X-Synod: page\r\nContent-Length: -1\r\n", ""), 400, "no request"),
-        (
-            post("X-Synod: page\r\nContent-Length: 4097\r\n", ""),
-            431,
-            "too many bytes",
-        ),
-        (
-            post(&format!("Origin: http://evil.example\r\n{own}"), "2 get key"),
-            403,
-            "other sites",
-        ),
+        (post("X-Synod: page\r\nContent-Length: 4097\r\n", ""), 431, "too many bytes"),
+        (post(&format!("Origin: http://evil.example\r\n{own}"), "2 get key"), 403, "other sites"),
         (post(&format!("Origin: null\r\n{own}"), "2 get key"), 403, "other sites"),
         (post(own, "2 get key").replace("POST", "GET"), 405, "only POST"),
         (post(own, "2 get key").replace("POST", "OPTIONS"), 405, "only POST"),
-        (
-            post(own, "2 get key").replace("localhost", "evil.example"),
-            403,
-            "--http-host",
-        ),
+        (post(own, "2 get key").replace("localhost", "evil.example"), 403, "--http-host"),
     ] {
         let (found, text) = answer(&request);
         assert!(found == code && text.contains(words), "{request:?}: {found} {text}");
@@ -286,23 +246,13 @@ fn the_port_for_machines_has_neither_traces_nor_commands() {
     let command = post("X-Synod: page\r\nContent-Length: 9\r\n", "2 get key");
     let hosts = &hosts;
     let refused = parse(command.as_bytes(), false, Site { hosts, is_public: true });
-    assert!(
-        refused
-            .expect("it is complete")
-            .is_err_and(|refusal| refusal.contains(" 405 "))
-    );
+    assert!(refused.expect("it is complete").is_err_and(|refusal| refusal.contains(" 405 ")));
 }
 
 #[test]
 fn a_response_runs_no_script_except_those_that_its_policy_names() {
     let text = Response::ok("<script>alert(1)</script>").encode(false);
-    assert!(
-        text.contains("\r\nContent-Security-Policy: default-src 'none'; frame-ancestors 'none'\r\n"),
-        "{text}"
-    );
+    assert!(text.contains("\r\nContent-Security-Policy: default-src 'none'; frame-ancestors 'none'\r\n"), "{text}");
     let page = Response::html("<p>", "script-src 'self'".into()).encode(false);
-    assert!(
-        page.contains("\r\nContent-Security-Policy: script-src 'self'\r\n"),
-        "{page}"
-    );
+    assert!(page.contains("\r\nContent-Security-Policy: script-src 'self'\r\n"), "{page}");
 }

@@ -22,11 +22,7 @@ fn waiting_writes_nothing_and_each_element_wakes_the_oldest_waiter() {
     assert!(producer.talk(&mut store, "INFO clients").contains("blocked_clients:3"));
     producer.talk(&mut store, "RPUSH jobs a b");
     let attempts = workers.each_mut().map(|worker| attempt(worker, &mut store));
-    assert_eq!(
-        attempts.each_ref().map(Option::is_some),
-        [true, true, false],
-        "both are sent together"
-    );
+    assert_eq!(attempts.each_ref().map(Option::is_some), [true, true, false], "both are sent together");
     for (worker, ask) in workers.iter_mut().zip(attempts) {
         worker.serve(&mut store, ask);
     }
@@ -44,10 +40,7 @@ fn a_waiter_whose_element_is_taken_waits_on_in_its_place() {
     assert_eq!([first.listen(&mut store), second.listen(&mut store)], ["", ""]);
     producer.talk(&mut store, "SET jobs string | DEL jobs");
     producer.talk(&mut store, "RPUSH jobs b");
-    assert_eq!(
-        [second.listen(&mut store), first.listen(&mut store)],
-        ["", "*2 $4 jobs $1 b"]
-    );
+    assert_eq!([second.listen(&mut store), first.listen(&mut store)], ["", "*2 $4 jobs $1 b"]);
 }
 
 #[test]
@@ -66,10 +59,7 @@ fn a_timeout_is_a_read_and_never_answers_an_unknown_attempt() {
     let (mut store, mut producer) = (Store::new(), Client::new());
     let mut client = worker(&mut store, 2, "BZPOPMIN jobs 1");
     client.now = Time::from_millis(1000);
-    assert_eq!(
-        (client.listen(&mut store), store.requests, store.writes),
-        ("*-1".into(), 1, 0)
-    );
+    assert_eq!((client.listen(&mut store), store.requests, store.writes), ("*-1".into(), 1, 0));
 
     // The element arrives at this node only after the leader has answered its read.
     assert_eq!(client.talk(&mut store, "BLPOP list 1"), "");
@@ -114,10 +104,7 @@ fn every_reader_of_a_stream_gets_a_new_entry_but_only_one_consumer_of_a_group() 
     ];
     producer.talk(&mut store, "XADD s 2-1 f new");
     let entry = "*1 *2 $1 s *1 *2 $3 2-1 *2 $1 f $3 new";
-    assert_eq!(
-        clients.each_mut().map(|client| client.listen(&mut store)),
-        [entry, entry, entry, ""]
-    );
+    assert_eq!(clients.each_mut().map(|client| client.listen(&mut store)), [entry, entry, entry, ""]);
     producer.talk(&mut store, "DEL s");
     assert!(clients[3].listen(&mut store).starts_with('-'));
 }
@@ -126,13 +113,6 @@ fn every_reader_of_a_stream_gets_a_new_entry_but_only_one_consumer_of_a_group() 
 fn a_blocking_command_does_not_wait_if_it_is_wrong_or_in_a_transaction() {
     let (mut store, mut client) = (Store::new(), Client::new());
     assert_eq!(client.talk(&mut store, "BLPOP jobs -1"), "-ERR timeout is negative");
-    assert!(
-        client
-            .talk(&mut store, "SET k v | BLPOP k 0")
-            .starts_with("+OK -WRONGTYPE ")
-    );
-    assert_eq!(
-        client.talk(&mut store, "MULTI | BLPOP jobs 0 | EXEC"),
-        "+OK +QUEUED *1 *-1"
-    );
+    assert!(client.talk(&mut store, "SET k v | BLPOP k 0").starts_with("+OK -WRONGTYPE "));
+    assert_eq!(client.talk(&mut store, "MULTI | BLPOP jobs 0 | EXEC"), "+OK +QUEUED *1 *-1");
 }

@@ -38,10 +38,7 @@ fn each_database_has_its_own_keys() {
 fn a_scan_of_database_0_skips_the_others() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let many: String = (0..500).map(|number| format!(" k{number} v")).collect();
-    client.talk(
-        &mut store,
-        &format!("MSET A 0 B 0 z 0 | SELECT 1 | MSET{many} | SELECT 12 | SET k v EX 9 | RESET"),
-    );
+    client.talk(&mut store, &format!("MSET A 0 B 0 z 0 | SELECT 1 | MSET{many} | SELECT 12 | SET k v EX 9 | RESET"));
     let (mut cursor, mut keys, before) = ("0".to_string(), Vec::new(), store.requests);
     while keys.is_empty() || cursor != "0" {
         let reply = client.talk(&mut store, &format!("SCAN {cursor} COUNT 1"));
@@ -68,10 +65,7 @@ fn info_follows_every_change_of_a_database_without_a_walk() {
         client.talk(&mut store, lines);
         // A transaction cannot wait for a count.
         let info = client.talk(&mut store, "MULTI | INFO keyspace | EXEC");
-        assert!(
-            info.replace(",avg_ttl=0", "").ends_with(&format!("Keyspace {counts}")),
-            "{lines}: {info}"
-        );
+        assert!(info.replace(",avg_ttl=0", "").ends_with(&format!("Keyspace {counts}")), "{lines}: {info}");
     }
     store.sleep(5_000);
     assert!(client.talk(&mut store, "INFO keyspace").ends_with("Keyspace"));
@@ -80,10 +74,7 @@ fn info_follows_every_change_of_a_database_without_a_walk() {
 #[test]
 fn select_in_a_transaction_lasts_only_if_it_runs() {
     let (mut store, mut client) = (Store::new(), Client::new());
-    client.talk(
-        &mut store,
-        "SET k 0 | MULTI | SELECT 2 | DISCARD | WATCH k | SET k 0 | MULTI | SELECT 2 | EXEC",
-    );
+    client.talk(&mut store, "SET k 0 | MULTI | SELECT 2 | DISCARD | WATCH k | SET k 0 | MULTI | SELECT 2 | EXEC");
     assert_eq!(client.talk(&mut store, "GET k"), "$1 0");
     client.talk(&mut store, "MULTI | SELECT 2 | SET k 2 | EXEC");
     assert_eq!(client.talk(&mut store, "GET k"), "$1 2");

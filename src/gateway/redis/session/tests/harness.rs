@@ -43,12 +43,7 @@ impl Node for TestNode {
     }
 
     fn facts(&self) -> Facts {
-        Facts {
-            nodes: 3,
-            has_leader: !self.is_starting,
-            has_had_leader: !self.is_starting,
-            ..Facts::default()
-        }
+        Facts { nodes: 3, has_leader: !self.is_starting, has_had_leader: !self.is_starting, ..Facts::default() }
     }
 
     fn other_clients(&self) -> Vec<(u64, String)> {
@@ -98,13 +93,8 @@ impl Store {
     }
 
     pub(super) fn upgrade(&mut self) {
-        let (slot, content) = (
-            self.log.state.applied().next(),
-            EntryContent::<Bytes>::Version(TIMELINE_VERSION),
-        );
-        self.log
-            .state
-            .apply_entry(slot, self.log.now, &content, &mut Vec::new());
+        let (slot, content) = (self.log.state.applied().next(), EntryContent::<Bytes>::Version(TIMELINE_VERSION));
+        self.log.state.apply_entry(slot, self.log.now, &content, &mut Vec::new());
     }
 
     pub(super) fn serve(&mut self, op: RequestOp) -> Outcome {
@@ -134,10 +124,7 @@ impl Store {
                 let reply = self.executor.run(&program, &mut view).unwrap();
                 let effects = view.finish().effects(state.applied(), Some(Bytes::new()));
                 let done = self.log.write(Op::Effects(effects));
-                return Outcome::Done(Served::Done(Done {
-                    answer: Answer::Program(reply.into()),
-                    ..done
-                }));
+                return Outcome::Done(Served::Done(Done { answer: Answer::Program(reply.into()), ..done }));
             }
             RequestOp::Write(op) => {
                 return match self.log.try_write(op) {
@@ -171,19 +158,11 @@ impl Store {
 }
 
 fn view(log: &ClientLog) -> Run<'_> {
-    Run::new(
-        &log.state,
-        Overlay::default(),
-        Terms::after(&log.state, log.now, log.unix_ms),
-    )
+    Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, log.unix_ms))
 }
 
 pub(super) fn not_done(code: Code, detail: &str) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail: detail.into(),
-    }
+    Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
 }
 
 pub(super) struct Client {
@@ -269,13 +248,8 @@ impl Client {
             store.advance();
             let ask = self.step(store, |session, input, context| {
                 let is_over = |session: &Session| session.timeout().is_some_and(|at| at <= context.now);
-                let ask = if is_over(session) {
-                    session.on_timeout(context)
-                } else {
-                    None
-                };
-                ask.or_else(|| session.on_notice(context))
-                    .or_else(|| session.receive(input, context))
+                let ask = if is_over(session) { session.on_timeout(context) } else { None };
+                ask.or_else(|| session.on_notice(context)).or_else(|| session.receive(input, context))
             });
             if ask.is_none() && (!self.session.is_waiting() || self.session.is_parked()) {
                 break;

@@ -40,10 +40,7 @@ fn clients_name_their_libraries() {
         ("CLIENT SETINFO LIB-NAME redis-py", "+OK"),
         ("CLIENT SETINFO lib-ver 8.2.1", "+OK"),
         ("CLIENT SETINFO LIB-NAME ''", "+OK"),
-        (
-            "CLIENT SETINFO LIB-NAME 'a b'",
-            "-ERR lib-name cannot contain spaces, newlines or special characters.",
-        ),
+        ("CLIENT SETINFO LIB-NAME 'a b'", "-ERR lib-name cannot contain spaces, newlines or special characters."),
         ("CLIENT SETINFO JUNK a", "-ERR Unrecognized option 'JUNK'"),
         ("CLIENT NO-TOUCH ON", "+OK"),
         ("CLIENT NO-TOUCH junk", "-ERR syntax error"),

@@ -25,18 +25,10 @@ fn a_transaction_behind_a_failed_command_does_not_run() {
 
 #[test]
 fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
-    for (lines, error, count) in [
-        ("LPOP l", "-ERR the command ran", 1),
-        ("LPOP l | LPOP l", "-UNCERTAIN", 2),
-    ] {
+    for (lines, error, count) in [("LPOP l", "-ERR the command ran", 1), ("LPOP l | LPOP l", "-UNCERTAIN", 2)] {
         let mut store = Store::new();
         let (slot, revision, answer) = (store.log.state.applied(), 0, synod_proto::kv::Answer::ReplyLost);
-        store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done {
-            slot,
-            revision,
-            answer,
-        })))]
-        .into();
+        store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done { slot, revision, answer })))].into();
         assert_eq!(Client::new().talk(&mut store, lines).matches(error).count(), count);
         assert_eq!(store.requests, 1);
     }
@@ -61,29 +53,16 @@ fn watch_notices_a_key_that_came_and_went() {
 
 #[test]
 fn a_command_may_name_thousands_of_keys() {
-    let words = |count: usize, value: &str| {
-        (0..count)
-            .map(|number| format!(" k{number}{value}"))
-            .collect::<String>()
-    };
+    let words = |count: usize, value: &str| (0..count).map(|number| format!(" k{number}{value}")).collect::<String>();
     let (mut store, mut client) = (Store::new(), Client::new());
     let resp = |line: String| {
         let words: Vec<&str> = line.split(' ').collect();
-        let encoded: String = words
-            .iter()
-            .map(|word| format!("${}\r\n{word}\r\n", word.len()))
-            .collect();
+        let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
         format!("*{}\r\n{encoded}", words.len()).into_bytes()
     };
-    assert_eq!(
-        client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))),
-        b"+OK\r\n"
-    );
+    assert_eq!(client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))), b"+OK\r\n");
     assert_eq!(store.requests, 1);
-    assert_eq!(
-        client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))),
-        b":10000\r\n"
-    );
+    assert_eq!(client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))), b":10000\r\n");
     for mut store in [Store::new(), Store::version2()] {
         let replies = client.talk(&mut store, &format!("WATCH{0} | MGET{0} | UNWATCH", words(600, "")));
         assert!(replies.starts_with("+OK *600 "), "{replies}");
@@ -102,31 +81,15 @@ fn get_of_a_collection_is_an_error_also_in_a_pipeline() {
 #[test]
 fn a_script_travels_only_to_a_node_that_lacks_it() {
     let (mut store, mut client) = (Store::new(), Client::new());
-    let (text, hash) = (
-        b"return redis.call('incr', 'n')",
-        sha1_hex(b"return redis.call('incr', 'n')"),
-    );
+    let (text, hash) = (b"return redis.call('incr', 'n')", sha1_hex(b"return redis.call('incr', 'n')"));
     store.peer.scripts.insert(hash.as_bytes(), text);
     let call = format!("EVALSHA {} 0", hash.to_uppercase());
-    assert_eq!(
-        client.talk(&mut store, &format!("INCR n | {call} | INCR n")),
-        ":1 :2 :3"
-    );
+    assert_eq!(client.talk(&mut store, &format!("INCR n | {call} | INCR n")), ":1 :2 :3");
     let before = store.requests;
-    assert_eq!(
-        (client.talk(&mut store, &call), store.requests),
-        (":4".into(), before + 1)
-    );
+    assert_eq!((client.talk(&mut store, &call), store.requests), (":4".into(), before + 1));
     store.executor = store.shared.executor(None); // another leader
-    assert_eq!(
-        client.talk(&mut store, &format!("INCR n | MULTI | {call} | EXEC")),
-        ":5 +OK +QUEUED *1 :6"
-    );
-    assert!(
-        client
-            .talk(&mut store, &format!("SCRIPT FLUSH | {call}"))
-            .starts_with("+OK -NOSCRIPT ")
-    );
+    assert_eq!(client.talk(&mut store, &format!("INCR n | MULTI | {call} | EXEC")), ":5 +OK +QUEUED *1 :6");
+    assert!(client.talk(&mut store, &format!("SCRIPT FLUSH | {call}")).starts_with("+OK -NOSCRIPT "));
 }
 
 #[test]
@@ -138,10 +101,7 @@ fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
     store.shared.refuses_scripts = true;
     let before = store.requests;
     assert_eq!(
-        client
-            .talk(&mut store, "EVAL 'return 1' 0 | SCRIPT LOAD 'return 2'")
-            .matches("--redis-scripts")
-            .count(),
+        client.talk(&mut store, "EVAL 'return 1' 0 | SCRIPT LOAD 'return 2'").matches("--redis-scripts").count(),
         2
     );
     assert_eq!(store.requests, before);
@@ -163,15 +123,9 @@ fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
         assert!(client.talk(&mut store, line).contains("finish-upgrade"), "{line}");
     }
     let take = "EVAL \"redis.call('publish', 'c', 1) return redis.call('set', KEYS[1], 'me', 'NX', 'PX', 900)\" 1 lock";
-    assert_eq!(
-        client.talk(&mut store, &format!("{take} | {take} | WATCH lock")),
-        "+OK $-1 +OK"
-    );
+    assert_eq!(client.talk(&mut store, &format!("{take} | {take} | WATCH lock")), "+OK $-1 +OK");
     store.upgrade();
-    let replies = client.talk(
-        &mut store,
-        "PTTL lock | MULTI | DELIFEQ lock me | EXEC | DELIFEQ lock me",
-    );
+    let replies = client.talk(&mut store, "PTTL lock | MULTI | DELIFEQ lock me | EXEC | DELIFEQ lock me");
     assert_eq!(replies, ":900 +OK +QUEUED *1 :1 :0");
 }
 
@@ -183,17 +137,11 @@ fn wrong_arguments_have_the_errors_of_redis() {
         ("SET a b EX 1 PX 1", "-ERR syntax error"),
         ("SET a b KEEPTTL EX 1", "-ERR syntax error"),
         ("SET a b EX 0", "-ERR invalid expire time in 'set' command"),
-        (
-            "SET a b EX 9223372036854775807",
-            "-ERR invalid expire time in 'set' command",
-        ),
+        ("SET a b EX 9223372036854775807", "-ERR invalid expire time in 'set' command"),
         ("SETEX a -1 b", "-ERR invalid expire time in 'setex' command"),
         ("MSET a b c", "-ERR wrong number of arguments for 'mset' command"),
         ("GETEX a PERSIST EX 1", "-ERR syntax error"),
-        (
-            "EXPIRE a 1 NX GT",
-            "-ERR NX and XX, GT or LT options at the same time are not compatible",
-        ),
+        ("EXPIRE a 1 NX GT", "-ERR NX and XX, GT or LT options at the same time are not compatible"),
         ("EXPIRE a 1 YY", "-ERR Unsupported option YY"),
         ("DECRBY a -9223372036854775808", "-ERR decrement would overflow"),
         ("INCRBYFLOAT a nan", "-ERR value is not a valid float"),
@@ -208,14 +156,8 @@ fn wrong_arguments_have_the_errors_of_redis() {
         ("get a b", "-ERR wrong number of arguments for 'get' command"),
         ("CLIENT", "-ERR wrong number of arguments for 'client' command"),
         ("CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP."),
-        (
-            "CLIENT SETNAME",
-            "-ERR wrong number of arguments for 'client|setname' command",
-        ),
-        (
-            "client|id x",
-            "-ERR unknown command 'client|id', with args beginning with: 'x' (COMMAND LIST",
-        ),
+        ("CLIENT SETNAME", "-ERR wrong number of arguments for 'client|setname' command"),
+        ("client|id x", "-ERR unknown command 'client|id', with args beginning with: 'x' (COMMAND LIST"),
         ("SCAN x", "-ERR invalid cursor"),
         ("SCAN 0 COUNT 0", "-ERR syntax error"),
     ] {
@@ -230,32 +172,18 @@ fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
         let lines =
             "MULTI | GET k | HELLO 3 AUTH nobody x | GET k | HELLO 3 | GET k | SET l 1 | HELLO 2 | GET k | EXEC";
         let replies = Client::new().talk(&mut store, lines);
-        let words = replies
-            .split(' ')
-            .filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
-        assert_eq!(
-            words.collect::<Vec<_>>(),
-            ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]
-        );
+        let words = replies.split(' ').filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
+        assert_eq!(words.collect::<Vec<_>>(), ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]);
 
         let requests = store.requests;
-        assert!(
-            Client::new()
-                .talk(&mut store, "MULTI | HELLO 3 | EXEC")
-                .contains("*1 %7")
-        );
+        assert!(Client::new().talk(&mut store, "MULTI | HELLO 3 | EXEC").contains("*1 %7"));
         assert_eq!(store.requests, requests, "it needs no leader");
     }
 }
 
 #[test]
 fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
-    let cases = [
-        ("LLEN l", "*1 :1"),
-        ("RPUSH l b", "*-1"),
-        ("DEL l", "*-1"),
-        ("DEL s", "*-1"),
-    ];
+    let cases = [("LLEN l", "*1 :1"), ("RPUSH l b", "*-1"), ("DEL l", "*-1"), ("DEL s", "*-1")];
     for (between, expected) in cases {
         let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
         client.is_behind = true;

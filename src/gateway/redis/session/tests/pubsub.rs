@@ -12,9 +12,7 @@ fn subscriber(store: &mut Store, id: u64, line: &str) -> Client {
 /// The last word of each message.
 fn messages(client: &mut Client, store: &mut Store) -> String {
     let output = client.listen(store);
-    let contents = output
-        .split('*')
-        .filter_map(|message| message.split_whitespace().last());
+    let contents = output.split('*').filter_map(|message| message.split_whitespace().last());
     contents.collect::<Vec<_>>().join(" ")
 }
 
@@ -25,20 +23,11 @@ fn a_message_reaches_the_subscribers_that_were_there_before_it() {
     let replies = client.talk(&mut store, "SUBSCRIBE news | PSUBSCRIBE n?ws");
     assert_eq!(replies, "*3 $9 subscribe $4 news :1 *3 $10 psubscribe $4 n?ws :2");
     assert_eq!(publisher.talk(&mut store, "PUBLISH news a | PUBLISH other a"), ":2 :0");
-    assert_eq!(
-        client.listen(&mut store),
-        "*3 $7 message $4 news $1 a *4 $8 pmessage $4 n?ws $4 news $1 a"
-    );
+    assert_eq!(client.listen(&mut store), "*3 $7 message $4 news $1 a *4 $8 pmessage $4 n?ws $4 news $1 a");
     let refusal = "-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
                    this context";
-    assert_eq!(
-        client.talk(&mut store, "GET a | PING"),
-        format!("{refusal} *2 $4 pong $0")
-    );
-    assert_eq!(
-        client.talk(&mut store, "PUNSUBSCRIBE"),
-        "*3 $12 punsubscribe $4 n?ws :1"
-    );
+    assert_eq!(client.talk(&mut store, "GET a | PING"), format!("{refusal} *2 $4 pong $0"));
+    assert_eq!(client.talk(&mut store, "PUNSUBSCRIBE"), "*3 $12 punsubscribe $4 n?ws :1");
 
     let script = "EVAL \"return redis.call('publish', 'news', 'c')\" 0";
     let replies = publisher.talk(&mut store, &format!("MULTI | PUBLISH news b | {script} | EXEC"));
@@ -65,28 +54,20 @@ fn a_node_that_is_behind_delivers_no_message_from_before_the_subscription() {
 #[test]
 fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
     let (mut store, mut writer) = (Store::new(), Client::new());
-    let mut clients: Vec<Client> = (2..42)
-        .map(|id| subscriber(&mut store, id, "SUBSCRIBE __keyspace@0__:k c"))
-        .collect();
+    let mut clients: Vec<Client> =
+        (2..42).map(|id| subscriber(&mut store, id, "SUBSCRIBE __keyspace@0__:k c")).collect();
     let value = "x".repeat(1 << 16);
     for _ in 0..10 {
         // Nothing is delivered meanwhile.
-        for line in [
-            "SET k 1\n".into(),
-            format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$65536\r\n{value}\r\n"),
-        ] {
-            let ask = writer.step(&mut store, |session, _, context| {
-                session.receive(&mut line[..].into(), context)
-            });
+        for line in ["SET k 1\n".into(), format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$65536\r\n{value}\r\n")] {
+            let ask = writer.step(&mut store, |session, _, context| session.receive(&mut line[..].into(), context));
             writer.serve(&mut store, ask);
         }
     }
     store.advance();
     assert!(store.shared.is_due(&store.log.state));
     for client in clients.iter_mut().rev() {
-        let all = [(); 3]
-            .map(|()| messages(client, &mut store).replace(&value, "x"))
-            .join(" ");
+        let all = [(); 3].map(|()| messages(client, &mut store).replace(&value, "x")).join(" ");
         assert_eq!(all.split_whitespace().collect::<Vec<_>>(), ["set", "x"].repeat(10));
     }
 }
@@ -98,20 +79,14 @@ fn notifications_have_the_names_of_redis_once_they_are_configured() {
     writer.talk(&mut store, "SET k other | SELECT 3");
     for (setting, events) in [
         ("PING", "set set set del rpush lpop del set expired"),
-        (
-            "CONFIG SET notify-keyspace-events KA",
-            "set incrby expire rename_from rpush lpop del set expire expired",
-        ),
+        ("CONFIG SET notify-keyspace-events KA", "set incrby expire rename_from rpush lpop del set expire expired"),
         ("CONFIG SET notify-keyspace-events Klx", "rpush lpop expired"),
         ("CONFIG SET notify-keyspace-events Kn$", "new set incrby new new set"),
         ("CONFIG SET notify-keyspace-events EA", ""),
     ] {
         writer.talk(&mut store, setting);
         writer.talk(&mut store, "SET k 1");
-        writer.talk(
-            &mut store,
-            "INCR k | EXPIRE k 9 | RENAME k l | RPUSH k x | LPOP k | SET k 1 PX 5",
-        );
+        writer.talk(&mut store, "INCR k | EXPIRE k 9 | RENAME k l | RPUSH k x | LPOP k | SET k 1 PX 5");
         store.sleep(6);
         assert_eq!(messages(&mut client, &mut store), events, "{setting}");
     }
@@ -121,11 +96,7 @@ fn notifications_have_the_names_of_redis_once_they_are_configured() {
 #[test]
 fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spring() {
     let (mut store, mut writer) = (Store::version2(), Client::new());
-    let mut client = subscriber(
-        &mut store,
-        2,
-        "HELLO 3 | SUBSCRIBE __keyevent@0__:set locks-channel:locks:a",
-    );
+    let mut client = subscriber(&mut store, 2, "HELLO 3 | SUBSCRIBE __keyevent@0__:set locks-channel:locks:a");
     writer.talk(&mut store, "SET locks:a 1");
     writer.talk(&mut store, "DEL locks:a");
     let expected =
@@ -144,18 +115,13 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
     for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
         store.peer.subscribers.add(
             7,
-            &Channel {
-                name: name.into(),
-                is_pattern,
-            },
+            &Channel { name: name.into(), is_pattern },
             Default::default(),
             Default::default(),
         );
     }
-    let replies = Client::new().talk(
-        &mut store,
-        "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT",
-    );
+    let replies =
+        Client::new().talk(&mut store, "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT");
     assert_eq!(replies, "*4 $1 a :2 $1 c :0 *2 $1 a $1 b *1 $1 b :2");
 }
 
@@ -181,10 +147,7 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
     let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
     client.unsent_bytes = 33 << 20;
     Client::new().talk(&mut store, "PUBLISH news a");
-    assert_eq!(
-        (client.listen(&mut store), store.shared.killed),
-        (String::new(), vec![2])
-    );
+    assert_eq!((client.listen(&mut store), store.shared.killed), (String::new(), vec![2]));
 }
 
 #[test]
@@ -199,20 +162,13 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
         ("SUBSCRIBE __keyspace@0__:other", "-NOPERM app may not read \"other\""),
         ("SUBSCRIBE news", "-NOPERM app may not read \"news\""),
         ("PSUBSCRIBE *", "-NOPERM app may not read all keys"),
-        (
-            "PSUBSCRIBE __keyspace@0__:app/*",
-            "*3 $10 psubscribe $20 __keyspace@0__:app/* :1",
-        ),
+        ("PSUBSCRIBE __keyspace@0__:app/*", "*3 $10 psubscribe $20 __keyspace@0__:app/* :1"),
     ] {
         assert_eq!(client.talk(&mut store, line), reply, "{line}");
     }
     client.node.users = Some(format!("app {hash} read=other/").parse().unwrap());
     store.shared.check_rights();
-    assert!(
-        client
-            .listen(&mut store)
-            .starts_with("-ERR the subscription has ended: its user may not")
-    );
+    assert!(client.listen(&mut store).starts_with("-ERR the subscription has ended: its user may not"));
 }
 
 #[test]

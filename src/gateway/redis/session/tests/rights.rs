@@ -23,14 +23,7 @@ fn a_user_may_scan_within_a_prefix_that_it_may_read() {
     assert_eq!(shop.talk(&mut store, "KEYS cart/*"), "*2 $6 cart/a $6 cart/b");
     assert_eq!(shop.talk(&mut store, "SCAN 0 MATCH cart/*b"), "*2 $1 0 *1 $6 cart/b");
     assert_eq!(shop.talk(&mut store, "SCAN x"), "-ERR invalid cursor");
-    for line in [
-        "KEYS *",
-        "KEYS cart*",
-        "KEYS cart?a",
-        "KEYS cart[/]a",
-        "SCAN 0",
-        "RANDOMKEY",
-    ] {
+    for line in ["KEYS *", "KEYS cart*", "KEYS cart?a", "KEYS cart[/]a", "SCAN 0", "RANDOMKEY"] {
         assert!(shop.talk(&mut store, line).starts_with("-NOPERM "), "{line}");
     }
     // The cursor of another user's scan is as good as an unknown one.
@@ -71,20 +64,12 @@ fn the_source_of_a_copy_needs_only_to_be_readable() {
 fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
     for (name, is_admin) in [("shop", false), ("ops", true)] {
         let (mut store, mut client) = (Store::new(), user(name));
-        let other = |id, user| {
-            (
-                id,
-                Session::new(id, "127.0.0.1:9".into(), Time::ZERO).describe(Time::ZERO, user),
-            )
-        };
+        let other = |id, user| (id, Session::new(id, "127.0.0.1:9".into(), Time::ZERO).describe(Time::ZERO, user));
         client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
         client.talk(&mut store, "SET cart/a 1");
         let info = client.talk(&mut store, "INFO");
         assert_eq!([info.contains("keys=1"), info.contains("used_memory:")], [is_admin; 2]);
-        assert_eq!(
-            client.talk(&mut store, "CLIENT KILL ID 1003"),
-            if is_admin { ":1" } else { ":0" }
-        );
+        assert_eq!(client.talk(&mut store, "CLIENT KILL ID 1003"), if is_admin { ":1" } else { ":0" });
         let list = client.talk(&mut store, "CLIENT LIST");
         assert!(list.contains("id=1 ") && list.contains("id=1002 "), "{list}");
         assert_eq!(list.contains("id=1003 "), is_admin, "{list}");
@@ -94,23 +79,12 @@ fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
 #[test]
 fn without_a_user_only_commands_on_the_connection_run() {
     let open = table::TABLE.iter().filter(|spec| spec.needs == Needs::Nothing);
-    let open: Vec<&str> = open
-        .map(|spec| spec.name)
-        .filter(|name| !name.starts_with("client|"))
-        .collect();
+    let open: Vec<&str> = open.map(|spec| spec.name).filter(|name| !name.starts_with("client|")).collect();
     assert_eq!(
         open.join(" "),
         "auth discard echo exec hello multi ping punsubscribe quit reset select unsubscribe unwatch"
     );
-    for line in [
-        "CONFIG GET *",
-        "ROLE",
-        "TIME",
-        "WAIT 1 0",
-        "COMMAND",
-        "SCRIPT LOAD x",
-        "EVAL x 0",
-    ] {
+    for line in ["CONFIG GET *", "ROLE", "TIME", "WAIT 1 0", "COMMAND", "SCRIPT LOAD x", "EVAL x 0"] {
         let reply = client_of(Identity::Nobody).talk(&mut Store::new(), line);
         assert_eq!(reply, "-NOAUTH Authentication required.", "{line}");
     }
@@ -131,10 +105,7 @@ fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
         let found = shop.talk(&mut store, &format!("EVAL \"return redis.call({call})\" 0"));
         assert!(found.starts_with(reply), "{call}: {found}");
     }
-    assert!(
-        shop.talk(&mut store, "SELECT 1 | GET cart/a")
-            .starts_with("+OK -NOPERM ")
-    );
+    assert!(shop.talk(&mut store, "SELECT 1 | GET cart/a").starts_with("+OK -NOPERM "));
 }
 
 #[test]
@@ -144,18 +115,9 @@ fn only_an_admin_changes_the_notifications_of_all_users() {
         let line = format!("CONFIG SET notify-keyspace-events {flags}");
         assert!(shop.talk(&mut store, &line).starts_with(reply), "{flags}");
         shop.talk(&mut store, &format!("MULTI | {line} | EXEC"));
-        assert_eq!(
-            [store.shared.subscribers.flags, store.peer.subscribers.flags],
-            [None; 2]
-        );
+        assert_eq!([store.shared.subscribers.flags, store.peer.subscribers.flags], [None; 2]);
     }
-    assert_eq!(
-        user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"),
-        "+OK"
-    );
-    assert!(
-        shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx")
-            .starts_with("-NOPERM ")
-    );
+    assert_eq!(user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"), "+OK");
+    assert!(shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx").starts_with("-NOPERM "));
     assert_eq!(store.shared.subscribers.flags.unwrap().to_string(), "lK");
 }

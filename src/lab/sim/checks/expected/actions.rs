@@ -30,9 +30,9 @@ impl Expected {
 
     fn holds(&self, Condition { key, test }: &Condition) -> bool {
         match (self.present.get(key), test) {
-            (item, Test::Number { comparison, value }) => item
-                .map_or(Some(0), |item| whole(&item.value))
-                .is_some_and(|number| comparison.holds(number, *value)),
+            (item, Test::Number { comparison, value }) => {
+                item.map_or(Some(0), |item| whole(&item.value)).is_some_and(|number| comparison.holds(number, *value))
+            }
             (_, Test::Lease) => self.lease(key).is_some(),
             (None, test) => *test == Test::Absent,
             (Some(_), Test::Absent) => false,
@@ -72,11 +72,7 @@ impl Expected {
             Action::Del { .. } => (None, Ttl::Never, ActionAnswer::Done),
             Action::Expire { ttl, .. } => (Some(text("")), *ttl, ActionAnswer::Done),
             Action::Add { by, .. } => match whole(&text("0")) {
-                Some(number) => (
-                    Some((number + by).to_string().into()),
-                    Ttl::Keep,
-                    ActionAnswer::Number(number + by),
-                ),
+                Some(number) => (Some((number + by).to_string().into()), Ttl::Keep, ActionAnswer::Number(number + by)),
                 None => return ActionAnswer::Failed(ActionError::NotANumber),
             },
             Action::AddDecimal { by, .. } => match (hundredths(&text("0")), hundredths(by)) {
@@ -120,10 +116,7 @@ impl Expected {
         Some(Item {
             value,
             collection: None,
-            lease: before
-                .as_ref()
-                .filter(|_| ttl == Ttl::Keep)
-                .and_then(|before| before.lease.clone()),
+            lease: before.as_ref().filter(|_| ttl == Ttl::Keep).and_then(|before| before.lease.clone()),
             created: before.map_or(version, |before| before.created),
             version,
             expiry,

@@ -62,12 +62,7 @@ impl Expected {
         match effect {
             Effect::Put { value, deadline, .. } => {
                 let (value, (expiry, lease)) = (Bytes::copy_from_slice(value), lifetime(deadline));
-                item = Some(Item {
-                    value,
-                    expiry,
-                    lease,
-                    ..empty
-                });
+                item = Some(Item { value, expiry, lease, ..empty });
             }
             Effect::Write { offset, part, .. } => {
                 let item = Some(item.get_or_insert(empty)).filter(|item| item.collection.is_none())?;
@@ -83,11 +78,7 @@ impl Expected {
             Effect::Remove { .. } => drop(item.take()?),
             Effect::Copy { from, .. } => {
                 let created = empty.created;
-                item = Some(Item {
-                    created,
-                    lease: None,
-                    ..live(from)?.clone()
-                });
+                item = Some(Item { created, lease: None, ..live(from)?.clone() });
             }
             Effect::Create { kind, .. } => {
                 let collection = Some((kind, BTreeMap::new()));

@@ -50,9 +50,7 @@ impl Expected {
         lease.deadline = LogTime(self.log_time.0 + lease.ttl_ms);
         let (expiry, ttl_ms) = (Some((lease.deadline, 0)), lease.ttl_ms);
         let items = self.present.values_mut().chain(changed.values_mut().flatten());
-        items
-            .filter(|item| item.has_lease(id))
-            .for_each(|item| item.expiry = expiry);
+        items.filter(|item| item.has_lease(id)).for_each(|item| item.expiry = expiry);
         for key in self.keys_of(id) {
             self.remember(&key, self.present.get(&key).cloned());
         }
@@ -78,12 +76,8 @@ impl Expected {
     pub(super) fn attach(&self, key: &Bytes, item: Option<Item>, id: &Bytes, changed: &mut Changed) -> ActionAnswer {
         let Some(item) = item else { return ActionAnswer::Absent };
         let Some(lease) = self.lease(id) else { return GONE };
-        let item = Item {
-            version: self.revision + 1,
-            expiry: Some((lease.deadline, 0)),
-            lease: Some(id.clone()),
-            ..item
-        };
+        let item =
+            Item { version: self.revision + 1, expiry: Some((lease.deadline, 0)), lease: Some(id.clone()), ..item };
         changed.insert(key.clone(), Some(item));
         ActionAnswer::Done
     }

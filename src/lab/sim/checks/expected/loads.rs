@@ -7,12 +7,7 @@ use synod_proto::kv::{Answer, Load, Previous, Versioned};
 impl Expected {
     pub(super) fn load(&mut self, load: &Load) -> Answer {
         let before = self.present.get(&load.key).cloned();
-        let exists = |item: &Item| Answer::Exists {
-            current: Versioned {
-                value: Bytes::new(),
-                ..item.versioned()
-            },
-        };
+        let exists = |item: &Item| Answer::Exists { current: Versioned { value: Bytes::new(), ..item.versioned() } };
         let mut elements = match (load.continues, &before) {
             (None, Some(item)) if load.if_absent => return exists(item),
             (None, _) => Default::default(),
@@ -29,14 +24,9 @@ impl Expected {
             },
         };
         elements.extend(load.elements.iter().cloned());
-        let (collection, item) = (
-            Some((load.kind, elements)),
-            self.item(0, before, Bytes::new(), load.ttl),
-        );
+        let (collection, item) = (Some((load.kind, elements)), self.item(0, before, Bytes::new(), load.ttl));
         self.revision += 1;
         self.set(&load.key, item.map(|item| Item { collection, ..item }));
-        Answer::Written {
-            previous: Previous::NotAsked,
-        }
+        Answer::Written { previous: Previous::NotAsked }
     }
 }

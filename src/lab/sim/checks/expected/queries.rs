@@ -45,9 +45,7 @@ impl Expected {
                         check_changes(&keys, changed, range, page, log_time)
                     }
                 };
-                checked
-                    .err()
-                    .map(|why| format!("{why}; these keys were there: {keys:?}"))
+                checked.err().map(|why| format!("{why}; these keys were there: {keys:?}"))
             }
             (RequestOp::ReadProgram(_), Answer::Program(_)) => None, // its client checks the reply
             (_, Answer::Txn(answer)) => match read.read_only_txn() {
@@ -85,32 +83,16 @@ impl Expected {
         match query {
             LeaseQuery::Keys { lease, start } => {
                 keys.retain(|_, item| item.has_lease(lease));
-                let range = Range {
-                    start: start.clone(),
-                    content: RangeContent::Keys,
-                    ..Range::default()
-                };
+                let range = Range { start: start.clone(), content: RangeContent::Keys, ..Range::default() };
                 check_range(&keys, &range, page, log_time)
             }
             LeaseQuery::OfKeys(wanted) => {
                 let shown = keys.into_iter().filter_map(|(key, item)| {
                     let (value, collection) = (item.lease.clone()?, None);
-                    Some((
-                        key,
-                        Item {
-                            value,
-                            collection,
-                            ..item.clone()
-                        },
-                    ))
+                    Some((key, Item { value, collection, ..item.clone() }))
                 });
                 let shown = Vec::from_iter(shown);
-                check_keys(
-                    &shown.iter().map(|(key, item)| (*key, item)).collect(),
-                    wanted,
-                    page,
-                    log_time,
-                )
+                check_keys(&shown.iter().map(|(key, item)| (*key, item)).collect(), wanted, page, log_time)
             }
             LeaseQuery::Range(range) => {
                 let shown = self.leases_at(slot).iter().map(|lease| {
@@ -127,12 +109,7 @@ impl Expected {
                     (&lease.id, item)
                 });
                 let shown = Vec::from_iter(shown);
-                check_range(
-                    &shown.iter().map(|(id, item)| (*id, item)).collect(),
-                    range,
-                    page,
-                    log_time,
-                )
+                check_range(&shown.iter().map(|(id, item)| (*id, item)).collect(), range, page, log_time)
             }
         }
     }
@@ -150,10 +127,7 @@ impl Expected {
 }
 
 fn compacted() -> Page {
-    Page {
-        is_compacted: true,
-        ..Page::default()
-    }
+    Page { is_compacted: true, ..Page::default() }
 }
 
 fn is_in(range: &Range, key: &Bytes) -> bool {
@@ -172,19 +146,12 @@ fn check_entries(
         return Err("it shows a collection as a string");
     }
     if content == RangeContent::Count {
-        return page
-            .entries
-            .is_empty()
-            .then_some(())
-            .ok_or("only the number was asked for");
+        return page.entries.is_empty().then_some(()).ok_or("only the number was asked for");
     }
     let is_right = |(entry, (key, item)): (&Entry, &(&Bytes, &Item))| {
         let mut value = item.versioned();
         if content == RangeContent::Keys {
-            value = Versioned {
-                value: Bytes::new(),
-                ..value
-            };
+            value = Versioned { value: Bytes::new(), ..value };
         }
         let is_alive = match (entry.ttl_ms, item.ttl_ms(log_time)) {
             (Some(left), Some(most)) => left <= most,
@@ -207,9 +174,7 @@ fn check_keys(keys: &Keys<'_>, wanted: &[Bytes], page: &Page, log_time: LogTime)
     };
     // A key may be named more than once.
     let ends = (1..wanted.len()).filter(|end| wanted[*end] == *next);
-    ends.map(check_first)
-        .reduce(Result::or)
-        .unwrap_or(Err("the next page does not follow"))
+    ends.map(check_first).reduce(Result::or).unwrap_or(Err("the next page does not follow"))
 }
 
 fn check_range(keys: &Keys<'_>, range: &Range, page: &Page, log_time: LogTime) -> Result<(), &'static str> {

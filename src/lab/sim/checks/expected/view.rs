@@ -56,13 +56,7 @@ impl View for PlainView<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
-        let Some(Item {
-            value,
-            collection,
-            expiry,
-            ..
-        }) = self.store.live(key, &self.changed)
-        else {
+        let Some(Item { value, collection, expiry, .. }) = self.store.live(key, &self.changed) else {
             return Ok(None);
         };
         let value = match collection {
@@ -74,19 +68,12 @@ impl View for PlainView<'_> {
             }
         };
         let deadline = expiry.map(|(time, _)| time);
-        Ok(Some(Found {
-            value,
-            deadline,
-            lease: None,
-        }))
+        Ok(Some(Found { value, deadline, lease: None }))
     }
 
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
         let keys: BTreeSet<Bytes> = self.store.present.keys().chain(self.changed.keys()).cloned().collect();
-        for key in keys
-            .iter()
-            .filter(|key| RangeBounds::<[u8]>::contains(&bounds, &key[..]))
-        {
+        for key in keys.iter().filter(|key| RangeBounds::<[u8]>::contains(&bounds, &key[..])) {
             if self.get(key)?.is_some_and(|found| visit(key, found).is_break()) {
                 break;
             }

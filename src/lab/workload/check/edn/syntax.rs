@@ -126,9 +126,7 @@ impl FormReader<'_> {
         let is_end = |byte: &u8| byte.is_ascii_whitespace() || b",;\"()[]{}".contains(byte);
         let length = rest.iter().position(is_end).unwrap_or(rest.len());
         if length == 0 {
-            let found = rest
-                .first()
-                .map_or("the end".to_owned(), |byte| char::from(*byte).to_string());
+            let found = rest.first().map_or("the end".to_owned(), |byte| char::from(*byte).to_string());
             return Err(format!("{found} where a form was expected"));
         }
         self.at += length;

@@ -51,11 +51,7 @@ impl Replay<'_> {
         let is_revoke = |event| matches!(event, Event::Revoked { .. });
         let (steps, mut begin) = (&ordered.deed.steps, 0);
         // Only a revoke removes keys in the middle of a transaction.
-        for part in ordered
-            .deed
-            .sightings
-            .split_inclusive(|sighting| is_revoke(sighting.event))
-        {
+        for part in ordered.deed.sightings.split_inclusive(|sighting| is_revoke(sighting.event)) {
             let revoke = part.last().filter(|sighting| is_revoke(sighting.event));
             let end = revoke.map_or(steps.len(), |revoke| revoke.after_steps);
             self.reveal_ends(ordered, &steps[begin..end], bound)?;
@@ -84,8 +80,7 @@ impl Replay<'_> {
         for (ordered, sighting) in events {
             self.see(ordered, &sighting.lease, sighting.event, bound)?;
         }
-        tie.iter()
-            .try_for_each(|ordered| self.advance(ordered, &ordered.deed.steps, bound))
+        tie.iter().try_for_each(|ordered| self.advance(ordered, &ordered.deed.steps, bound))
     }
 
     /// Ends each lease without whose end these steps are impossible.
@@ -102,9 +97,7 @@ impl Replay<'_> {
             let needed = state.leases().filter(|lease| !fits(lease, false) && fits(lease, true));
             ended.extend(needed.cloned());
         }
-        ended
-            .iter()
-            .try_for_each(|lease| self.see(ordered, lease, Event::Absent, bound))
+        ended.iter().try_for_each(|lease| self.see(ordered, lease, Event::Absent, bound))
     }
 
     fn see(&mut self, ordered: &Ordered, id: &Bytes, event: Event, bound: u64) -> Result<(), Contradiction> {
@@ -151,12 +144,7 @@ impl Replay<'_> {
                 keys.push(key.clone());
             }
         }
-        self.endings.all.push(Ending {
-            lease: id.clone(),
-            keys,
-            revision,
-            watches: BTreeSet::new(),
-        });
+        self.endings.all.push(Ending { lease: id.clone(), keys, revision, watches: BTreeSet::new() });
         self.leases.entry(id.clone()).or_default().end(ordered);
     }
 
@@ -225,11 +213,7 @@ impl Replay<'_> {
         let lacks_one = keys.iter().any(|(key, must)| *must && !listed.contains(key));
         let has_other = listed.iter().any(|key| !keys.contains_key(key));
         if listed.is_empty() {
-            return if lacks_one {
-                self.see(ordered, id, Event::Absent, bound)
-            } else {
-                Ok(())
-            };
+            return if lacks_one { self.see(ordered, id, Event::Absent, bound) } else { Ok(()) };
         }
         self.see(ordered, id, Event::Alive, bound)?;
         if has_other || (lacks_one && !self.leases[id].is_unchecked) {

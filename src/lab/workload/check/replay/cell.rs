@@ -57,10 +57,7 @@ impl Moment<'_> {
     pub(super) fn run(&self, steps: &[&Step], before: &Content) -> Vec<Content> {
         let mut possible = vec![before.clone()];
         for step in steps {
-            possible = possible
-                .into_iter()
-                .flat_map(|content| self.step(step, content))
-                .collect();
+            possible = possible.into_iter().flat_map(|content| self.step(step, content)).collect();
         }
         possible
     }
@@ -148,22 +145,14 @@ impl Moment<'_> {
     }
 
     fn attach(&self, value: Bytes, lease: &Bytes) -> Vec<Content> {
-        vec![Some(Cell {
-            value,
-            version: self.revision,
-            expiry: None,
-            lease: Some(lease.clone()),
-        })]
+        vec![Some(Cell { value, version: self.revision, expiry: None, lease: Some(lease.clone()) })]
     }
 
     fn set(&self, value: Bytes, ttl: Ttl, before: Option<&Cell>) -> Vec<Content> {
         let expiry = match ttl {
             Ttl::Never => None,
             Ttl::Keep => before.and_then(|cell| cell.expiry),
-            Ttl::After(ms) => Some(Expiry {
-                from: earliest_end(self.call, ms, self.has_exact_ttls),
-                ttl_ms: Some(ms),
-            }),
+            Ttl::After(ms) => Some(Expiry { from: earliest_end(self.call, ms, self.has_exact_ttls), ttl_ms: Some(ms) }),
             // The history's clock says nothing about the time of day.
             Ttl::At(_) => Some(Expiry { from: 0, ttl_ms: None }),
         };

@@ -31,9 +31,7 @@ fn outcome(lines: &str) -> Outcome {
     let mut text = String::new();
     let lines = BEGINNING.lines().chain(lines.lines());
     for (process, line) in lines.filter(|line| !line.trim().is_empty()).enumerate() {
-        let [place, command, answer] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
-            panic!("{line}")
-        };
+        let [place, command, answer] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else { panic!("{line}") };
         let place: Vec<u64> = place.split(' ').map(|number| number.parse().unwrap()).collect();
         let (time, slot, revision) = (place[0] * 1_000 * MILLI, place[1], place[2]);
         let answers: Vec<Value> = serde_json::from_str(&format!("[{answer}]")).unwrap();
@@ -42,25 +40,15 @@ fn outcome(lines: &str) -> Outcome {
             RequestOp::Query(query @ Query::Leases(LeaseQuery::Range(_))) => {
                 let lease = |keys| json!({ "id": "L", "ttl_ms": 10_000, "remaining_ms": 1, "key_count": keys });
                 let leases = Value::from_iter(answers.iter().map(lease));
-                (
-                    "range",
-                    forms::of_query(&query),
-                    json!({ "leases": leases, "count": answers.len() }),
-                )
+                ("range", forms::of_query(&query), json!({ "leases": leases, "count": answers.len() }))
             }
             RequestOp::Query(query) => {
                 let entry = |key| json!({ "key": key, "value": "1", "ttl_ms": 1 });
                 let entries = Value::from_iter(answers.iter().map(entry));
-                (
-                    "range",
-                    forms::of_query(&query),
-                    json!({ "entries": entries, "count": answers.len() }),
-                )
+                ("range", forms::of_query(&query), json!({ "entries": entries, "count": answers.len() }))
             }
             RequestOp::Watch { range, after } => {
-                let changes = answers
-                    .iter()
-                    .map(|change| json!({ "key": change[0], "revision": change[1] }));
+                let changes = answers.iter().map(|change| json!({ "key": change[0], "revision": change[1] }));
                 let list = json!({ "revision": revision, "changes": Value::from_iter(changes) });
                 ("watch", forms::of_query(&Query::Changes { range, after }), list)
             }
@@ -228,8 +216,7 @@ impl Clients {
     fn apply(&mut self, content: &EntryContent) -> Vec<Applied> {
         let mut applied = Vec::new();
         let slot = self.state.applied().next();
-        self.state
-            .apply_entry(slot, LogTime(self.now_ms), content, &mut applied);
+        self.state.apply_entry(slot, LogTime(self.now_ms), content, &mut applied);
         applied
     }
 
@@ -242,9 +229,7 @@ impl Clients {
             self.recorder.invoke(process, &op, called).unwrap();
             if self.random.u8(0..12) == 0 {
                 let (cause, why) = (synod_client::Cause::ConnectionLost, String::new());
-                self.recorder
-                    .end(process, &Ended::Unknown { cause, why }, called)
-                    .unwrap();
+                self.recorder.end(process, &Ended::Unknown { cause, why }, called).unwrap();
                 self.lost.push(txn);
             } else {
                 txns.push((Some(process), txn));
@@ -268,9 +253,7 @@ impl Clients {
         let applied = self.apply(&EntryContent::Commands { unix_ms, commands });
         self.now_ms += 1;
         for ((process, _), applied) in txns.into_iter().zip(applied) {
-            let Applied::Done(done) = applied else {
-                panic!("{applied:?}")
-            };
+            let Applied::Done(done) = applied else { panic!("{applied:?}") };
             if let Some(process) = process {
                 let ended = Ended::Done(Served::Done(done));
                 self.recorder.end(process, &ended, Time(self.now_ms * MILLI)).unwrap();
@@ -300,11 +283,7 @@ impl Clients {
             value: change.value().cloned(),
         });
         self.watched = self.state.revision();
-        let list = KeyChanges {
-            revision: self.watched,
-            age_ms: 0,
-            changes: changes.collect(),
-        };
+        let list = KeyChanges { revision: self.watched, age_ms: 0, changes: changes.collect() };
         self.record(&RequestOp::Watch { range, after }, Served::Changes(list));
     }
 
@@ -348,11 +327,7 @@ impl Clients {
             10 => Action::attach(key, lease),
             11 => Action::incr(key, 1),
             12 => Action::del(key),
-            13 => Action::put_with_ttl(
-                key,
-                value,
-                [Ttl::Never, Ttl::Keep, Ttl::After(900)][self.random.usize(0..3)],
-            ),
+            13 => Action::put_with_ttl(key, value, [Ttl::Never, Ttl::Keep, Ttl::After(900)][self.random.usize(0..3)]),
             _ => Action::get(key),
         }
     }
@@ -367,9 +342,8 @@ fn the_store_passes_whatever_its_clients_do_with_leases() {
         assert_eq!(found, Outcome::Explained, "seed {seed}\n{}", tests::text(&history));
         let deeds = history.operations.iter().filter_map(steps::deed);
         let sightings = deeds.flat_map(|(deed, ..)| deed.sightings);
-        revoked_keys += sightings
-            .filter(|sighting| matches!(sighting.event, leases::Event::Revoked { keys: 1.. }))
-            .count();
+        revoked_keys +=
+            sightings.filter(|sighting| matches!(sighting.event, leases::Event::Revoked { keys: 1.. })).count();
     }
     assert!(revoked_keys > 30, "only {revoked_keys} revokes have removed keys");
 }

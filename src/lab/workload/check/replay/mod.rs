@@ -80,10 +80,7 @@ struct Ordered {
 /// Whether every operation that was done has a place in the order.
 pub(crate) fn is_ordered(history: &History) -> bool {
     // A watch has no place of its own: each of its changes has one.
-    let mut others = history
-        .operations
-        .iter()
-        .filter(|operation| operation.function != Function::Watch);
+    let mut others = history.operations.iter().filter(|operation| operation.function != Function::Watch);
     !others.any(|operation| matches!(operation.end, End::Ok { place: None, .. }))
 }
 
@@ -96,13 +93,7 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
             continue;
         }
         if let Some((deed, place, end)) = steps::deed(operation) {
-            order.push(Ordered {
-                origin,
-                call: operation.invoked,
-                end: Some(end),
-                place,
-                deed,
-            });
+            order.push(Ordered { origin, call: operation.invoked, end: Some(end), place, deed });
         } else if operation.end != End::Fail {
             attempts.push((origin, steps::attempt(operation)));
         }
@@ -111,13 +102,7 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
     order.sort_by_key(|ordered| {
         let Place { slot, revision, .. } = ordered.place;
         let deed = &ordered.deed;
-        (
-            slot,
-            revision,
-            !deed.has_changed,
-            deed.sightings.is_empty(),
-            ordered.call,
-        )
+        (slot, revision, !deed.has_changed, deed.sightings.is_empty(), ordered.call)
     });
     if let Err(found) = watches::add(history, &mut order) {
         return (Outcome::Contradiction(found), 0);
@@ -175,14 +160,7 @@ impl<'h> Replay<'h> {
                 });
             }
         }
-        Ok(Replay {
-            history,
-            claimed,
-            keys,
-            leases,
-            endings: Endings::default(),
-            pinned,
-        })
+        Ok(Replay { history, claimed, keys, leases, endings: Endings::default(), pinned })
     }
 
     fn run(mut self, mut order: Vec<Ordered>, out_of_time: &dyn Fn() -> bool) -> Result<Outcome, Contradiction> {
@@ -202,11 +180,7 @@ impl<'h> Replay<'h> {
         }
         let lost = self.keys.into_iter().filter(|(_, state)| state.is_lost);
         let lost: Vec<Bytes> = lost.map(|(key, _)| key).collect();
-        Ok(if lost.is_empty() {
-            Outcome::Explained
-        } else {
-            Outcome::Undecided(lost)
-        })
+        Ok(if lost.is_empty() { Outcome::Explained } else { Outcome::Undecided(lost) })
     }
 
     /// Runs one operation, or several that have no order ([`is_tie`]).
@@ -259,10 +233,7 @@ impl<'h> Replay<'h> {
             let mut state = self.keys.get(key).cloned().unwrap_or_default();
             state.is_lost || state.retain(&limits, |content| fails(conditions, content))
         };
-        let failing: Vec<_> = by_key
-            .iter()
-            .filter(|(key, conditions)| may_fail(key, conditions))
-            .collect();
+        let failing: Vec<_> = by_key.iter().filter(|(key, conditions)| may_fail(key, conditions)).collect();
         match failing.as_slice() {
             [] => match by_key.first_key_value() {
                 Some((key, _)) => return Err(self.contradiction(key, ordered)),
@@ -329,10 +300,7 @@ impl<'h> Replay<'h> {
         Contradiction {
             key: Some(key.clone()),
             operations: state.operations,
-            why: format!(
-                "in the order that the store reports, the key holds {holds} before {}",
-                place_text(ordered)
-            ),
+            why: format!("in the order that the store reports, the key holds {holds} before {}", place_text(ordered)),
             origins,
         }
     }
@@ -343,12 +311,7 @@ impl<'h> Replay<'h> {
     }
 
     fn about_history(&self, why: String, origins: Vec<usize>) -> Contradiction {
-        Contradiction {
-            key: None,
-            operations: self.history.operations.len(),
-            why,
-            origins,
-        }
+        Contradiction { key: None, operations: self.history.operations.len(), why, origins }
     }
 }
 
@@ -418,11 +381,7 @@ fn two(operations: usize, why: &str, first: Option<&Ordered>, second: &Ordered) 
         key: None,
         operations,
         why: why.to_owned(),
-        origins: first
-            .into_iter()
-            .chain([second])
-            .map(|ordered| ordered.origin)
-            .collect(),
+        origins: first.into_iter().chain([second]).map(|ordered| ordered.origin).collect(),
     }
 }
 

@@ -36,11 +36,7 @@ pub(super) fn claims<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) 
         Query::Leases(_) => Claims::default(), // see `super::attached`
         Query::Changes { .. } if page.is_compacted => Claims::default(),
         Query::Changes { range, after } => {
-            let range = Range {
-                limit: 0,
-                reverse: false,
-                ..range.clone()
-            };
+            let range = Range { limit: 0, reverse: false, ..range.clone() };
             of_range(&range, page, known, Some(*after))
         }
     }
@@ -83,17 +79,10 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         (Bound::Included(from), Bound::Excluded(to)) => from >= to,
         _ => false,
     };
-    let covered: Vec<Bytes> = if is_empty {
-        Vec::new()
-    } else {
-        known.range((start, end)).map(|(key, _)| key.clone()).collect()
-    };
+    let covered: Vec<Bytes> =
+        if is_empty { Vec::new() } else { known.range((start, end)).map(|(key, _)| key.clone()).collect() };
     if range.content == RangeContent::Count {
-        let counted = Counted {
-            keys: covered,
-            count: page.count,
-            is_cut,
-        };
+        let counted = Counted { keys: covered, count: page.count, is_cut };
         return Claims {
             // A number of changes says nothing about the keys that are present.
             counted: after.is_none().then_some(counted),
@@ -107,10 +96,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         let entry = entries.remove(key);
         let is_removed = removed.remove(key);
         match after {
-            Some(after) if entry.is_none() && !is_removed => Step::Unchanged {
-                key: key.clone(),
-                after,
-            },
+            Some(after) if entry.is_none() && !is_removed => Step::Unchanged { key: key.clone(), after },
             _ => saw(key, entry, range.content),
         }
     });

@@ -39,11 +39,7 @@ pub(super) fn pinned(
     let mut pins: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
     for ordered in order {
         for step in ordered.deed.steps.iter().chain(&seen_in_page(history, ordered)) {
-            let Step::Saw {
-                key,
-                shown: Some(shown),
-            } = step
-            else {
+            let Step::Saw { key, shown: Some(shown) } = step else {
                 continue;
             };
             let Some(version) = shown.version.filter(|version| claimed.binary_search(version).is_err()) else {
@@ -75,16 +71,8 @@ pub(super) fn pinned(
             origin,
             call: history.operations[origin].invoked,
             end: None,
-            place: Place {
-                slot: 0,
-                revision,
-                version: None,
-            },
-            deed: Deed {
-                steps: alternatives.swap_remove(number),
-                has_changed: true,
-                ..Deed::default()
-            },
+            place: Place { slot: 0, revision, version: None },
+            deed: Deed { steps: alternatives.swap_remove(number), has_changed: true, ..Deed::default() },
         });
     }
     Ok(ran)
@@ -112,9 +100,7 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
         Query::Range(range) | Query::Changes { range, .. } => range.content,
     };
     let entries = page.entries.iter();
-    entries
-        .map(|entry| pages::saw(&entry.key, Some(entry), content))
-        .collect()
+    entries.map(|entry| pages::saw(&entry.key, Some(entry), content)).collect()
 }
 
 /// Whether the key may look like this after the action.

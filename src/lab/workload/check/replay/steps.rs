@@ -24,10 +24,7 @@ pub(super) enum Step {
     /// In the middle of a transaction with an unknown outcome, the key may have ended with this lease.
     Revoked { key: Bytes, lease: Bytes },
     /// An action ran. `answer`: `None` if it is not known.
-    Ran {
-        action: Action,
-        answer: Option<ActionAnswer>,
-    },
+    Ran { action: Action, answer: Option<ActionAnswer> },
 }
 
 /// What an answer shows of a key that is present. `None`: it does not show that.
@@ -91,11 +88,7 @@ impl Step {
 
 impl Deed {
     fn see(&mut self, lease: &Bytes, event: Event) {
-        self.sightings.push(Sighting {
-            lease: lease.clone(),
-            event,
-            after_steps: self.steps.len(),
-        });
+        self.sightings.push(Sighting { lease: lease.clone(), event, after_steps: self.steps.len() });
     }
 
     /// Adds an action that names a lease.
@@ -155,20 +148,12 @@ pub(super) fn key_of(operation: &Operation) -> Bytes {
 
 /// What an operation that was done did. `None`: its result is not one that we know, so it counts as unknown.
 pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
-    let End::Ok {
-        value,
-        time,
-        place: Some(place),
-    } = &operation.end
-    else {
+    let End::Ok { value, time, place: Some(place) } = &operation.end else {
         return None;
     };
     let deed = match operation.function {
         Function::Put => write(operation, &operation.argument),
-        Function::Get => Deed {
-            steps: vec![saw(operation, value, place.version)],
-            ..Deed::default()
-        },
+        Function::Get => Deed { steps: vec![saw(operation, value, place.version)], ..Deed::default() },
         Function::Delete => delete(operation, value.as_bool()),
         Function::Cas => cas(operation, value, place.version)?,
         Function::Txn => {
@@ -183,11 +168,7 @@ pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
 fn saw(operation: &Operation, value: &Value, version: Option<u64>) -> Step {
     Step::Saw {
         key: key_of(operation),
-        shown: content_of(value).map(|value| Shown {
-            value: Some(value),
-            version,
-            ttl_ms: None,
-        }),
+        shown: content_of(value).map(|value| Shown { value: Some(value), version, ttl_ms: None }),
     }
 }
 
@@ -196,18 +177,10 @@ fn write(operation: &Operation, value: &Value) -> Deed {
     let (key, value) = (key_of(operation), content_of(value));
     let has_changed = value.is_some();
     let action = match value {
-        Some(value) => Action::Put {
-            key,
-            value,
-            ttl: Ttl::Never,
-        },
+        Some(value) => Action::Put { key, value, ttl: Ttl::Never },
         None => Action::Del { key },
     };
-    Deed {
-        steps: vec![Step::Ran { action, answer: None }],
-        has_changed,
-        ..Deed::default()
-    }
+    Deed { steps: vec![Step::Ran { action, answer: None }], has_changed, ..Deed::default() }
 }
 
 fn delete(operation: &Operation, was_present: Option<bool>) -> Deed {
@@ -217,10 +190,7 @@ fn delete(operation: &Operation, was_present: Option<bool>) -> Deed {
     });
     let key = key_of(operation);
     Deed {
-        steps: vec![Step::Ran {
-            action: Action::Del { key },
-            answer,
-        }],
+        steps: vec![Step::Ran { action: Action::Del { key }, answer }],
         has_changed: was_present == Some(true),
         ..Deed::default()
     }
@@ -231,16 +201,10 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
         return None;
     };
     let tested = |held| Step::Tested {
-        condition: Condition {
-            key: key_of(operation),
-            test: content_of(expected).map_or(Test::Absent, Test::Value),
-        },
+        condition: Condition { key: key_of(operation), test: content_of(expected).map_or(Test::Absent, Test::Value) },
         held,
     };
-    let missed = |steps| Deed {
-        steps,
-        ..Deed::default()
-    };
+    let missed = |steps| Deed { steps, ..Deed::default() };
     match result {
         Value::Null | Value::Bool(true) => {}
         Value::Array(_) if canonical(result) == canonical(&operation.argument) => {}
@@ -258,10 +222,8 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
 
 fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
     let actions = if held { &txn.then } else { &txn.otherwise };
-    let mut deed = Deed {
-        is_absurd: actions.len() != answers.len() || (!held && txn.conditions.is_empty()),
-        ..Deed::default()
-    };
+    let mut deed =
+        Deed { is_absurd: actions.len() != answers.len() || (!held && txn.conditions.is_empty()), ..Deed::default() };
     if held || txn.conditions.len() == 1 {
         for condition in &txn.conditions {
             if condition.test == Test::Lease {
@@ -290,10 +252,7 @@ fn is_on_key(condition: &Condition) -> bool {
 
 fn ran(action: &Action, answer: &ActionAnswer) -> Step {
     match (action, answer) {
-        (Action::Get { key }, ActionAnswer::Absent) => Step::Saw {
-            key: key.clone(),
-            shown: None,
-        },
+        (Action::Get { key }, ActionAnswer::Absent) => Step::Saw { key: key.clone(), shown: None },
         (Action::Get { key }, ActionAnswer::Found { value, ttl_ms }) => Step::Saw {
             key: key.clone(),
             shown: Some(Shown {
@@ -302,10 +261,7 @@ fn ran(action: &Action, answer: &ActionAnswer) -> Step {
                 ttl_ms: Some(*ttl_ms),
             }),
         },
-        _ => Step::Ran {
-            action: action.clone(),
-            answer: Some(answer.clone()),
-        },
+        _ => Step::Ran { action: action.clone(), answer: Some(answer.clone()) },
     }
 }
 
@@ -338,14 +294,8 @@ pub(super) fn attempt(operation: &Operation) -> Vec<Vec<Step>> {
 
 fn attempted(txn: &Txn) -> Vec<Vec<Step>> {
     let tested = |held| {
-        let tested = move |condition: &Condition| Step::Tested {
-            condition: condition.clone(),
-            held,
-        };
-        txn.conditions
-            .iter()
-            .filter(|condition| is_on_key(condition))
-            .map(tested)
+        let tested = move |condition: &Condition| Step::Tested { condition: condition.clone(), held };
+        txn.conditions.iter().filter(|condition| is_on_key(condition)).map(tested)
     };
     let then = tested(true).chain(may_have_run(&txn.then)).collect();
     match txn.conditions.len() {
@@ -362,10 +312,7 @@ fn may_have_run(actions: &[Action]) -> Vec<Step> {
     for action in actions {
         if let Action::Revoke { lease } = action {
             let written: BTreeSet<Bytes> = steps.iter().map(Step::key).cloned().collect();
-            steps.extend(written.into_iter().map(|key| Step::Revoked {
-                key,
-                lease: lease.clone(),
-            }));
+            steps.extend(written.into_iter().map(|key| Step::Revoked { key, lease: lease.clone() }));
         } else if action.has_key() {
             let action = action.clone();
             steps.push(Step::Ran { action, answer: None });

@@ -112,19 +112,11 @@ impl Clients {
             key: Bytes::copy_from_slice(change.key()),
             value: change.value().cloned(),
         });
-        let list = KeyChanges {
-            revision: self.state.revision(),
-            age_ms: 0,
-            changes: changes.collect(),
-        };
+        let list = KeyChanges { revision: self.state.revision(), age_ms: 0, changes: changes.collect() };
         let process = self.shape.processes;
         self.watched = list.revision;
-        self.recorder
-            .invoke(process, &RequestOp::Watch { range, after }, now)
-            .unwrap();
-        self.recorder
-            .end(process, &Ended::Done(Served::Changes(list)), now)
-            .unwrap();
+        self.recorder.invoke(process, &RequestOp::Watch { range, after }, now).unwrap();
+        self.recorder.end(process, &Ended::Done(Served::Changes(list)), now).unwrap();
     }
 
     /// Runs a write in a slot of its own.
@@ -148,24 +140,9 @@ impl Clients {
         RequestOp::Write(match self.random.u8(0..most) {
             0 | 1 => return RequestOp::Get { key },
             2 => Op::Del { key, want_previous },
-            3 => Op::Put {
-                key,
-                value,
-                if_absent: self.random.bool(),
-                want_previous,
-            },
-            4 => Op::Put {
-                key,
-                value,
-                if_absent: false,
-                want_previous,
-            },
-            5 => Op::Cas {
-                key,
-                expect: Expect::Value(self.value()),
-                value,
-                want_previous,
-            },
+            3 => Op::Put { key, value, if_absent: self.random.bool(), want_previous },
+            4 => Op::Put { key, value, if_absent: false, want_previous },
+            5 => Op::Cas { key, expect: Expect::Value(self.value()), value, want_previous },
             6 => return RequestOp::Query(self.query()),
             _ => Op::Txn(Box::new(self.txn())),
         })
@@ -182,10 +159,7 @@ impl Clients {
         };
         match self.random.u8(0..4) {
             0 => Query::Keys(vec![self.key(), self.key()]),
-            1 => Query::Changes {
-                range,
-                after: self.state.revision().saturating_sub(self.random.u64(0..4)),
-            },
+            1 => Query::Changes { range, after: self.state.revision().saturating_sub(self.random.u64(0..4)) },
             _ => Query::Range(range),
         }
     }
@@ -200,11 +174,7 @@ impl Clients {
             };
             Condition { key: self.key(), test }
         });
-        Txn {
-            conditions: conditions.collect(),
-            then: self.actions(),
-            otherwise: self.actions(),
-        }
+        Txn { conditions: conditions.collect(), then: self.actions(), otherwise: self.actions() }
     }
 
     fn actions(&mut self) -> Vec<Action> {
@@ -223,17 +193,10 @@ impl Clients {
             0 => Action::Get { key },
             1 => Action::Del { key },
             2 => Action::Expire { key, ttl },
-            3 => Action::Add {
-                key,
-                by: self.random.i64(-2..3),
-            },
+            3 => Action::Add { key, by: self.random.i64(-2..3) },
             4 => Action::AddDecimal { key, by: value },
             5 => Action::Append { key, suffix: value },
-            6 => Action::SetRange {
-                key,
-                offset: 1,
-                part: value,
-            },
+            6 => Action::SetRange { key, offset: 1, part: value },
             _ => Action::Put { key, value, ttl },
         }
     }
@@ -241,19 +204,9 @@ impl Clients {
 
 fn write(state: &mut State, mut op: Op, number: u64, now_ms: u64) -> Done {
     op.translate_version_zero(); // as a node does before it proposes
-    let command = Command {
-        writer: Writer::Client {
-            id: 7,
-            valid_until: LogTime(now_ms + 5_000),
-        },
-        number,
-        low: number,
-        op,
-    };
-    let content = EntryContent::Commands {
-        unix_ms: Some(now_ms),
-        commands: vec![command],
-    };
+    let command =
+        Command { writer: Writer::Client { id: 7, valid_until: LogTime(now_ms + 5_000) }, number, low: number, op };
+    let content = EntryContent::Commands { unix_ms: Some(now_ms), commands: vec![command] };
     let mut applied = Vec::new();
     state.apply_entry(state.applied().next(), LogTime(now_ms), &content, &mut applied);
     match applied.remove(0) {
@@ -276,14 +229,7 @@ fn outcome(history: &History) -> Outcome {
 
 pub(super) fn text(history: &History) -> String {
     let lines = history.operations.iter().enumerate().map(|(at, operation)| {
-        let Operation {
-            function,
-            key,
-            argument,
-            invoked,
-            end,
-            ..
-        } = operation;
+        let Operation { function, key, argument, invoked, end, .. } = operation;
         let end = match end {
             End::Ok { value, time, place } => format!("{value} at {time}, {place:?}"),
             other => format!("{other:?}"),
@@ -312,12 +258,7 @@ fn break_one(history: &mut History, random: &mut fastrand::Rng) {
             let End::Ok { value, place, .. } = &mut operation.end else {
                 return;
             };
-            let End::Ok {
-                value: another,
-                place: elsewhere,
-                ..
-            } = donor.end
-            else {
+            let End::Ok { value: another, place: elsewhere, .. } = donor.end else {
                 return;
             };
             if random.bool() && donor.function == operation.function {
@@ -348,12 +289,7 @@ fn a_correct_store_passes_whatever_its_clients_do() {
 fn what_the_replay_passes_the_search_passes() {
     let (mut passed, mut found) = (0, 0);
     for seed in 0..3_000 {
-        let shape = Shape {
-            steps: 90,
-            processes: 4,
-            keys: 2,
-            has_all: false,
-        };
+        let shape = Shape { steps: 90, processes: 4, keys: 2, has_all: false };
         let mut random = fastrand::Rng::with_seed(seed);
         let mut history = Clients::history(seed, shape);
         for _ in 0..seed % 6 {
@@ -421,13 +357,9 @@ fn without_versions(mut value: Value) -> Value {
     match &mut value {
         Value::Object(object) => {
             object.remove("version");
-            object
-                .values_mut()
-                .for_each(|value| *value = without_versions(value.take()));
+            object.values_mut().for_each(|value| *value = without_versions(value.take()));
         }
-        Value::Array(items) => items
-            .iter_mut()
-            .for_each(|value| *value = without_versions(value.take())),
+        Value::Array(items) => items.iter_mut().for_each(|value| *value = without_versions(value.take())),
         _ => {}
     }
     value
@@ -437,12 +369,7 @@ fn without_versions(mut value: Value) -> Value {
 fn what_the_replay_passes_the_store_could_have_answered() {
     let (mut passed, mut found) = (0, 0);
     for seed in 0..1_500 {
-        let shape = Shape {
-            steps: 21,
-            processes: 3,
-            keys: 2,
-            has_all: true,
-        };
+        let shape = Shape { steps: 21, processes: 3, keys: 2, has_all: true };
         let mut random = fastrand::Rng::with_seed(seed);
         let mut history = Clients::history(seed, shape);
         // Versions and times mean something else in each order.
@@ -470,9 +397,8 @@ fn what_the_replay_passes_the_store_could_have_answered() {
             continue;
         }
         passed += 1;
-        let all: Vec<usize> = (0..history.operations.len())
-            .filter(|at| history.operations[*at].end != End::Fail)
-            .collect();
+        let all: Vec<usize> =
+            (0..history.operations.len()).filter(|at| history.operations[*at].end != End::Fail).collect();
         let is_possible = could_have_happened(&history, &State::new(), &all, 1);
         assert!(is_possible, "seed {seed}\n{}", text(&history));
     }
@@ -536,28 +462,16 @@ fn a_watch_reports_exactly_the_changes_of_the_order() {
         let puts = vec![put("1", 1), put("2", 2), put("3", 3)];
         outcome(&done_in_turn(&[puts, lists.to_vec()].concat()))
     };
-    let right = [
-        watch(0, 2, &[(1, "1"), (2, "2")]),
-        watch(2, 3, &[(3, "3")]),
-        watch(3, 7, &[]),
-    ];
+    let right = [watch(0, 2, &[(1, "1"), (2, "2")]), watch(2, 3, &[(3, "3")]), watch(3, 7, &[])];
     assert_eq!(told(&right), Outcome::Explained);
     for (wrong, expected) in [
-        (
-            watch(0, 3, &[(1, "1"), (3, "3")]),
-            "leaves out the change of \"a\" at revision 2",
-        ),
-        (
-            watch(1, 3, &[(1, "1"), (2, "2"), (3, "3")]),
-            "at revision 1 out of order",
-        ),
+        (watch(0, 3, &[(1, "1"), (3, "3")]), "leaves out the change of \"a\" at revision 2"),
+        (watch(1, 3, &[(1, "1"), (2, "2"), (3, "3")]), "at revision 1 out of order"),
         (watch(0, 2, &[(2, "2"), (1, "1")]), "at revision 1 out of order"),
         (watch(1, 2, &[(2, "9")]), "the key holds \"2\" of version 2"),
         (watch(3, 5, &[(4, "4")]), "the key holds \"3\" of version 3"),
     ] {
-        let Outcome::Contradiction(found) = told(&[wrong]) else {
-            panic!("{expected}")
-        };
+        let Outcome::Contradiction(found) = told(&[wrong]) else { panic!("{expected}") };
         assert!(found.why.contains(expected), "{} instead of {expected}", found.why);
     }
     let early = [watch(0, 1, &[(1, "1")]), put("1", 1)];
@@ -571,30 +485,20 @@ fn a_transaction_that_ran_in_part_is_found_though_its_outcome_is_unknown() {
     let entry = |key| json!({ "key": key, "value": "1", "version": 1 });
     let seen = |entries: Value| {
         let count = entries.as_array().map_or(0, Vec::len);
-        (
-            "range",
-            read.clone(),
-            json!({ "entries": entries, "count": count }),
-            (1, 1),
-        )
+        ("range", read.clone(), json!({ "entries": entries, "count": count }), (1, 1))
     };
     let unknown = ("txn", both, Value::Null, (0, 0));
     let whole = done_in_turn(&[unknown.clone(), seen(json!([entry("a"), entry("b")]))]);
     assert_eq!(outcome(&whole), Outcome::Explained);
     let torn = done_in_turn(&[unknown, seen(json!([entry("a")]))]);
-    assert!(
-        why(&torn).contains("the key holds \"1\" of version 1"),
-        "{}",
-        why(&torn)
-    );
+    assert!(why(&torn).contains("the key holds \"1\" of version 1"), "{}", why(&torn));
 }
 
 #[test]
 fn hundreds_of_unknown_writes_cost_little_and_thousands_leave_the_key_undecided() {
     let history = |unknown: u64| {
-        let mut operations: Vec<_> = (0..unknown)
-            .map(|number| ("put", json!(number.to_string()), Value::Null, (0, 0)))
-            .collect();
+        let mut operations: Vec<_> =
+            (0..unknown).map(|number| ("put", json!(number.to_string()), Value::Null, (0, 0))).collect();
         for turn in 1..50 {
             let value = json!((turn * 7 % unknown).to_string());
             operations.push(("get", Value::Null, value, (turn, turn)));
@@ -602,10 +506,7 @@ fn hundreds_of_unknown_writes_cost_little_and_thousands_leave_the_key_undecided(
         done_in_turn(&operations)
     };
     assert_eq!(outcome(&history(400)), Outcome::Explained);
-    assert_eq!(
-        outcome(&history(3_000)),
-        Outcome::Undecided(vec![Bytes::from_static(b"a")])
-    );
+    assert_eq!(outcome(&history(3_000)), Outcome::Undecided(vec![Bytes::from_static(b"a")]));
 }
 
 #[test]

@@ -55,13 +55,7 @@ fn reported(origin: usize, operation: &Operation) -> Option<Reported> {
     else {
         return None;
     };
-    Some(Reported {
-        origin,
-        range,
-        after,
-        end: *time,
-        list: forms::changes(value)?,
-    })
+    Some(Reported { origin, range, after, end: *time, list: forms::changes(value)? })
 }
 
 /// Whether a watch reports a change at this revision for each of these keys that it covers.
@@ -83,25 +77,18 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
         let is_next = *revision >= last && *revision > after && *revision <= upto;
         if !is_next || !reported.range.contains(key) || !listed.insert((*revision, key)) {
             let key = synod_gateway::command::render::quote(key);
-            return Err(format!(
-                "a watch after revision {after} reports {key} at revision {revision} out of order"
-            ));
+            return Err(format!("a watch after revision {after} reports {key} at revision {revision} out of order"));
         }
         last = *revision;
     }
     let first = order.partition_point(|ordered| ordered.place.revision <= after);
-    let within = order[first..]
-        .iter()
-        .take_while(|ordered| ordered.place.revision <= upto);
+    let within = order[first..].iter().take_while(|ordered| ordered.place.revision <= upto);
     for ordered in within.filter(|ordered| ordered.deed.has_changed) {
         let revision = ordered.place.revision;
         let keys = changed_keys(&ordered.deed);
         // A revoke does not name the keys that it removes. `super::attached` compares them.
-        let revokes = ordered
-            .deed
-            .sightings
-            .iter()
-            .any(|sighting| matches!(sighting.event, Event::Revoked { keys: 1.. }));
+        let revokes =
+            ordered.deed.sightings.iter().any(|sighting| matches!(sighting.event, Event::Revoked { keys: 1.. }));
         let is_left_out = |(key, is_certain): &(&Bytes, bool)| {
             *is_certain && !revokes && reported.range.contains(key) && !listed.contains(&(revision, *key))
         };
@@ -118,9 +105,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
             .filter(|change| change.revision == revision && !(revokes && change.value.is_none()));
         if let Some(KeyChange { key, .. }) = of_revision.find(|change| !keys.contains_key(&change.key)) {
             let key = synod_gateway::command::render::quote(key);
-            return Err(format!(
-                "a watch reports a change of {key} at revision {revision}, which changed other keys"
-            ));
+            return Err(format!("a watch reports a change of {key} at revision {revision}, which changed other keys"));
         }
     }
     Ok(())
@@ -160,15 +145,8 @@ impl Reported {
             origin: self.origin,
             call: 0,
             end: Some(self.end),
-            place: Place {
-                slot: 0,
-                revision: change.revision,
-                version: None,
-            },
-            deed: Deed {
-                steps: vec![Step::Saw { key, shown }],
-                ..Deed::default()
-            },
+            place: Place { slot: 0, revision: change.revision, version: None },
+            deed: Deed { steps: vec![Step::Saw { key, shown }], ..Deed::default() },
         }
     }
 }

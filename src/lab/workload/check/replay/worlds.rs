@@ -51,12 +51,7 @@ pub(super) struct Limits<'a> {
 
 impl<'a> Limits<'a> {
     pub(super) fn new(bound: u64, claimed: &'a [u64], leases: &'a Leases) -> Limits<'a> {
-        Limits {
-            bound,
-            claimed,
-            leases,
-            assumed: None,
-        }
+        Limits { bound, claimed, leases, assumed: None }
     }
 
     pub(super) fn assuming(self, lease: &'a Bytes, may_end: bool) -> Limits<'a> {
@@ -112,17 +107,8 @@ pub(super) struct KeyState {
 
 impl Default for KeyState {
     fn default() -> KeyState {
-        let absent = World {
-            content: None,
-            writer: None,
-            used: Vec::new(),
-        };
-        KeyState {
-            worlds: vec![absent],
-            attempts: Vec::new(),
-            is_lost: false,
-            operations: 0,
-        }
+        let absent = World { content: None, writer: None, used: Vec::new() };
+        KeyState { worlds: vec![absent], attempts: Vec::new(), is_lost: false, operations: 0 }
     }
 }
 
@@ -143,10 +129,7 @@ impl KeyState {
 
     /// Whether [`KeyState::advance`] would succeed.
     pub(super) fn fits(&self, steps: &[&Step], moment: &Moment<'_>, limits: &Limits<'_>) -> bool {
-        self.is_lost
-            || !self
-                .after(steps, None, moment, limits)
-                .is_ok_and(|next| next.is_empty())
+        self.is_lost || !self.after(steps, None, moment, limits).is_ok_and(|next| next.is_empty())
     }
 
     fn after(
@@ -161,13 +144,7 @@ impl KeyState {
         let run = |world: &World| {
             let (writer, used) = (if writes { origin } else { world.writer }, world.used.clone());
             let contents = moment.run(steps, &world.content).into_iter();
-            contents
-                .map(move |content| World {
-                    content,
-                    writer,
-                    used: used.clone(),
-                })
-                .collect::<Vec<_>>()
+            contents.map(move |content| World { content, writer, used: used.clone() }).collect::<Vec<_>>()
         };
         let mut next = Vec::new();
         for world in &self.worlds {
@@ -261,13 +238,7 @@ impl KeyState {
             let world = reached[at].clone();
             at += 1;
             if limits.may_expire(&world.content) {
-                add(
-                    &mut reached,
-                    World {
-                        content: None,
-                        ..world.clone()
-                    },
-                );
+                add(&mut reached, World { content: None, ..world.clone() });
             }
             let mut tried: Vec<&[Vec<Step>]> = Vec::new();
             for (index, attempt) in self.attempts.iter().enumerate() {
@@ -315,10 +286,7 @@ impl KeyState {
             (_, 2..) => "one of several values".to_owned(),
             (None, _) => "nothing".to_owned(),
             (Some(cell), _) => match cell.version {
-                Some(version) => format!(
-                    "{} of version {version}",
-                    synod_gateway::command::render::quote(&cell.value)
-                ),
+                Some(version) => format!("{} of version {version}", synod_gateway::command::render::quote(&cell.value)),
                 None => synod_gateway::command::render::quote(&cell.value),
             },
         };

@@ -21,42 +21,19 @@ fn transactions_read_back() {
         then: vec![
             Action::Get { key: bytes("a") },
             Action::Del { key: bytes("a") },
-            Action::Grant {
-                lease: bytes("L"),
-                ttl_ms: 9,
-            },
+            Action::Grant { lease: bytes("L"), ttl_ms: 9 },
             Action::keep_alive("L"),
             Action::put_with_lease("a", "v", "L"),
             Action::attach("a", "L"),
             Action::revoke("L"),
-            Action::Add {
-                key: bytes("n"),
-                by: i64::MIN,
-            },
-            Action::AddDecimal {
-                key: bytes("n"),
-                by: bytes("1.5"),
-            },
-            Action::Append {
-                key: bytes("n"),
-                suffix: bytes("x"),
-            },
-            Action::SetRange {
-                key: bytes("n"),
-                offset: 7,
-                part: bytes("x"),
-            },
-            Action::Expire {
-                key: bytes("n"),
-                ttl: Ttl::At(7),
-            },
+            Action::Add { key: bytes("n"), by: i64::MIN },
+            Action::AddDecimal { key: bytes("n"), by: bytes("1.5") },
+            Action::Append { key: bytes("n"), suffix: bytes("x") },
+            Action::SetRange { key: bytes("n"), offset: 7, part: bytes("x") },
+            Action::Expire { key: bytes("n"), ttl: Ttl::At(7) },
         ],
         otherwise: [Ttl::Never, Ttl::Keep, Ttl::After(5), Ttl::At(6)]
-            .map(|ttl| Action::Put {
-                key: bytes("k"),
-                value: bytes("v"),
-                ttl,
-            })
+            .map(|ttl| Action::Put { key: bytes("k"), value: bytes("v"), ttl })
             .to_vec(),
     };
     for expected in [full, Txn::default()] {
@@ -81,14 +58,8 @@ fn answers_read_back() {
         answers: vec![
             ActionAnswer::Done,
             ActionAnswer::Absent,
-            ActionAnswer::Found {
-                value: value(Some(7)),
-                ttl_ms: Some(0),
-            },
-            ActionAnswer::Found {
-                value: value(None),
-                ttl_ms: None,
-            },
+            ActionAnswer::Found { value: value(Some(7)), ttl_ms: Some(0) },
+            ActionAnswer::Found { value: value(None), ttl_ms: None },
             ActionAnswer::Number(-1),
             ActionAnswer::Decimal(bytes("0.1")),
             ActionAnswer::Length(3),
@@ -97,11 +68,7 @@ fn answers_read_back() {
     };
     assert_eq!(txn_answer(&of_txn_answer(&answer)), Some(answer));
     let full = Page {
-        entries: vec![Entry {
-            key: bytes("k"),
-            value: value(Some(7)),
-            ttl_ms: Some(5),
-        }],
+        entries: vec![Entry { key: bytes("k"), value: value(Some(7)), ttl_ms: Some(5) }],
         removed: vec![bytes("r")],
         count: 2,
         next: Some(bytes("z")),
@@ -114,29 +81,15 @@ fn answers_read_back() {
 
 #[test]
 fn changes_read_back() {
-    let change = |revision, value| KeyChange {
-        revision,
-        key: bytes("k"),
-        value,
-    };
-    let expected = KeyChanges {
-        revision: 9,
-        age_ms: 0,
-        changes: vec![change(7, Some(bytes(""))), change(8, None)],
-    };
+    let change = |revision, value| KeyChange { revision, key: bytes("k"), value };
+    let expected = KeyChanges { revision: 9, age_ms: 0, changes: vec![change(7, Some(bytes(""))), change(8, None)] };
     assert_eq!(changes(&of_changes(&expected)), Some(expected));
     assert_eq!(changes(&json!({ "revision": 9, "changes": [{ "revision": 9 }] })), None);
 }
 
 #[test]
 fn queries_read_back() {
-    let range = Range {
-        start: bytes("a"),
-        end: bytes("b"),
-        limit: 3,
-        content: RangeContent::Count,
-        reverse: true,
-    };
+    let range = Range { start: bytes("a"), end: bytes("b"), limit: 3, content: RangeContent::Count, reverse: true };
     for expected in [
         Query::Keys(vec![bytes("a")]),
         Query::Range(Range::default()),

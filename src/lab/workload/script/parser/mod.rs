@@ -67,21 +67,12 @@ pub(super) struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     pub(super) fn new(given: &'a BTreeMap<String, String>) -> Parser<'a> {
-        let main = Group {
-            name: "main".to_owned(),
-            copies: 1,
-            pipeline: 1,
-            rate: None,
-            entry: 0,
-            counted: true,
-        };
+        let main = Group { name: "main".to_owned(), copies: 1, pipeline: 1, rate: None, entry: 0, counted: true };
         let results = RESULT_VARIABLES.iter().enumerate();
         Parser {
             given,
             parameters: BTreeMap::new(),
-            names: results
-                .map(|(slot, name)| ((*name).to_owned(), Name::Variable(slot)))
-                .collect(),
+            names: results.map(|(slot, name)| ((*name).to_owned(), Name::Variable(slot))).collect(),
             blocks: Vec::new(),
             group: MAIN,
             program: Program {
@@ -99,10 +90,7 @@ impl<'a> Parser<'a> {
 
     pub(super) fn parse(mut self, text: &[u8]) -> Result<Program, ScriptError> {
         let line_after = |before: &[u8]| Position {
-            line: (1..)
-                .zip(before.split(|byte| *byte == b'\n'))
-                .last()
-                .map_or(1, |(line, _)| line),
+            line: (1..).zip(before.split(|byte| *byte == b'\n')).last().map_or(1, |(line, _)| line),
             column: 1,
         };
         if let Err(error) = std::str::from_utf8(text) {
@@ -118,10 +106,7 @@ impl<'a> Parser<'a> {
             }
         }
         if let Some(block) = self.blocks.last() {
-            return Err(ScriptError::new(
-                block.at,
-                ScriptErrorKind::NotEnded { verb: block.verb },
-            ));
+            return Err(ScriptError::new(block.at, ScriptErrorKind::NotEnded { verb: block.verb }));
         }
         if let Some(name) = self.given.keys().find(|name| !self.parameters.contains_key(*name)) {
             let kind = ScriptErrorKind::UnknownParameter { name: name.clone() };
@@ -134,18 +119,9 @@ impl<'a> Parser<'a> {
 
     /// Parses a line that is not blank. Within a mix it begins with a weight.
     fn line(&mut self, verb: &Word, rest: &[Word], all: &[Word]) -> Result<(), ScriptError> {
-        let in_mix = matches!(
-            self.blocks.last(),
-            Some(Block {
-                kind: Kind::Mix { .. },
-                ..
-            })
-        );
+        let in_mix = matches!(self.blocks.last(), Some(Block { kind: Kind::Mix { .. }, .. }));
         if verb.text != "end"
-            && let Some(Block {
-                kind: Kind::Txn { lines, words },
-                ..
-            }) = self.blocks.last_mut()
+            && let Some(Block { kind: Kind::Txn { lines, words }, .. }) = self.blocks.last_mut()
         {
             words.extend(all.iter().cloned());
             return add_clause(lines, all).map_err(|error| ScriptError::new(verb.at, ScriptErrorKind::Command(error)));
@@ -191,14 +167,7 @@ impl<'a> Parser<'a> {
             None => {}
         }
         let keyword = Keyword::from_str(&verb.text, false);
-        match keyword.map_err(|_| {
-            ScriptError::new(
-                at,
-                ScriptErrorKind::UnknownVerb {
-                    verb: verb.text.clone(),
-                },
-            )
-        })? {
+        match keyword.map_err(|_| ScriptError::new(at, ScriptErrorKind::UnknownVerb { verb: verb.text.clone() }))? {
             Keyword::Expect => self.expect(at, rest),
             Keyword::Let => self.set(at, rest),
             Keyword::Param => self.parameter(at, rest),
@@ -235,10 +204,7 @@ impl<'a> Parser<'a> {
             Keyword::Mix => {
                 no_arguments(at, rest, "mix")?;
                 self.open(Kind::Mix { arms: Vec::new() }, "mix", at);
-                let step = Step::Mix {
-                    arms: Vec::new(),
-                    end: 0,
-                };
+                let step = Step::Mix { arms: Vec::new(), end: 0 };
                 self.emit(at, step);
                 Ok(())
             }
@@ -289,9 +255,7 @@ impl<'a> Parser<'a> {
 
     fn name(&mut self, word: &Word, meaning: Name) -> Result<(), ScriptError> {
         if !is_name(&word.text) {
-            let kind = ScriptErrorKind::BadName {
-                word: word.text.clone(),
-            };
+            let kind = ScriptErrorKind::BadName { word: word.text.clone() };
             return Err(ScriptError::new(word.at, kind));
         }
         let reserved = ["client", "copy", "round"].contains(&word.text.as_str());
@@ -355,10 +319,7 @@ impl<'a> Parser<'a> {
             _ => {
                 let barrier = self.program.barriers.len();
                 self.name(name, Name::Barrier(barrier))?;
-                self.program.barriers.push(Barrier {
-                    name: name.text.clone(),
-                    groups: BTreeSet::new(),
-                });
+                self.program.barriers.push(Barrier { name: name.text.clone(), groups: BTreeSet::new() });
                 barrier
             }
         };
@@ -436,10 +397,7 @@ impl<'a> Parser<'a> {
             templates.push(self.template(&find(word))?);
             Ok::<(), ScriptError>(())
         })?;
-        let template = CommandTemplate {
-            pattern,
-            words: templates,
-        };
+        let template = CommandTemplate { pattern, words: templates };
         self.emit(at, Step::Command(Box::new(template)));
         Ok(())
     }
@@ -457,11 +415,7 @@ impl<'a> Parser<'a> {
 
     fn begin_arm(&mut self, weight: u64) {
         let here = self.here();
-        if let Some(Block {
-            kind: Kind::Mix { arms },
-            ..
-        }) = self.blocks.last_mut()
-        {
+        if let Some(Block { kind: Kind::Mix { arms }, .. }) = self.blocks.last_mut() {
             let so_far = arms.last().map_or(0, |(sum, _)| *sum);
             arms.push((so_far + weight, here));
         }
@@ -520,10 +474,7 @@ fn add_clause(lines: &mut TxnLines, words: &[Word]) -> Result<(), ParseError> {
 }
 
 fn texts(words: &[Word]) -> Vec<OsString> {
-    words
-        .iter()
-        .map(|word| OsString::from_vec(word.bytes.clone()))
-        .collect()
+    words.iter().map(|word| OsString::from_vec(word.bytes.clone())).collect()
 }
 
 /// Whether a word may contain a name, which is replaced when the command runs.

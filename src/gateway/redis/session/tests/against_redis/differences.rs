@@ -23,66 +23,27 @@ impl Difference {
 
 /// A difference after which the contents may differ, too.
 const fn row(command: &'static str, redis: &'static str, synod: &'static str, why: &'static str) -> Difference {
-    Difference {
-        command,
-        redis,
-        synod,
-        leaves_content: false,
-        why,
-    }
+    Difference { command, redis, synod, leaves_content: false, why }
 }
 
 /// A difference of a command that only reads.
 const fn read(command: &'static str, redis: &'static str, synod: &'static str, why: &'static str) -> Difference {
-    Difference {
-        leaves_content: true,
-        ..row(command, redis, synod, why)
-    }
+    Difference { leaves_content: true, ..row(command, redis, synod, why) }
 }
 
 pub(super) const DIFFERENCES: &[Difference] = &[
-    row(
-        "*",
-        "*",
-        "*\\\\xef\\\\xbf\\\\xbd*",
-        "errors are text, so that bytes in them that are not UTF-8 are replaced",
-    ),
-    row(
-        "*",
-        "*got \\\\'\\\\x*",
-        "*got \\\\'\\\\x*",
-        "the same: a single byte above 127",
-    ),
-    row(
-        "*",
-        "+QUEUED",
-        "-ERR Command not allowed inside a transaction",
-        "commands on all keys take several requests",
-    ),
+    row("*", "*", "*\\\\xef\\\\xbf\\\\xbd*", "errors are text, so that bytes in them that are not UTF-8 are replaced"),
+    row("*", "*got \\\\'\\\\x*", "*got \\\\'\\\\x*", "the same: a single byte above 127"),
+    row("*", "+QUEUED", "-ERR Command not allowed inside a transaction", "commands on all keys take several requests"),
     row(
         "INCRBYFLOAT *",
         "$\"????????????????*",
         "$\"????????????????*",
         "Redis rounds to 17 digits, and the store is exact",
     ),
-    row(
-        "*EXPIRE* [GLgl][Tt]*",
-        ":?",
-        ":?",
-        "the same time to live again is later by some milliseconds",
-    ),
-    row(
-        "INCRBYFLOAT *",
-        "$*",
-        "-ERR value is not a valid float",
-        "the store has 17 digits after the point",
-    ),
-    row(
-        "*",
-        "*$1048576*",
-        "*$1048576*",
-        "Redis drops the rest of a long reply when the input ends",
-    ),
+    row("*EXPIRE* [GLgl][Tt]*", ":?", ":?", "the same time to live again is later by some milliseconds"),
+    row("INCRBYFLOAT *", "$*", "-ERR value is not a valid float", "the store has 17 digits after the point"),
+    row("*", "*$1048576*", "*$1048576*", "Redis drops the rest of a long reply when the input ends"),
     read("CONFIG GET *", "*", "*", "Redis has no fixed order"),
     row("LPUSH *", "*", "-ERR unknown command *", "there are only strings"),
     row("HGETALL *", "*", "-ERR unknown command *", "there are only strings"),
@@ -92,31 +53,11 @@ pub(super) const DIFFERENCES: &[Difference] = &[
         "-ERR *",
         "Redis 7.0 does not check the arguments if the key is absent; later versions do",
     ),
-    read(
-        "OBJECT ENCODING *",
-        "$*",
-        "$*",
-        "Redis keeps the form that a value had when it was changed",
-    ),
+    read("OBJECT ENCODING *", "$*", "$*", "Redis keeps the form that a value had when it was changed"),
     read("WAIT 0 0", ":0", ":1", "the other nodes of a majority have every write"),
     read("BITPOS *", ":*", "-ERR *", "the same"),
-    read(
-        "DBSIZE",
-        ":*",
-        ":*",
-        "Redis counts a key that was set with a time in the past",
-    ),
-    read(
-        "*EXPIRETIME *",
-        ":9*",
-        ":9*",
-        "the store has no times after some 285,000 years",
-    ),
+    read("DBSIZE", ":*", ":*", "Redis counts a key that was set with a time in the past"),
+    read("*EXPIRETIME *", ":9*", ":9*", "the store has no times after some 285,000 years"),
     read("*TTL *", ":9*", ":9*", "the same"),
-    row(
-        "INCRBYFLOAT *",
-        "$*",
-        "-ERR increment would produce*",
-        "the store has 20 digits before the point",
-    ),
+    row("INCRBYFLOAT *", "$*", "-ERR increment would produce*", "the store has 20 digits before the point"),
 ];

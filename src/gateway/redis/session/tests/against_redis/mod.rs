@@ -77,25 +77,14 @@ impl Sequence {
         redis.ask(b"FLUSHALL\r\n", 1);
         let (rng, client) = (Rng::with_seed(seed), Client::new());
         let (queued, history) = (Vec::new(), Vec::new());
-        Sequence {
-            rng,
-            store,
-            client,
-            redis,
-            queued,
-            history,
-        }
+        Sequence { rng, store, client, redis, queued, history }
     }
 
     fn run(mut self, sleeps: bool) -> Result<(), End> {
         if self.rng.u8(0..3) == 0 {
             self.pipeline(&[Request::from("HELLO 3")])?;
         }
-        let sleeps_at = if sleeps {
-            self.rng.usize(5..PIPELINES)
-        } else {
-            usize::MAX
-        };
+        let sleeps_at = if sleeps { self.rng.usize(5..PIPELINES) } else { usize::MAX };
         for number in 0..PIPELINES {
             if number == sleeps_at {
                 std::thread::sleep(SLEEP);
@@ -171,10 +160,7 @@ impl Sequence {
         if DIFFERENCES.iter().any(|row| row.allows(&bytes, &expected, &found)) {
             return Err(End::Intended);
         }
-        Err(End::Difference(
-            bytes.clone(),
-            format!("{bytes}\n  ->  {expected}\n  not {found}"),
-        ))
+        Err(End::Difference(bytes.clone(), format!("{bytes}\n  ->  {expected}\n  not {found}")))
     }
 }
 
@@ -197,21 +183,11 @@ fn random_commands_have_the_replies_of_a_real_server() {
             Ok(()) => {}
             Err(End::Intended) => intended += 1,
             Err(End::Difference(command, what)) => {
-                differences
-                    .entry(command)
-                    .or_insert_with(|| format!("SEED={seed}:\n  {what}"));
+                differences.entry(command).or_insert_with(|| format!("SEED={seed}:\n  {what}"));
             }
         }
     }
     let shown: Vec<String> = differences.into_values().collect();
-    assert!(
-        shown.is_empty(),
-        "{} commands differ:\n{}",
-        shown.len(),
-        shown.join("\n")
-    );
-    assert!(
-        seed.is_some() || intended < SEQUENCES / 2,
-        "too few sequences come to their end: {intended} do not"
-    );
+    assert!(shown.is_empty(), "{} commands differ:\n{}", shown.len(), shown.join("\n"));
+    assert!(seed.is_some() || intended < SEQUENCES / 2, "too few sequences come to their end: {intended} do not");
 }

@@ -78,12 +78,7 @@ fn sequence(seed: u64) -> Vec<String> {
     // Whether the same TTL is greater the second time depends on the server's speed.
     let random = random.filter(|line| !(line.contains("EXPIRE ") && line.contains(" gt")));
     let data = "MSET a hello b 10 c ohmytext".to_string();
-    first
-        .into_iter()
-        .chain([data])
-        .chain(random)
-        .chain(["MGET a b c d".into()])
-        .collect()
+    first.into_iter().chain([data]).chain(random).chain(["MGET a b c d".into()]).collect()
 }
 
 #[test]
@@ -109,11 +104,6 @@ fn a_real_server_gives_the_recorded_answers() {
     cases.check_or_record(&redis, str::to_string);
     random.check_or_record(&redis, |_| {
         let sequences = Vec::from_iter((0..CANDIDATES).map(sequence));
-        selection(
-            &sequences,
-            (&|requests| synod(requests, 1), &redis),
-            |_, _| true,
-            RECORDED_REQUESTS,
-        )
+        selection(&sequences, (&|requests| synod(requests, 1), &redis), |_, _| true, RECORDED_REQUESTS)
     });
 }

@@ -112,27 +112,9 @@ const WORDS: [(char, &[&str]); 14] = [
             "MATCH",
         ],
     ),
-    (
-        'l',
-        &["LEN", "IDX", "WITHMATCHLEN", "MINMATCHLEN 2", "MINMATCHLEN x", "junk"],
-    ),
+    ('l', &["LEN", "IDX", "WITHMATCHLEN", "MINMATCHLEN 2", "MINMATCHLEN x", "junk"]),
     // Positions of bits, units of ranges, and steps of BITFIELD.
-    (
-        'o',
-        &[
-            "0",
-            "1",
-            "7",
-            "8",
-            "9",
-            "23",
-            "-1",
-            "x",
-            "8388607",
-            "8388608",
-            "99999999999",
-        ],
-    ),
+    ('o', &["0", "1", "7", "8", "9", "23", "-1", "x", "8388607", "8388608", "99999999999"]),
     ('u', &["BYTE", "bit", "BIT", "junk"]),
     (
         'f',
@@ -201,14 +183,9 @@ pub(super) fn command(rng: &mut Rng) -> Request {
 }
 
 fn one_of(kind: char, rng: &mut Rng) -> Vec<String> {
-    let (_, choices) = WORDS
-        .iter()
-        .find(|(letter, _)| *letter == kind)
-        .expect("the letter has words");
+    let (_, choices) = WORDS.iter().find(|(letter, _)| *letter == kind).expect("the letter has words");
     let words = choices[rng.usize(0..choices.len())].split(' ');
-    words
-        .map(|word| if word == "''" { String::new() } else { word.to_string() })
-        .collect()
+    words.map(|word| if word == "''" { String::new() } else { word.to_string() }).collect()
 }
 
 /// Parts of requests, most of them wrong.
