@@ -36,6 +36,7 @@ mod read_leases;
 mod ready;
 mod recipes;
 mod redis;
+mod released_paths;
 mod remote;
 mod salvage;
 mod same_meaning;
