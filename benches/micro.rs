@@ -9,19 +9,20 @@
 use bytes::{Bytes, BytesMut};
 use std::hint::black_box;
 use std::time::{Duration, Instant};
-use synod::kv::item::{Item, Summary};
-use synod::kv::snapshot::{Checker, Loader};
-use synod::kv::{Action, Answer, Applied, Command, Op, Query, Range, SessionRef, State, Ttl, Txn, Versioned, Writer};
-use synod::machine::RequestId;
+use synod::kv::{Action, Answer, Applied, Command, Op, Query, Range, SessionRef, Ttl, Txn, Versioned, Writer};
 use synod::paxos::acceptor::Acceptor;
 use synod::paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot};
-use synod::storage::{Disk, Options, Storage};
 use synod::time::Time;
-use synod::trace::{Recorder, Report, Trace};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, body};
-use synod::workload::check;
-use synod::workload::history::{End, Function, History, Operation};
+use synod_engine::kv::State;
+use synod_engine::kv::item::{Item, Summary};
+use synod_engine::kv::snapshot::{Checker, Loader};
+use synod_engine::machine::RequestId;
+use synod_engine::storage::{Disk, Options, Storage};
+use synod_gateway::trace::{Recorder, Report, Trace};
+use synod_lab::workload::check;
+use synod_lab::workload::history::{End, Function, History, Operation};
 
 /// Number of commands in a batch.
 const BATCH: u64 = 64;

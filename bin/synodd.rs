@@ -2,10 +2,10 @@
 
 use clap::Parser;
 use std::process::ExitCode;
-use synod::console;
-use synod::node::flags::{self, Arguments};
-use synod::node::signals::Signals;
-use synod::node::{Node, logging};
+use synod_node::console;
+use synod_node::flags::{self, Arguments};
+use synod_node::signals::Signals;
+use synod_node::{Node, logging};
 
 const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;

@@ -37,74 +37,51 @@
 //!
 //! # Packages
 //!
-//! Most modules of this crate are re-exported from smaller packages. Each package depends only on those above it in
-//! this table, and its `lib.rs` begins with an introduction.
+//! Each package depends only on those above it in this table, and its `lib.rs` begins with an introduction.
 //!
-//! | package | contents | modules here |
-//! |---|---|---|
-//! | `synod-paxos` | agreement on a log of opaque entries | [`paxos`], [`rules`], [`time`] |
-//! | `synod-proto` | commands, answers and their encoding | [`kv`], [`wire`], `units` |
-//! | `synod-platform` | calls that differ between operating systems | `process` |
-//! | `synod-client` | the client library | [`client`], `tls` |
-//! | `synod-engine` | one node without sockets: state machine, log and snapshots | `machine`, `storage`, the state in [`kv`] |
-//! | `synod-gateway` | client protocols and authorization | `redis`, `access`, `command`, `trace` |
-//! | `synod-node` | sockets, signals and the debug port | `node`, `certs` |
-//! | `synod-lab` | simulator, load generator, history checker, local clusters | `sim`, `workload`, `cluster` |
+//! | package | contents |
+//! |---|---|
+//! | `synod-paxos` | agreement on a log of opaque entries: here [`paxos`] |
+//! | `synod-proto` | commands, answers and their encoding: here [`kv`] and [`wire`] |
+//! | `synod-platform` | calls that differ between operating systems |
+//! | `synod-client` | the client library: here [`client`] |
+//! | `synod-engine` | one node without sockets: state machine, log and snapshots |
+//! | `synod-redis` | what Redis commands and scripts do |
+//! | `synod-gateway` | client connections and authorization |
+//! | `synod-node` | the event loop, with sockets and signals |
+//! | `synod-lab` | simulator, playground, local clusters |
 //!
 //! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
 //! `docs/architecture.md` follows a request through all layers.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone: see `console`
 
 #[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod cli;
+#[cfg(feature = "server")]
+mod old_paths;
 
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use old_paths::modules::*;
 #[cfg(feature = "tls")]
 pub use synod_client::tls;
 pub use synod_paxos::{rules, time};
 #[doc(inline)]
 pub use {synod_client as client, synod_paxos as paxos};
-#[cfg(feature = "server")]
-pub use {
-    synod_engine::{machine, salvage, storage, version},
-    synod_gateway::{access, command, redis, text},
-    synod_lab::{cluster, playground, sim, stage, workload},
-    synod_node::{certs, console, environment},
-    synod_platform::process,
-    synod_proto::units,
-};
 
-#[cfg(feature = "server")]
-use synod_platform as platform;
-
-/// Commands, their answers, and the key-value state that they change.
+/// Commands, transactions, ranges and their answers.
 pub mod kv {
     #[cfg(feature = "server")]
-    pub use synod_engine::kv::*;
-    #[cfg(not(feature = "server"))]
+    #[doc(hidden)]
+    pub use crate::old_paths::kv::*;
     pub use synod_proto::kv::*;
 }
 
 /// Frames and codecs, as `protocol.md` specifies them.
 pub mod wire {
     #[cfg(feature = "server")]
-    pub use synod_engine::storage::state_codec as state;
+    #[doc(hidden)]
+    pub use crate::old_paths::wire::*;
     pub use synod_proto::wire::*;
-}
-
-/// A node: its event loop, and the parts that the simulator runs, too.
-#[cfg(feature = "server")]
-pub mod node {
-    pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};
-    pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
-    pub use synod_gateway::{Port, check_api_request, faults, http};
-    pub use synod_node::*;
-}
-
-/// What the nodes of a cluster did, joined on one clock, and explained in sentences.
-#[cfg(feature = "server")]
-pub mod trace {
-    pub mod explain;
-
-    pub use explain::explain;
-    pub use synod_gateway::trace::*;
 }

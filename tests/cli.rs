@@ -12,10 +12,10 @@ use std::time::Duration;
 use synod::client::probe::hello as hello_from;
 use synod::kv::{Answer, Done};
 use synod::paxos::{Incarnation, LogTime, NodeId, Slot, Start};
-use synod::sim::lessons::LESSONS;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{Base, NodeHello};
 use synod::wire::{Frame, Hello, HelloKind, Outcome, Reply, RequestOp, Served};
+use synod_lab::sim::lessons::LESSONS;
 
 /// Node 1 of a cluster whose other nodes may not be running. Dropping it kills the process.
 struct Node {

@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use synod::client::blocking::{Cas, Error};
-use synod::cluster::local::ClusterError;
-use synod::cluster::torture;
 use synod::kv::{Answer, Done, Expect, Op, SessionRef};
 use synod::paxos::Slot;
 use synod::wire::{Code, Outcome, RequestOp, Served};
+use synod_lab::cluster::local::ClusterError;
+use synod_lab::cluster::torture;
 
 /// Clients that put unique keys until they are stopped, and remember the acknowledged ones.
 struct Writers {
@@ -109,7 +109,7 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
         victims.iter().for_each(|id| cluster.start_node(*id).expect("it starts again"));
         writers.wait_for_more(&mut cluster, 30);
         // All nodes must be back before the next two are killed, so that there is always a majority.
-        let all_follow = |cluster: &synod::cluster::LocalCluster| {
+        let all_follow = |cluster: &synod_lab::cluster::LocalCluster| {
             cluster.ids().iter().all(|id| cluster.status(*id).is_some_and(|status| status["has_quorum"] == true))
         };
         assert!(cluster.wait_until(PATIENCE, all_follow), "not all nodes are back");
@@ -273,13 +273,13 @@ fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
     let get = RequestOp::Get { key: Bytes::from("before") };
     let outcome = raw.request(SessionRef::default(), 0, get).expect("an answer");
     assert!(matches!(outcome, Outcome::NotDone { .. }), "a leader that hears nobody must not serve reads: {outcome:?}");
-    let stepped_down = |cluster: &synod::cluster::LocalCluster| {
+    let stepped_down = |cluster: &synod_lab::cluster::LocalCluster| {
         cluster.status(leader).is_some_and(|status| status["role"] != "leader")
     };
     assert!(cluster.wait_until(PATIENCE, stepped_down), "it still calls itself leader");
     writer.put("during", "2").expect("the others serve meanwhile");
     cluster.ask(leader, "fault clear").expect("the debug port answers");
-    let is_back = |cluster: &synod::cluster::LocalCluster| {
+    let is_back = |cluster: &synod_lab::cluster::LocalCluster| {
         cluster.status(leader).is_some_and(|status| status["role"] == "follower" && status["has_quorum"] == true)
     };
     assert!(cluster.wait_until(PATIENCE, is_back), "it does not come back");
@@ -307,7 +307,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     assert_eq!(code, Some(0), "{words}");
     let leader = cluster.wait_for_leader();
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three");
-    let has_all = |cluster: &synod::cluster::LocalCluster| {
+    let has_all = |cluster: &synod_lab::cluster::LocalCluster| {
         let applied = |id| cluster.status(id).map(|status| status["applied"].clone());
         applied(victim) == applied(leader)
     };
@@ -317,7 +317,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     writer.put("after", "2").expect("the others serve");
     let slot = cluster.status(leader).expect("it answers")["applied"].clone();
     writer.put("more", "3").expect("the others serve");
-    let is_diverged = |cluster: &synod::cluster::LocalCluster| {
+    let is_diverged = |cluster: &synod_lab::cluster::LocalCluster| {
         let status = cluster.status(victim).unwrap_or_default();
         status["diverged"].is_u64() && status["voter"] == false
     };
@@ -332,7 +332,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     writer.put("meanwhile", "4").expect("two of three go on");
     cluster.kill_node(victim);
     cluster.start_node(victim).expect("it starts again");
-    let is_well = |cluster: &synod::cluster::LocalCluster| {
+    let is_well = |cluster: &synod_lab::cluster::LocalCluster| {
         let status = cluster.status(victim).unwrap_or_default();
         status["diverged"].is_null() && status["voter"] == true && status["has_quorum"] == true
     };

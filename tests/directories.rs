@@ -8,8 +8,8 @@ mod cluster;
 use cluster::Cluster;
 use std::time::Duration;
 use synod::paxos::NodeId;
-use synod::storage::Files;
-use synod::storage::sim::SimDisk;
+use synod_engine::storage::Files;
+use synod_engine::storage::sim::SimDisk;
 
 const SIZE: u16 = 5;
 const ONE: u16 = 1;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod::cluster::local::LocalCluster;
+use synod_lab::cluster::local::LocalCluster;
 
 pub(crate) const OPERATIONS: &str = include_str!("../docs/operations.md");
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use synod::rules::Rules;
-use synod::sim::lessons::LESSONS;
-use synod::sim::narrate;
+use synod_lab::sim::lessons::LESSONS;
+use synod_lab::sim::narrate;
 
 /// One row of the register.
 struct Row {

@@ -4,9 +4,9 @@
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use synod::playground::catalog::{CHALLENGES, EXERCISES};
-use synod::playground::script::{BYTES_MAX, COMMANDS_MAX, Run, Script};
-use synod::playground::server::Server;
+use synod_lab::playground::catalog::{CHALLENGES, EXERCISES};
+use synod_lab::playground::script::{BYTES_MAX, COMMANDS_MAX, Run, Script};
+use synod_lab::playground::server::Server;
 
 const LED: &str = "cluster 3 led by n1 version=2 pre_vote=off";
 

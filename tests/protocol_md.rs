@@ -11,16 +11,17 @@ use crate::support::examples::{DOCUMENT, Example, FILE_FORMATS, examples};
 use crate::support::start_cluster;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
-use synod::kv::{Command, Op, SessionRef, State};
+use synod::kv::{Command, Op, SessionRef};
 use synod::paxos::{LogTime, NodeId, Slot, Start};
-use synod::storage::segment::SegmentHeader;
-use synod::storage::sim::SimDisk;
-use synod::storage::{File, Files, Identity, Options, Storage, snapshot};
 use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, Header};
 use synod::wire::hello;
 use synod::wire::message::ErrorCode;
 use synod::wire::record::{self, RecordKind};
 use synod::wire::{Code, Frame, Record, body};
+use synod_engine::kv::State;
+use synod_engine::storage::segment::SegmentHeader;
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::{File, Files, Identity, Options, Storage, snapshot};
 use values::{ballot, bodies, frames, hex, incarnation, noop, records, roster, start_of_2};
 
 fn example<'a>(examples: &'a BTreeMap<&'static str, Example>, name: &str) -> &'a Example {

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 use synod::client::blocking::{LockOptions, Once};
-use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
+use synod_lab::cluster::local::{LocalCluster, REDIS_ADDRESS};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -12,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use synod::cluster::local::API_ADDRESS;
+use synod_lab::cluster::local::API_ADDRESS;
 
 const PAGE: &str = include_str!("../docs/recipes.md");
 /// The TTL in the recipes for discovery and elections.

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
-use synod::redis::command::table;
+use synod_gateway::redis::command::table;
+use synod_lab::cluster::local::{LocalCluster, REDIS_ADDRESS};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The reply to the command that ends each exchange.

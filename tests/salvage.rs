@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use synod::sim::report::Counts;
-use synod::sim::{self, Options};
+use synod_lab::sim::report::Counts;
+use synod_lab::sim::{self, Options};
 
 /// What the seeds must reach.
 const EVENTS: [&str; 5] = [

@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod::client::Cause;
 use synod::client::blocking::{self, Cas};
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue};
 use synod::paxos::{LogTime, Slot};
 use synod::wire::{Code, Outcome, RequestOp, Served};
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -6,7 +6,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use synod::stage::Stage;
+use synod_lab::stage::Stage;
 
 #[test]
 fn golden_scripts_match_their_recorded_output() {

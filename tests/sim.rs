@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 use synod::rules::Rules;
-use synod::sim::lessons::{LESSONS, Lesson, page};
-use synod::sim::report::Counts;
-use synod::sim::shrink::{Budget, shrink};
-use synod::sim::{self, Fault, FaultSet, Options, Report, Transcript};
+use synod_lab::sim::lessons::{LESSONS, Lesson, page};
+use synod_lab::sim::report::Counts;
+use synod_lab::sim::shrink::{Budget, shrink};
+use synod_lab::sim::{self, Fault, FaultSet, Options, Report, Transcript};
 
 fn run(options: &Options) -> Report {
     let seed = options.seed;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 use synod::kv::Range;
-use synod::node::Port;
 use synod::paxos::NodeId;
-use synod::sim::Scenario;
-use synod::sim::scenario::{Served, Socket};
 use synod::wire::{Frame, Hello, Request, RequestOp, frame};
+use synod_gateway::Port;
+use synod_lab::sim::Scenario;
+use synod_lab::sim::scenario::{Served, Socket};
 
 const SEEDS: std::ops::Range<u64> = 0..4;
 const SECOND: Duration = Duration::from_secs(1);

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
-use synod::certs::{Folder, Holder};
 use synod::client::blocking::Client;
 use synod::client::{Options, Security};
-use synod::cluster::local::LocalCluster;
 use synod::kv::Range;
 use synod::paxos::NodeId;
 use synod::tls::Files;
+use synod_lab::cluster::local::LocalCluster;
+use synod_node::certs::{Folder, Holder};
 
 /// Time limit of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -10,10 +10,10 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
-use synod::certs::Holder;
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::paxos::NodeId;
 use synod::tls::{Credentials, Expected, Files, Session};
+use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_node::certs::Holder;
 
 /// Time limit of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);

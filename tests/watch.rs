@@ -8,9 +8,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
-use synod::cluster::LocalCluster;
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::{Action, Txn};
+use synod_lab::cluster::LocalCluster;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// Timeout of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);

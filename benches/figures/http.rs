@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use synod::cluster::local::API_ADDRESS;
+use synod_lab::cluster::local::API_ADDRESS;
 
 /// The programs and the load.
 #[derive(clap::Args)]

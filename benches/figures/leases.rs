@@ -42,10 +42,10 @@ struct Load {
     #[arg(long, env = "LEASES", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     leases: u32,
     /// Time between two keep-alives of a lease
-    #[arg(long, env = "EVERY", default_value = "3s", value_parser = synod::units::parse_positive_duration)]
+    #[arg(long, env = "EVERY", default_value = "3s", value_parser = synod_proto::units::parse_positive_duration)]
     every: Duration,
     /// TTL of a lease
-    #[arg(long, env = "TTL", default_value = "10s", value_parser = synod::units::parse_positive_duration)]
+    #[arg(long, env = "TTL", default_value = "10s", value_parser = synod_proto::units::parse_positive_duration)]
     ttl: Duration,
     /// Connections that share the leases
     #[arg(long, env = "CONNECTIONS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]

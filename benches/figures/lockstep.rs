@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
-use synod::trace::recorder::SLOWEST_MAX;
+use synod_gateway::trace::recorder::SLOWEST_MAX;
 
 /// Timers rarely fire, and nothing else runs in the background.
 const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0";

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
-use synod::cluster::local::REDIS_ADDRESS;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// The programs and the load.
 #[derive(clap::Args)]

@@ -9,7 +9,7 @@ use crate::support;
 use crate::support::ports::Ports;
 use std::path::Path;
 use std::time::Duration;
-use synod::cluster::local::{ClusterError, LocalCluster, Options, REDIS_ADDRESS};
+use synod_lab::cluster::local::{ClusterError, LocalCluster, Options, REDIS_ADDRESS};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of port blocks to try.

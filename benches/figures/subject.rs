@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use synod::client::{Options, ReadsFrom};
-use synod::console::signals;
 use synod::paxos::NodeId;
-use synod::workload::presets::Preset;
-use synod::workload::runner::{self, NodeControl, Report, Settings};
-use synod::workload::script;
+use synod_lab::workload::presets::Preset;
+use synod_lab::workload::runner::{self, NodeControl, Report, Settings};
+use synod_lab::workload::script;
+use synod_node::console::signals;
 
 /// The default of a node. Tests use smaller segments.
 pub(crate) const SEGMENT: [&str; 2] = ["--segment-bytes", "64MiB"];

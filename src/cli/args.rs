@@ -6,16 +6,16 @@ use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, init, inspect, lesson, load, lock, members,
     pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
-use crate::cluster::run::ClusterArgs;
-use crate::command::{DataCommand, Verb};
-use crate::environment;
-use crate::units::months_warning;
-use crate::version::VERSION;
-use crate::workload::check::CheckArgs;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
+use synod_engine::version::VERSION;
+use synod_gateway::command::{DataCommand, Verb};
+use synod_lab::cluster::run::ClusterArgs;
+use synod_lab::workload::check::CheckArgs;
+use synod_node::environment;
+use synod_proto::units::months_warning;
 
 const LITERAL: &str = "--literal";
 

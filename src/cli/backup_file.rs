@@ -3,17 +3,17 @@
 
 use super::exit;
 use super::restore::{as_json, as_words, code};
-use crate::console::{print_all, print_error, print_note, report, signals};
-use crate::paxos::Slot;
-use crate::storage::snapshot::Header;
-use crate::storage::{Disk, Failure, File, Files, OpenError, backup};
-use crate::wire::transfer::CHUNK_BYTES;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use synod_engine::storage::snapshot::Header;
+use synod_engine::storage::{Disk, Failure, File, Files, OpenError, backup};
+use synod_node::console::{print_all, print_error, print_note, report, signals};
+use synod_paxos::Slot;
+use synod_proto::wire::transfer::CHUNK_BYTES;
 
 /// The file name that means standard output.
 const STDOUT: &str = "-";

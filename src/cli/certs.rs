@@ -1,17 +1,17 @@
 //! `synod certs`: makes and renews the certificates of a cluster.
 //!
-//! Not here: the files ([`crate::certs`]).
+//! Not here: the files ([`synod_node::certs`]).
 
 use super::exit;
-use crate::certs::{CertsError, Folder, Holder, parse_host};
-use crate::console::{print, print_error, print_note, report};
-use crate::node::cluster_list::{ClusterList, split_port};
-use crate::tls::date;
 use clap::{Args, Subcommand};
 use std::fmt::Write;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use synod_client::tls::date;
+use synod_node::certs::{CertsError, Folder, Holder, parse_host};
+use synod_node::cluster_list::{ClusterList, split_port};
+use synod_node::console::{print, print_error, print_note, report};
 
 /// Create and renew TLS certificates (see docs/security.md)
 #[derive(Args, Clone, Debug)]

@@ -3,12 +3,12 @@
 //! A line has the key, the type and some elements. All lines of a collection but the last have `"more":true`, and all
 //! but the first have `"continued":true`. So a missing beginning or end is noticed. `docs/client.md` has the format.
 
-use crate::command::render::put_bytes;
-use crate::text::escape;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
+use synod_gateway::command::render::put_bytes;
+use synod_gateway::text::escape;
 use synod_redis::dump::{Builder, Element};
 use synod_redis::layout::Kind;
 use synod_redis::layout::stream::{Counters, Group, Id, Pending};

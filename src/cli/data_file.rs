@@ -5,11 +5,11 @@
 //!
 //! Not here: the formats (`storage`), and the input of `import`.
 
-use crate::storage::snapshot::SNAPSHOT_MAGIC;
 use std::fs::File;
 use std::io::{self, Cursor, IsTerminal, Read, Seek};
 use std::os::fd::AsFd;
 use std::path::Path;
+use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
 
 /// Bytes that are examined. The signature of a tar archive is the last among them.
 const HEAD_BYTES: u64 = 512;
@@ -80,7 +80,7 @@ pub(super) struct DataFile {
 impl DataFile {
     /// Opens a file; `-` is standard input. The error is a message for the user.
     pub(super) fn open(path: &Path) -> Result<DataFile, String> {
-        let name = crate::text::name(path);
+        let name = synod_gateway::text::name(path);
         let failed = |error: io::Error| format!("cannot read {name}: {error}");
         let source = match is_stdin(path) {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),

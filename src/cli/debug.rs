@@ -1,10 +1,6 @@
 //! `synod debug ID|leader COMMAND`: runs a command of the debug port on that node, from any machine.
 
 use super::{Global, Output, exit};
-use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
-use crate::command::Verb;
-use crate::console::{is_output_closed, print_all, print_error};
-use crate::paxos::NodeId;
 use clap::Args;
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -12,6 +8,10 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
+use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
+use synod_gateway::command::Verb;
+use synod_node::console::{is_output_closed, print_all, print_error};
+use synod_paxos::NodeId;
 
 /// Pause before the nodes are asked again which one leads.
 const LEADER_LOOK: Duration = Duration::from_millis(50);

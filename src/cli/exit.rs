@@ -1,11 +1,11 @@
 //! The exit codes of `synod`, and the mapping of outcomes to them.
 
-use crate::client::probe::ReplyEnd;
-use crate::client::{Cause, End, WrongCluster};
-use crate::command::{Class, render};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use synod_client::probe::ReplyEnd;
+use synod_client::{Cause, End, WrongCluster};
+use synod_gateway::command::{Class, render};
 
 /// Done; the answer is yes.
 pub const DONE: u8 = 0;

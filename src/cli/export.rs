@@ -13,17 +13,6 @@ use super::data::show_failure;
 use super::data::spool::Spool;
 use super::progress::Progress;
 use super::{Global, exit, restore};
-use crate::client::{Cause, End};
-use crate::command::render::{put_bytes, quote};
-use crate::console::{counted, print, print_error, print_note, print_with};
-use crate::kv::command::KEY_BYTES_MAX;
-use crate::kv::item::Item;
-use crate::kv::query::Entry;
-use crate::kv::{Expiry, Range, RangeContent, TypedValue};
-use crate::storage::snapshot::SnapshotReader;
-use crate::storage::{Failure, backup};
-use crate::text::escape;
-use crate::wire::Code;
 use bytes::Bytes;
 use clap::Args;
 use collections::{Listed, Reader};
@@ -34,8 +23,20 @@ use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use synod_client::{Cause, End};
+use synod_engine::kv::Expiry;
 use synod_engine::kv::Lifetime;
+use synod_engine::kv::item::Item;
+use synod_engine::storage::snapshot::SnapshotReader;
+use synod_engine::storage::{Failure, backup};
+use synod_gateway::command::render::{put_bytes, quote};
+use synod_gateway::text::escape;
+use synod_node::console::{counted, print, print_error, print_note, print_with};
 use synod_paxos::LogTime;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Range, RangeContent, TypedValue};
+use synod_proto::wire::Code;
 
 /// Print keys and values as JSON Lines: one consistent snapshot of a cluster, or a backup
 #[derive(Args, Debug)]

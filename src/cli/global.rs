@@ -1,17 +1,17 @@
 //! The flags that all subcommands share.
 
 use super::tls::TlsFlags;
-use crate::client::blocking::Client;
-use crate::client::options::ENDPOINTS_DEFAULT;
-use crate::client::probe::{NoStatus, Survey};
-use crate::client::{Options, Security};
-use crate::environment;
-use crate::units::parse_positive_duration;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use std::ffi::OsString;
 use std::io;
 use std::time::Duration;
+use synod_client::blocking::Client;
+use synod_client::options::ENDPOINTS_DEFAULT;
+use synod_client::probe::{NoStatus, Survey};
+use synod_client::{Options, Security};
+use synod_node::environment;
+use synod_proto::units::parse_positive_duration;
 
 /// Flags of all subcommands.
 #[derive(Args, Clone, Debug)]

@@ -5,7 +5,6 @@
 //! shell reports the cluster that has answered it through a pipe.
 
 use super::Global;
-use crate::client::ClusterId;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::{FdFlags, fcntl_setfd};
 use std::ffi::OsString;
@@ -14,6 +13,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::process::parent_id;
 use std::process::{self, Command};
 use std::{env, fs};
+use synod_client::ClusterId;
 
 const ID: &str = "SYNOD_CLUSTER_ID";
 /// `ID@ENDPOINTS`, or empty if the user has pinned the id.

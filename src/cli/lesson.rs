@@ -2,13 +2,13 @@
 //! check noticed.
 
 use super::exit;
-use crate::console::{print, print_error};
-use crate::sim::lessons::{LESSONS, Lesson, list, page};
-use crate::sim::shrink::SmallestRun;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::io::{self, Write};
 use std::panic;
+use synod_lab::sim::lessons::{LESSONS, Lesson, list, page};
+use synod_lab::sim::shrink::SmallestRun;
+use synod_node::console::{print, print_error};
 
 /// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons
 #[derive(Args, Clone, Debug)]

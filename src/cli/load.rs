@@ -1,17 +1,6 @@
 //! `synod run` and `synod bench`: run a script or a preset against a cluster and report the results.
 
 use super::{Global, Output, exit};
-use crate::client::{Cause, ReadsFrom};
-use crate::console::{print, print_error, print_note, signals};
-use crate::text::{self, escape};
-use crate::units::{format_duration, parse_duration, parse_positive_duration, parse_size_in_memory};
-use crate::workload::check::{self, Verdict};
-use crate::workload::plan::Stop;
-use crate::workload::presets::{ALIAS, KEY_PREFIX, PRESETS, Preset};
-use crate::workload::record::RecordError;
-use crate::workload::runner::{self, NodeControl, Report, RunError, Settings};
-use crate::workload::script::program::PIPELINE_MAX;
-use crate::workload::script::{self, Program, ScriptError};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -20,6 +9,17 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_client::{Cause, ReadsFrom};
+use synod_gateway::text::{self, escape};
+use synod_lab::workload::check::{self, Verdict};
+use synod_lab::workload::plan::Stop;
+use synod_lab::workload::presets::{ALIAS, KEY_PREFIX, PRESETS, Preset};
+use synod_lab::workload::record::RecordError;
+use synod_lab::workload::runner::{self, NodeControl, Report, RunError, Settings};
+use synod_lab::workload::script::program::PIPELINE_MAX;
+use synod_lab::workload::script::{self, Program, ScriptError};
+use synod_node::console::{print, print_error, print_note, signals};
+use synod_proto::units::{format_duration, parse_duration, parse_positive_duration, parse_size_in_memory};
 
 /// File descriptors of one client: two connections while it moves to another node, and one being opened.
 const CLIENT_DESCRIPTORS: u64 = 3;

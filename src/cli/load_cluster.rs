@@ -2,17 +2,17 @@
 //! start.
 
 use super::{Global, exit, load};
-use crate::client::ReadsFrom;
-use crate::cluster::LocalCluster;
-use crate::cluster::local::ClusterError;
-use crate::cluster::run::{ClusterArgs, LEADER_TIMEOUT, LogPrinter, options};
-use crate::console::print_error;
-use crate::paxos::NodeId;
-use crate::workload::runner::NodeControl;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+use synod_client::ReadsFrom;
+use synod_lab::cluster::LocalCluster;
+use synod_lab::cluster::local::ClusterError;
+use synod_lab::cluster::run::{ClusterArgs, LEADER_TIMEOUT, LogPrinter, options};
+use synod_lab::workload::runner::NodeControl;
+use synod_node::console::print_error;
+use synod_paxos::NodeId;
 
 /// The nodes of a local cluster, as a script controls them.
 struct Processes {

@@ -21,7 +21,7 @@
 //!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
-//! * Elsewhere: [`crate::cluster`] and [`crate::workload`] bring their own subcommands.
+//! * Elsewhere: [`synod_lab::cluster`] and [`synod_lab::workload`] bring their own subcommands.
 
 mod args;
 pub mod backup;
@@ -72,12 +72,12 @@ pub use args::Cli;
 pub use global::{Global, Output};
 pub use tls::TlsFlags;
 
-use crate::command::DataCommand;
-use crate::console::{print_error, signals};
 use args::Command;
 use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
+use synod_gateway::command::DataCommand;
+use synod_node::console::{print_error, signals};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -124,7 +124,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::User(args) => user::run(&cli.global, args),
         Command::Init(args) => init::run(&cli.global, args),
         Command::Members(args) => members::run(&cli.global, args),
-        Command::Check(args) => Ok(crate::workload::check::run(args, cli.global.output == Output::Json)),
+        Command::Check(args) => Ok(synod_lab::workload::check::run(args, cli.global.output == Output::Json)),
         Command::Sim(args) => sim::run(args),
         Command::Lesson(args) => lesson::run(args),
         Command::Playground(args) => playground::run(args),
@@ -136,7 +136,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Bench(args) => load::bench(&cli.global, args),
         Command::Cluster(args) => match &args.run {
             Some(file) => load_cluster::run(&cli.global, args, file),
-            None => Ok(crate::cluster::run::run(args)),
+            None => Ok(synod_lab::cluster::run::run(args)),
         },
     }
 }

@@ -7,10 +7,10 @@
 
 use super::Global;
 use super::reports::{Reports, collect};
-use crate::client::probe::PROBE_TIMEOUT;
 use serde_json::Value;
 use std::io;
 use std::time::Duration;
+use synod_client::probe::PROBE_TIMEOUT;
 
 /// A cluster at one moment.
 pub(super) struct Observation {

@@ -3,8 +3,6 @@
 //! `make install` writes them to the usual directories.
 
 use super::{Cli, exit};
-use crate::console::{print, print_error};
-use crate::node::flags::Arguments;
 use clap::builder::{Resettable, StyledStr};
 use clap::{Args, Command, CommandFactory};
 use clap_complete::Shell;
@@ -13,6 +11,8 @@ use clap_mangen::roff::{Roff, roman};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_node::console::{print, print_error};
+use synod_node::flags::Arguments;
 
 const SECTION: &str = "1";
 

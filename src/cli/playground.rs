@@ -1,12 +1,12 @@
 //! `synod playground`: serves the web UI over a simulated cluster, until Ctrl-C.
 
 use super::exit;
-use crate::console::{print, print_error};
-use crate::playground::server::Server;
-use crate::sim::lessons::LESSONS;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::{io, panic};
+use synod_lab::playground::server::Server;
+use synod_lab::sim::lessons::LESSONS;
+use synod_node::console::{print, print_error};
 
 /// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster
 ///

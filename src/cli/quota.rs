@@ -1,10 +1,10 @@
 //! How full the memory quota is, by the status of the nodes: for `doctor` and `finish-upgrade`.
 
 use super::Global;
-use crate::console::print_note;
-use crate::units::round_size;
 use serde_json::Value;
 use std::time::Duration;
+use synod_node::console::print_note;
+use synod_proto::units::round_size;
 
 /// From this share of the quota on, operators are warned.
 const WARN_PERCENT: u64 = 80;

@@ -1,19 +1,19 @@
 //! What all nodes did lately: from a file of `synod bundle`, or from the first node that answers, which collects the
 //! reports of its peers. Those that it cannot reach are asked separately.
 //!
-//! Not here: how nodes collect the reports (`cluster::collector` in the gateway), and joining them ([`crate::trace`]).
+//! Not here: how nodes collect the reports (`cluster::collector` in the gateway), and joining them ([`synod_gateway::trace`]).
 
 use super::{Global, exit};
-use crate::client::probe::{DebugError, PROBE_TIMEOUT, Survey};
-use crate::console::print_note;
-use crate::paxos::NodeId;
-use crate::text;
-use crate::trace::{Report, Trace};
 use clap::Args;
 use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
+use synod_gateway::text;
+use synod_gateway::trace::{Report, Trace};
+use synod_node::console::print_note;
+use synod_paxos::NodeId;
 
 /// Number of events of each node. More would keep its event loop busy for long.
 pub(super) const EVENTS: usize = 2_000;

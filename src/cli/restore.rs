@@ -1,20 +1,12 @@
 //! `synod restore`: creates the data directories of a new cluster from one backup.
 //!
-//! The directories are marked first, so that nodes refuse them if anything fails ([`crate::storage::restore`]). Then the
+//! The directories are marked first, so that nodes refuse them if anything fails ([`synod_engine::storage::restore`]). Then the
 //! whole backup is verified. Each directory gets the same snapshot, without the sessions and clients of the old cluster
-//! ([`crate::storage::backup`]).
+//! ([`synod_engine::storage::backup`]).
 
 use super::data_file::{self, DataFile};
 use super::restore_owner::Owner;
 use super::{Global, Output, exit};
-use crate::console::{counted, print_error, print_note, report};
-use crate::kv::item::Summary;
-use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
-use crate::storage::restore::{self, Restore, RestoreError};
-use crate::storage::snapshot::Header;
-use crate::storage::{Disk, Failure, OpenError, backup};
-use crate::text::escape;
-use crate::tls::date;
 use clap::Args;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
@@ -22,6 +14,14 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
+use synod_client::tls::date;
+use synod_engine::kv::item::Summary;
+use synod_engine::kv::{REVISION_GAP, TIMELINE_VERSION};
+use synod_engine::storage::restore::{self, Restore, RestoreError};
+use synod_engine::storage::snapshot::Header;
+use synod_engine::storage::{Disk, Failure, OpenError, backup};
+use synod_gateway::text::escape;
+use synod_node::console::{counted, print_error, print_note, report};
 
 /// An exit code and a message.
 pub(super) type Refusal = (u8, String);

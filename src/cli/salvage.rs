@@ -1,20 +1,20 @@
 //! `synod salvage`: writes a backup from the data directories that are left of a cluster.
 //!
-//! Not here: which entries are taken ([`crate::salvage`]), and the output file (`backup_file`).
+//! Not here: which entries are taken ([`synod_engine::salvage`]), and the output file (`backup_file`).
 
 use super::backup_file::{self, BackupFile, FileError, Target, Written};
 use super::progress::Progress;
 use super::{Global, Output, exit, restore};
-use crate::console::{counted, print_error, print_note};
-use crate::paxos::{NodeId, Slot};
-use crate::salvage::{AfterGap, Coverage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage};
-use crate::storage::identity::IDENTITY_NAME;
-use crate::storage::{Disk, Failure, OpenError};
-use crate::text::escape;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_engine::salvage::{AfterGap, Coverage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage};
+use synod_engine::storage::identity::IDENTITY_NAME;
+use synod_engine::storage::{Disk, Failure, OpenError};
+use synod_gateway::text::escape;
+use synod_node::console::{counted, print_error, print_note};
+use synod_paxos::{NodeId, Slot};
 
 /// Number of damaged places that are listed.
 const DAMAGE_SHOWN_MAX: usize = 5;

@@ -1,14 +1,14 @@
 //! The secret of this program's user, from `SYNOD_SECRET` or the file that `SYNOD_SECRET_FILE` names. There is no flag:
 //! everybody on the machine can see the arguments of a process.
 
-use crate::text;
-use crate::wire::Secret;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use synod_gateway::text;
+use synod_proto::wire::Secret;
 
 const VARIABLE: &str = "SYNOD_SECRET";
 const FILE_VARIABLE: &str = "SYNOD_SECRET_FILE";

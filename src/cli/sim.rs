@@ -4,14 +4,6 @@
 //! fails is shrunk, and the smallest failing run is printed as a transcript, with the command that replays it.
 
 use super::exit;
-use crate::console::{counted, print_error};
-use crate::rules::{Rules, UnknownRule};
-use crate::sim::narrate::RULES;
-use crate::sim::options::{OpId, Options, parse_list};
-use crate::sim::report::Counts;
-use crate::sim::shrink::{Budget, SmallestRun, shrink};
-use crate::sim::{self, Fault, FaultSet, Report, Transcript, Violation};
-use crate::units::parse_positive_duration;
 use clap::Args;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,6 +14,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use synod_lab::sim::narrate::RULES;
+use synod_lab::sim::options::{OpId, Options, parse_list};
+use synod_lab::sim::report::Counts;
+use synod_lab::sim::shrink::{Budget, SmallestRun, shrink};
+use synod_lab::sim::{self, Fault, FaultSet, Report, Transcript, Violation};
+use synod_node::console::{counted, print_error};
+use synod_paxos::rules::{Rules, UnknownRule};
+use synod_proto::units::parse_positive_duration;
 
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
@@ -102,7 +102,7 @@ pub struct SimArgs {
     #[arg(long)]
     pub service: Option<bool>,
     /// Read lease duration, or 0s for none [default: random]
-    #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = synod_proto::units::parse_duration)]
     pub read_lease: Option<Duration>,
     /// Duration of each run's fault phase, in simulated time
     #[arg(long, default_value = "30s", value_parser = parse_positive_duration)]

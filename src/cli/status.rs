@@ -2,12 +2,12 @@
 
 use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::{Global, Output, exit};
-use crate::client::probe::{NoStatus, NodeStatus};
-use crate::console::{counted, print};
-use crate::text::escape;
 use serde_json::{Value, json};
 use std::io;
 use std::time::Duration;
+use synod_client::probe::{NoStatus, NodeStatus};
+use synod_gateway::text::escape;
+use synod_node::console::{counted, print};
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.
 const COLUMNS: [&str; 9] = ["id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note"];
@@ -231,7 +231,7 @@ pub(super) fn table(rows: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::NodeId;
+    use synod_paxos::NodeId;
 
     fn node(id: u16, address: &str, answer: Answer) -> NodeStatus {
         NodeStatus { id: Some(NodeId(id)), address: address.into(), answer, via: None, stray: None }

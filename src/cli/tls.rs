@@ -1,15 +1,15 @@
 //! The flags that make up a client's [`Security`], which all commands share: TLS, and the pinned cluster.
 
 use super::secret;
-use crate::client::{ClusterId, Security};
-use crate::console::print_note;
-use crate::node::own_id;
-use crate::tls::Who;
 use clap::Args;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::OnceLock;
+use synod_client::tls::Who;
+use synod_client::{ClusterId, Security};
+use synod_node::console::print_note;
+use synod_node::own_id;
 
 /// Flags for encrypted connections, and for the cluster that they must lead to.
 #[derive(Args, Clone, Debug, Default)]

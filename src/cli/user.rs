@@ -1,19 +1,19 @@
 //! `synod user`: adds, removes and lists users in the file that nodes read (`synodd --users`).
 
 use super::{Global, Output, exit};
-use crate::access::{Grant, SecretHash, User, Users, edit};
-use crate::console::{print, print_all, print_error, print_note, report};
-use crate::environment;
-use crate::node::file_replace::{Replacement, directory_of};
-use crate::node::users_file::{FILE_BYTES_MAX, check_mode};
-use crate::text::{self, TextError, TextFault, escape};
-use crate::wire::Secret;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_gateway::access::{Grant, SecretHash, User, Users, edit};
+use synod_gateway::text::{self, TextError, TextFault, escape};
+use synod_node::console::{print, print_all, print_error, print_note, report};
+use synod_node::environment;
+use synod_node::file_replace::{Replacement, directory_of};
+use synod_node::users_file::{FILE_BYTES_MAX, check_mode};
+use synod_proto::wire::Secret;
 
 /// The mode of a new file: it has only hashes of secrets, and nodes may run as another user.
 const NEW_FILE_MODE: u32 = 0o644;

@@ -7,13 +7,13 @@
 //! Not here: what nodes do by themselves when they differ (`paxos::digests`).
 
 use super::{Global, Output, exit, status};
-use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
-use crate::console::{print, print_error};
-use crate::text::escape;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
+use synod_gateway::text::escape;
+use synod_node::console::{print, print_error};
 
 /// Nodes grouped by digest.
 type Groups = Vec<(String, Vec<u16>)>;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
-use synod::storage::{Disk, Files};
 use synod::wire::{Code, Outcome, RequestOp, Served};
+use synod_engine::storage::{Disk, Files};
 
 /// The Unix time at the beginning of 2020, in microseconds.
 const MICROS_OF_2020: u64 = 1_577_836_800_000_000;

@@ -10,15 +10,15 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::txn::TTL_MS_MAX;
 use synod::kv::{Op, SessionRef};
 use synod::paxos::Slot;
-use synod::redis::command::table;
-use synod::redis::run;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
+use synod_gateway::redis::command::table;
+use synod_gateway::redis::run;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -120,7 +120,7 @@ const DATA_LINES: [&str; 13] = [
 
 #[test]
 fn boundary_values_of_text_commands_are_applied_or_refused() {
-    let op = |line: &str| synod::command::parse_line(line)?.into_request_op();
+    let op = |line: &str| synod_gateway::command::parse_line(line)?.into_request_op();
     for template in DATA_LINES {
         op(template).unwrap_or_else(|error| panic!("{template}: {error}"));
         for line in variants(template) {
@@ -236,10 +236,10 @@ fn a_cluster_serves_and_restarts_after_boundary_values() {
         assert_eq!(exchange(cluster.redis_address(node), &never), ":1\r\n+OK\r\n");
     }
     cluster.ask(leader, "snapshot").expect("the node replies");
-    let has_snapshot = |nodes: &synod::cluster::local::LocalCluster| {
+    let has_snapshot = |nodes: &synod_lab::cluster::local::LocalCluster| {
         let files = std::fs::read_dir(nodes.data_dir(leader)).expect("the data directory");
         let mut names = files.flatten().map(|file| file.file_name());
-        names.any(|name| synod::storage::snapshot::snapshot_of(&name.to_string_lossy()).is_some())
+        names.any(|name| synod_engine::storage::snapshot::snapshot_of(&name.to_string_lossy()).is_some())
     };
     assert!(cluster.wait_until(TIMEOUT, has_snapshot));
     cluster.kill_all();

@@ -6,17 +6,20 @@ use crate::support::examples::examples;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 use std::io::IoSlice;
-use synod::kv::{Command, Op, SessionRef, State};
+use synod::kv::{Command, Op, SessionRef};
 use synod::paxos::{LogTime, NodeId, Slot};
-use synod::storage::identity::IDENTITY_NAME;
-use synod::storage::segment::{SEGMENT_HEADER_BYTES, UNITS_BEGIN, segment_name};
-use synod::storage::sim::SimDisk;
-use synod::storage::snapshot::Loading;
-use synod::storage::snapshot::{BLOCK_HEAD_BYTES, Header, SnapshotWriter, TRAILER_BYTES, publish, snapshot_name};
-use synod::storage::unit::{RECORD_PREFIX_BYTES, UNIT_HEADER_BYTES, UNIT_MAGIC};
-use synod::storage::{File, Files, OpenError, Options, Storage};
 use synod::wire::Record;
 use synod::wire::record::{RecordKind, body_of_head};
+use synod_engine::kv::State;
+use synod_engine::storage::identity::IDENTITY_NAME;
+use synod_engine::storage::segment::{SEGMENT_HEADER_BYTES, UNITS_BEGIN, segment_name};
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::snapshot::Loading;
+use synod_engine::storage::snapshot::{
+    BLOCK_HEAD_BYTES, Header, SnapshotWriter, TRAILER_BYTES, publish, snapshot_name,
+};
+use synod_engine::storage::unit::{RECORD_PREFIX_BYTES, UNIT_HEADER_BYTES, UNIT_MAGIC};
+use synod_engine::storage::{File, Files, OpenError, Options, Storage};
 
 /// Two pages, the first of which is the header.
 const SEGMENT_BYTES: u32 = 8 << 10;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::exit;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use synod::units;
+use synod_proto::units;
 
 /// The default seed, so that `make test` is the same at every run.
 const SEED: u64 = 7281;

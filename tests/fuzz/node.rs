@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use synod::node::Node;
-use synod::node::flags::{DebugListen, Flags};
 use synod::paxos::{Incarnation, LogTime, NodeId, Start};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{Base, FEATURES, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod::wire::{Frame, FrameType, Hello, HelloKind};
+use synod_node::Node;
+use synod_node::flags::{DebugListen, Flags};
 
 /// A node that neither replies nor closes for this time hangs.
 const PATIENCE_MAX: Duration = Duration::from_secs(15);
@@ -79,7 +79,7 @@ impl Fixture {
         let thread = std::thread::spawn(move || {
             let mut node = Node::start(config).expect("the node starts");
             let address = node.local_address().expect("it listens");
-            let debug = node.server().address(synod::node::Port::Debug).expect("it listens");
+            let debug = node.server().address(synod_gateway::Port::Debug).expect("it listens");
             started.send((address, debug)).expect("the test waits");
             while !ends.load(Ordering::Relaxed) {
                 node.turn().expect("nothing that comes in ends a node");

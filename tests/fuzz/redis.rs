@@ -3,10 +3,10 @@
 use super::driver::{Target, fuzz};
 use super::store::{Store, UNIX_MS};
 use bytes::BytesMut;
-use synod::access::{Identity, Users};
-use synod::redis::session::{Ask, Context, Facts, Node, Session, Shared};
-use synod::redis::subscribers::Position;
 use synod::time::Time;
+use synod_gateway::access::{Identity, Users};
+use synod_gateway::redis::session::{Ask, Context, Facts, Node, Session, Shared};
+use synod_gateway::redis::subscribers::Position;
 
 impl Node for Store {
     fn unix_us(&self) -> u64 {
@@ -22,7 +22,7 @@ impl Node for Store {
     }
 
     fn has_programs(&self) -> bool {
-        synod::redis::has_programs(self.state.version())
+        synod_gateway::redis::has_programs(self.state.version())
     }
 
     fn facts(&self) -> Facts {

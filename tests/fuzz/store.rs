@@ -2,17 +2,18 @@
 //! a frame, encoded into an entry, decoded and applied, and its reply travels back in a frame.
 
 use bytes::{Bytes, BytesMut};
-use synod::kv::clients::VALID_MS_REFUSED;
-use synod::kv::snapshot::Loader;
-use synod::kv::{Applied, Command, EntryContent, Op, Overlay, Refusal, Run, SessionRef, State, Terms, Writer, testing};
+use synod::kv::{Applied, Command, EntryContent, Op, Refusal, SessionRef, Writer};
 use synod::paxos::{Entry, LogTime, Slot};
-use synod::redis::session::Shared;
 use synod::wire::body::{self, Batch};
 use synod::wire::bytes::Reader;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
-use synod::wire::state::{put_item, take_item};
 use synod::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
+use synod_engine::kv::clients::VALID_MS_REFUSED;
+use synod_engine::kv::snapshot::Loader;
+use synod_engine::kv::{Overlay, Run, State, Terms, testing};
 use synod_engine::program::Executor as _;
+use synod_engine::storage::state_codec::{put_item, take_item};
+use synod_gateway::redis::session::Shared;
 
 pub(super) const UNIX_MS: u64 = 1_700_000_000_000;
 pub(super) const NOW: LogTime = LogTime(1_000);

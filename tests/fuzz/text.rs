@@ -3,16 +3,16 @@
 use super::driver::{Target, fuzz};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod::command::{self, DataCommand, FaultCommand};
-use synod::node::check_api_request;
-use synod::node::cluster_list::ClusterList;
-use synod::node::http::{self, Hosts, Response, Site};
 use synod::time::Time;
-use synod::units;
-use synod::workload::check::{self, Verdict, edn};
-use synod::workload::history::{self, History, ReadError};
-use synod::workload::plan::Plan;
-use synod::workload::script;
+use synod_gateway::check_api_request;
+use synod_gateway::command::{self, DataCommand, FaultCommand};
+use synod_gateway::http::{self, Hosts, Response, Site};
+use synod_lab::workload::check::{self, Verdict, edn};
+use synod_lab::workload::history::{self, History, ReadError};
+use synod_lab::workload::plan::Plan;
+use synod_lab::workload::script;
+use synod_node::cluster_list::ClusterList;
+use synod_proto::units;
 
 /// Tokens of commands.
 pub(crate) const COMMAND_WORDS: [&str; 36] = [

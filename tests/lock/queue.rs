@@ -9,8 +9,8 @@ use std::net::TcpStream;
 use std::process::Child;
 use std::time::Duration;
 use synod::client::blocking::Client;
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::Range;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 pub(super) fn waiters(client: &mut Client, name: &str) -> usize {
     client.entries(Range::of_prefix(format!("lock-queue/{name}/"))).count()

@@ -5,11 +5,12 @@ use bytes::Bytes;
 use synod::kv::query::Entry as PageEntry;
 use synod::kv::{
     Action, ActionAnswer, ActionError, Answer, Command, Condition, Done, EntryContent, KeyChange, KeyChanges, Op, Page,
-    Query, Range, RangeContent, SessionRef, State, Test, Ttl, Txn, TxnAnswer, Writer,
+    Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, TxnAnswer, Writer,
 };
 use synod::paxos::{Entry, LogTime, NodeId, Slot};
 use synod::wire::nodes::{NodeList, NodeRecord, NodeRole};
 use synod::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Secret, Served, body, hello};
+use synod_engine::kv::State;
 
 const VALID_UNTIL: LogTime = LogTime(66_250);
 pub(super) const UNIX_MS: u64 = 1_767_225_600_000; // 2026-01-01

@@ -18,8 +18,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use synod::certs::Holder;
-use synod::redis::command::table;
+use synod_gateway::redis::command::table;
+use synod_node::certs::Holder;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 

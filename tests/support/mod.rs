@@ -23,14 +23,14 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
-use synod::certs::Holder;
 use synod::client::Options as ClientOptions;
 use synod::client::blocking::Client;
-use synod::cluster::local::{ClusterError, LocalCluster, Options};
 use synod::kv::SessionRef;
-use synod::machine::QUEUE_WAIT_MAX;
 use synod::wire::frame;
 use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp};
+use synod_engine::machine::QUEUE_WAIT_MAX;
+use synod_lab::cluster::local::{ClusterError, LocalCluster, Options};
+use synod_node::certs::Holder;
 
 /// The node of this build.
 pub const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");

@@ -2,7 +2,7 @@
 
 use super::{PATIENCE, TestCluster};
 use std::time::Duration;
-use synod::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod_lab::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
 
 /// The flags that open the Redis and Sentinel ports.
 pub const REDIS_FLAGS: [&str; 4] = ["--redis-listen", REDIS_ADDRESS, "--sentinel-listen", SENTINEL_ADDRESS];

@@ -7,11 +7,11 @@ use socket2::{Domain, Socket, Type};
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use synod::certs::Holder;
 use synod::client::{ClientMachine, End, Options, Pool};
-use synod::cluster::local::LocalCluster;
 use synod::tls::{Credentials, Expected, Session};
 use synod::wire::{Frame, Hello, RequestOp, frame};
+use synod_lab::cluster::local::LocalCluster;
+use synod_node::certs::Holder;
 
 /// A restarted follower takes part again within this time.
 const BACK_WITHIN: Duration = Duration::from_secs(5);

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
-use synod::certs::{Folder, Holder};
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::paxos::NodeId;
 use synod::tls::Files;
+use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_node::certs::{Folder, Holder};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

@@ -16,9 +16,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use support::load::Load;
 use support::{TestCluster, start_cluster_of};
-use synod::cluster::LocalCluster;
-use synod::cluster::local::REDIS_ADDRESS;
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_lab::cluster::LocalCluster;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// Time limit for a node to start, catch up and vote, on a busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,18 +10,6 @@
 
 use super::backup_file::{self, BackupFile, FileError, Written};
 use super::{Global, Output, exit};
-use crate::client::blocking::Client;
-use crate::client::probe::look_up;
-use crate::client::source::Source;
-use crate::client::{Cause, End};
-use crate::console::print_error;
-use crate::kv::{Expect, Op};
-use crate::paxos::{NodeId, Slot};
-use crate::storage::{Failure, File};
-use crate::text::escape;
-use crate::units::round_size;
-use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
-use crate::wire::{Code, RequestOp, Served, Transfer};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
@@ -29,6 +17,18 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use synod_client::blocking::Client;
+use synod_client::probe::look_up;
+use synod_client::source::Source;
+use synod_client::{Cause, End};
+use synod_engine::storage::{Failure, File};
+use synod_gateway::text::escape;
+use synod_node::console::print_error;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::{Expect, Op};
+use synod_proto::units::round_size;
+use synod_proto::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
+use synod_proto::wire::{Code, RequestOp, Served, Transfer};
 
 /// Number of pieces that are requested ahead.
 const PIECES_AHEAD: u64 = 4;

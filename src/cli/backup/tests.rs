@@ -1,11 +1,11 @@
 use super::*;
-use crate::paxos::{Incarnation, LogTime, Start};
-use crate::storage::OpenError;
-use crate::wire::hello::{Base, NodeHello};
-use crate::wire::{Frame, Hello, HelloKind, Outcome, Reply, frame};
 use serde_json::json;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use synod_engine::storage::OpenError;
+use synod_paxos::{Incarnation, LogTime, Start};
+use synod_proto::wire::hello::{Base, NodeHello};
+use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Reply, frame};
 
 const OFFER: Offer = Offer { slot: Slot(7), bytes: 300, content: 1 };
 

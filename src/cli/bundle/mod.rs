@@ -9,9 +9,6 @@ mod redact;
 use super::observe::observe;
 use super::reports::{BUNDLE_VERSION, EVENTS};
 use super::{Global, Output, doctor, exit};
-use crate::console::{counted, print_error, print_note, report};
-use crate::text::escape;
-use crate::version::VERSION;
 use clap::Args;
 use redact::Names;
 use serde_json::{Value, json};
@@ -20,6 +17,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use synod_engine::version::VERSION;
+use synod_gateway::text::escape;
+use synod_node::console::{counted, print_error, print_note, report};
 
 /// Save the nodes' recent activity for a bug report; keys and values are redacted
 ///
@@ -89,7 +89,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
 fn write(args: &BundleArgs, bundle: &Value) -> io::Result<()> {
     let text = escape::json_line(bundle);
     if args.file == Path::new("-") {
-        return crate::console::print_all(text.as_bytes());
+        return synod_node::console::print_all(text.as_bytes());
     }
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600).create_new(!args.force);

@@ -5,11 +5,11 @@
 //!
 //! Not here: what else is in a bundle ([`super`]).
 
-use crate::command::render::quote;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use synod_gateway::command::render::quote;
 
 /// The fields with a key, as text and as base64.
 const KEY: &str = "key";

@@ -1,16 +1,16 @@
 //! Arguments that name files or standard input. Only the command line has them: a node's debug port must not read the
 //! node's files.
 
-use crate::command::{DataCommand, TxnLines};
-use crate::kv::command::VALUE_BYTES_MAX;
-use crate::kv::txn::TXN_BYTES_MAX;
-use crate::text;
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use synod_gateway::command::{DataCommand, TxnLines};
+use synod_gateway::text;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::txn::TXN_BYTES_MAX;
 
 /// Longest file with a transaction. Escapes, comments and another encoding make it longer than the transaction.
 const TXN_FILE_BYTES_MAX: u64 = 8 * TXN_BYTES_MAX as u64;

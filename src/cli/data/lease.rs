@@ -3,20 +3,20 @@
 use super::{refuse, show_error, show_failure, show_reply};
 use crate::cli::job::Guarded;
 use crate::cli::{Global, exit};
-use crate::client::End;
-use crate::client::blocking::{Client, Error, Lease};
-use crate::client::lease::{Renewal, keep_alive};
-use crate::command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
-use crate::console::{print_error, report};
-use crate::paxos::time::Time;
-use crate::platform::boottime;
-use crate::units::format_duration;
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::time::Duration;
 use std::{io, thread};
+use synod_client::End;
+use synod_client::blocking::{Client, Error, Lease};
+use synod_client::lease::{Renewal, keep_alive};
+use synod_gateway::command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
+use synod_node::console::{print_error, report};
+use synod_paxos::time::Time;
+use synod_platform::boottime;
+use synod_proto::units::format_duration;
 
 /// Longest sleep between two looks at the clock and at the flag that interrupts the client.
 const LOOK: Duration = Duration::from_millis(200);

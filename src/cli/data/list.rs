@@ -3,18 +3,18 @@
 use super::spool::Spool;
 use super::{refuse, run_all, show_failure, text};
 use crate::cli::{Global, Output, exit};
-use crate::client::blocking::Client;
-use crate::client::tasks::Task;
-use crate::client::tasks::count::Count;
-use crate::client::tasks::sorted::SortedScan;
-use crate::command::request::range_of;
-use crate::command::{DataCommand, render};
-use crate::console::{print, print_with};
-use crate::kv::query::Entry;
-use crate::kv::{Range, RangeContent};
-use crate::text::escape;
 use serde_json::json;
 use std::io::{self, Write};
+use synod_client::blocking::Client;
+use synod_client::tasks::Task;
+use synod_client::tasks::count::Count;
+use synod_client::tasks::sorted::SortedScan;
+use synod_gateway::command::request::range_of;
+use synod_gateway::command::{DataCommand, render};
+use synod_gateway::text::escape;
+use synod_node::console::{print, print_with};
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Range, RangeContent};
 
 /// Lists keys.
 ///
@@ -73,7 +73,7 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) 
     Ok(code)
 }
 
-type ReadResult = io::Result<Result<u64, crate::client::End>>;
+type ReadResult = io::Result<Result<u64, synod_client::End>>;
 
 /// Reads a range with a limit.
 fn read_some(client: &mut Client, range: Range, lines: &mut Lines) -> ReadResult {
@@ -141,8 +141,8 @@ impl Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Versioned;
     use bytes::Bytes;
+    use synod_proto::kv::Versioned;
     use synod_proto::kv::typed::tagged;
 
     fn entry(key: &str, value: &str) -> Entry {

@@ -15,17 +15,17 @@ mod watch;
 
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
-use crate::client::blocking::{Client, Error};
-use crate::client::{Cause, End, Failure, Options, WriteId};
-use crate::command::{DataCommand, Form, LeaseCommand, ParseError, Part, Reply, Verb, render};
-use crate::console::{print, print_error, report};
-use crate::kv::Answer;
-use crate::text::escape;
-use crate::units::months_warning;
-use crate::wire::request::Detail;
-use crate::wire::{Code, RequestOp, Served};
 use serde_json::{Value, json};
 use std::io;
+use synod_client::blocking::{Client, Error};
+use synod_client::{Cause, End, Failure, Options, WriteId};
+use synod_gateway::command::{DataCommand, Form, LeaseCommand, ParseError, Part, Reply, Verb, render};
+use synod_gateway::text::escape;
+use synod_node::console::{print, print_error, report};
+use synod_proto::kv::Answer;
+use synod_proto::units::months_warning;
+use synod_proto::wire::request::Detail;
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client after that: nobody need wait for it.

@@ -2,18 +2,19 @@
 
 use super::{run_all, show_failure};
 use crate::cli::{Global, Output, exit};
-use crate::client::blocking::Client;
-use crate::client::tasks::Task;
-use crate::client::tasks::count::Count;
-use crate::client::tasks::removal::Removal;
-use crate::client::{End, tasks::removal::KEYS_PER_TXN};
-use crate::command::render::quote;
-use crate::console::{counted, print_error, report};
-use crate::kv::{Answer, Done, Query, Range, RangeContent};
-use crate::wire::{RequestOp, Served};
 use bytes::Bytes;
 use serde_json::json;
 use std::io::{self, BufRead, IsTerminal, Write};
+use synod_client::End;
+use synod_client::blocking::Client;
+use synod_client::tasks::Task;
+use synod_client::tasks::count::Count;
+use synod_client::tasks::removal::KEYS_PER_TXN;
+use synod_client::tasks::removal::Removal;
+use synod_gateway::command::render::quote;
+use synod_node::console::{counted, print_error, report};
+use synod_proto::kv::{Answer, Done, Query, Range, RangeContent};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;

@@ -5,14 +5,14 @@
 
 use super::{line, refuse, show_reply};
 use crate::cli::{Global, Output, exit};
-use crate::client::blocking::{Client, Error, Settled};
-use crate::client::{NotAWriteId, WriteId};
-use crate::command::{Form, ParseError, render};
-use crate::console::{print_error, report};
-use crate::kv::{ActionAnswer, Answer};
-use crate::wire::Served;
 use serde_json::json;
 use std::io;
+use synod_client::blocking::{Client, Error, Settled};
+use synod_client::{NotAWriteId, WriteId};
+use synod_gateway::command::{Form, ParseError, render};
+use synod_node::console::{print_error, report};
+use synod_proto::kv::{ActionAnswer, Answer};
+use synod_proto::wire::Served;
 
 /// Decides the write with this token.
 ///

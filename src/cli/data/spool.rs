@@ -4,14 +4,14 @@
 //! all is read. The text is kept in memory up to [`MEMORY_BYTES`], then in a temporary file. Only changes stay in memory.
 
 use super::run_all;
-use crate::client::End;
-use crate::client::blocking::Client;
-use crate::client::tasks::scan::{Scan, Update};
-use crate::kv::Range;
-use crate::kv::query::Entry;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use synod_client::End;
+use synod_client::blocking::Client;
+use synod_client::tasks::scan::{Scan, Update};
+use synod_proto::kv::Range;
+use synod_proto::kv::query::Entry;
 use tempfile::SpooledTempFile;
 
 /// Bytes of text that are kept in memory. Further ones go to a file.

@@ -1,11 +1,11 @@
 //! Replies as text.
 
-use crate::command::{LeaseReply, Reply, Shape, render};
-use crate::console::{counted, print_error};
-use crate::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
-use crate::units::format_time_left;
-use crate::wire::Served;
 use std::io::{self, IsTerminal};
+use synod_gateway::command::{LeaseReply, Reply, Shape, render};
+use synod_node::console::{counted, print_error};
+use synod_proto::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
+use synod_proto::units::format_time_left;
+use synod_proto::wire::Served;
 
 /// The reply for standard output. Everything else goes to standard error.
 pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {

@@ -18,16 +18,16 @@ mod words;
 pub(super) use node::disk_reserve;
 
 use super::Global;
-use crate::client::Options;
-use crate::client::probe::{NoStatus, NodeStatus, Survey};
-use crate::console::print_note;
-use crate::paxos::NodeId;
-use crate::paxos::membership::MEMBERS_MAX;
 use node::{Node, State};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
+use synod_client::Options;
+use synod_client::probe::{NoStatus, NodeStatus, Survey};
+use synod_node::console::print_note;
+use synod_paxos::NodeId;
+use synod_paxos::membership::MEMBERS_MAX;
 
 /// A node that does not reply within this time counts as silent.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,9 +1,9 @@
 //! The facts about one node that a diagnosis needs, from its status. Older versions report fewer of them.
 
-use crate::client::probe::{NoStatus, NodeStatus};
-use crate::machine::{has_lost_state, is_id_in_use, is_superseded};
-use crate::paxos::NodeId;
 use serde_json::Value;
+use synod_client::probe::{NoStatus, NodeStatus};
+use synod_engine::machine::{has_lost_state, is_id_in_use, is_superseded};
+use synod_paxos::NodeId;
 
 /// The default of `--disk-reserve`, for nodes that do not report theirs.
 const DISK_RESERVE_DEFAULT: u64 = 16 << 20;

@@ -2,9 +2,9 @@
 
 use super::node::{Holds, Node, State};
 use super::{Cluster, Diagnosis};
-use crate::client::probe::NoStatus;
-use crate::paxos::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_client::probe::NoStatus;
+use synod_paxos::NodeId;
 
 /// How a client or a peer with TLS describes a node without it.
 const SPEAKS_NO_TLS: &str = "speaks no TLS";
@@ -200,7 +200,7 @@ impl<'a> Founded<'a> {
         self.voters.len() / 2 + 1
     }
 
-    /// How many voters with their data a node needs to recover ([`crate::paxos::Membership::witnesses`]).
+    /// How many voters with their data a node needs to recover ([`synod_paxos::Membership::witnesses`]).
     fn witnesses(&self) -> usize {
         self.voters.len() + 1 - self.quorum()
     }

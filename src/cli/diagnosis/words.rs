@@ -1,9 +1,9 @@
 //! A diagnosis as text: its stable name, what has happened, and the next step.
 
 use super::{Cluster, Diagnosis};
-use crate::console::counted;
-use crate::paxos::NodeId;
 use std::fmt::{self, Display};
+use synod_node::console::counted;
+use synod_paxos::NodeId;
 
 impl Diagnosis {
     /// The name in JSON output.

@@ -7,10 +7,10 @@ use crate::cli::diagnosis::disk_reserve;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
-use crate::client::probe::NoStatus;
-use crate::machine::awaits_confirmation;
-use crate::units::round_size;
 use std::collections::BTreeSet;
+use synod_client::probe::NoStatus;
+use synod_engine::machine::awaits_confirmation;
+use synod_proto::units::round_size;
 
 /// A node that lacks more slots will be busy for a while to catch up.
 const LAG_MAX: u64 = 1_000;

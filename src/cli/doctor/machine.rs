@@ -7,14 +7,14 @@
 //! Not here: nodes that run ([`super::cluster`]).
 
 use super::Finding;
-use crate::node::rlimit;
-use crate::storage::files::volatile_file_system;
-use crate::units::round_size;
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use synod_engine::storage::files::volatile_file_system;
+use synod_node::rlimit;
+use synod_proto::units::round_size;
 
 /// Size of each write that is measured: a small batch.
 const WRITE_BYTES: usize = 4096;
@@ -150,7 +150,7 @@ fn clock() -> Finding {
         let text = format!("the clock of this machine shows {now}");
         return Finding::change("clock", text, "set it and synchronize it with NTP, or certificates will be rejected");
     }
-    match crate::platform::clock_source() {
+    match synod_platform::clock_source() {
         Some(source) if !FAST_CLOCKS.contains(&source.as_str()) => Finding::hint(
             "clock",
             format!("the system reads the time from {source}, which is slow"),

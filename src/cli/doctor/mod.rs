@@ -13,14 +13,14 @@ mod network;
 use super::diagnosis::{self, Diagnosis};
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
-use crate::console::print;
-use crate::text::escape;
-use crate::units::round_duration;
 use clap::Args;
 use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use synod_gateway::text::escape;
+use synod_node::console::print;
+use synod_proto::units::round_duration;
 
 /// Diagnose performance and reliability problems; exits with 1 if something needs fixing
 ///

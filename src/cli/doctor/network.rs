@@ -5,10 +5,10 @@
 //! Not here: missing connections ([`super::cluster`]).
 
 use super::Finding;
-use crate::trace::joined::{Micros, Node};
-use crate::trace::{Report, Trace};
-use crate::units::round_duration;
 use std::time::Duration;
+use synod_gateway::trace::joined::{Micros, Node};
+use synod_gateway::trace::{Report, Trace};
+use synod_proto::units::round_duration;
 
 /// Two round trips of this length take a third of the default election timeout.
 const ROUND_TRIP_LONG: Duration = Duration::from_millis(50);
@@ -79,9 +79,9 @@ fn micros(time: u64) -> Micros {
 mod tests {
     use super::super::Level;
     use super::*;
-    use crate::paxos::NodeId;
-    use crate::trace::event::{Event, Frame, Place, What};
     use serde_json::json;
+    use synod_gateway::trace::event::{Event, Frame, Place, What};
+    use synod_paxos::NodeId;
 
     /// A node whose process is `age_us` old, and that has exchanged a PING with `peer` in this time.
     fn report(node: u16, peer: u16, unix_us: u64, age_us: u64, round_trip_us: u64) -> Report {

@@ -5,14 +5,14 @@
 
 use crate::cli::Global;
 use crate::cli::collection_lines::Lines;
-use crate::client::options::CLOSE_TIMEOUT;
-use crate::client::{Cause, ClientMachine, End, Failure, Pool};
-use crate::kv::Answer;
-use crate::kv::elements::ElementPage;
-use crate::wire::{Code, RequestOp, Served};
 use bytes::Bytes;
 use std::io;
 use std::time::Duration;
+use synod_client::options::CLOSE_TIMEOUT;
+use synod_client::{Cause, ClientMachine, End, Failure, Pool};
+use synod_proto::kv::Answer;
+use synod_proto::kv::elements::ElementPage;
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Maximum number of collections whose first pages are read at once.
 pub(super) const WINDOW: usize = 32;

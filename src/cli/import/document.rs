@@ -3,8 +3,8 @@
 //!
 //! Not here: what an element means (`entry`, `foreign`).
 
-use crate::text::stream::LINE_BYTES_MAX;
 use std::io::{self, BufRead};
+use synod_gateway::text::stream::LINE_BYTES_MAX;
 
 /// What the next bytes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,12 @@
 
 use super::foreign::{self, Foreign, base64};
 use crate::cli::collection_lines;
-use crate::kv::Ttl;
-use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::kv::txn::TTL_MS_MAX;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use std::time::{SystemTime, UNIX_EPOCH};
+use synod_proto::kv::Ttl;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_redis::dump::{Builder, Content};
 use synod_redis::layout::Kind;
 

@@ -1,12 +1,12 @@
 //! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
 
 use crate::cli::data_file::{container, is_etcd_snapshot};
-use crate::console::counted;
-use crate::storage::snapshot::SNAPSHOT_MAGIC;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
+use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
+use synod_node::console::counted;
 
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
 const OF_CONSUL: &str = "`consul kv export`";

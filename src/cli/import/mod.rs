@@ -20,10 +20,6 @@ use super::data::show_failure;
 use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
-use crate::client::End;
-use crate::command::render::quote;
-use crate::console::{counted, print_error, report, signals};
-use crate::text;
 use clap::Args;
 use input::Input;
 use serde_json::json;
@@ -33,6 +29,10 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use synod_client::End;
+use synod_gateway::command::render::quote;
+use synod_gateway::text;
+use synod_node::console::{counted, print_error, report, signals};
 use writer::Writer;
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept

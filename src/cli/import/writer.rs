@@ -9,17 +9,17 @@
 
 use super::entry::Entry;
 use crate::cli::Global;
-use crate::client::options::CLOSE_TIMEOUT;
-use crate::client::{Cause, ClientMachine, Completion, End, Failure, Pool};
-use crate::kv::elements::{ELEMENTS_MAX, Load};
-use crate::kv::{Action, Answer, Condition, Op, Ttl, Txn};
-use crate::wire::{Code, RequestOp, Served};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::Duration;
+use synod_client::options::CLOSE_TIMEOUT;
+use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
+use synod_proto::kv::elements::{ELEMENTS_MAX, Load};
+use synod_proto::kv::{Action, Answer, Condition, Op, Ttl, Txn};
+use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Content, in_write_order};
 
 /// Bytes of keys and values in a transaction. A single entry may be larger.
@@ -308,7 +308,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Tree;
+    use synod_engine::kv::Tree;
     use synod_redis::dump::{Builder, Element};
     use synod_redis::layout::Kind;
     use synod_redis::layout::stream::{Group, Id, Pending};

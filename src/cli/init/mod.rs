@@ -7,18 +7,18 @@
 mod plan;
 
 use super::{Global, Output, exit};
-use crate::client::blocking::Client;
-use crate::console::{counted, print_error, print_note, report};
 use clap::Args;
 use plan::{Cluster, Named, Step, Terms};
 use serde_json::json;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use synod_client::blocking::Client;
 use synod_client::probe::Stream;
 use synod_client::source::Source;
 use synod_client::{ClusterId, Security};
 use synod_node::cluster_list::ClusterList;
+use synod_node::console::{counted, print_error, print_note, report};
 use synod_node::file_replace::Replacement;
 use synod_proto::kv::Range;
 use synod_proto::wire::hello::FEATURE_JOIN;

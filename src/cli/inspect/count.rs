@@ -2,12 +2,12 @@
 
 use crate::cli::restore::{self, Refusal};
 use crate::cli::{Output, exit};
-use crate::console::{print, print_error};
-use crate::storage::backup;
-use crate::storage::snapshot::{Header, SnapshotReader};
-use crate::text::escape;
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_engine::storage::backup;
+use synod_engine::storage::snapshot::{Header, SnapshotReader};
+use synod_gateway::text::escape;
+use synod_node::console::{print, print_error};
 
 /// Prints one line for each backup, and returns the exit code. `check`: every byte is verified, not only the header.
 pub(super) fn run(paths: &[PathBuf], check: bool, output: Output) -> io::Result<u8> {

@@ -5,14 +5,16 @@
 
 use super::printer::{InspectError, Printer};
 use super::show;
-use crate::storage::inspect::{self, Kind, log::LogWalk};
-use crate::storage::{self, segment::UNITS_BEGIN};
-use crate::wire::frame::{self, FRAME_BYTES_MAX};
-use crate::wire::record::{self, RecordKind};
-use crate::wire::{Record, body};
 use bytes::{Bytes, BytesMut};
 use serde_json::json;
 use std::io::{self, IoSlice};
+use synod_engine::storage;
+use synod_engine::storage::inspect::log::LogWalk;
+use synod_engine::storage::inspect::{self, Kind};
+use synod_engine::storage::segment::UNITS_BEGIN;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
+use synod_proto::wire::record::{self, RecordKind};
+use synod_proto::wire::{Record, body};
 
 /// The name of these bytes in the output.
 const PATH: &str = "hex";

@@ -4,7 +4,7 @@
 //! read as one log; this distinguishes a torn tail from damage. Each part is one line.
 //!
 //! * `show`: each part as a JSON object. `printer`: the output. `hex`: bytes in hex. `count`: the keys of a backup.
-//!   The parser: [`crate::storage::inspect`].
+//!   The parser: [`synod_engine::storage::inspect`].
 
 mod count;
 mod hex;
@@ -14,15 +14,16 @@ mod text;
 
 use super::data_file::{self, DataFile};
 use super::{Global, exit};
-use crate::console::print_error;
-use crate::storage::inspect::{self, Ended, Kind, log::LogWalk};
-use crate::storage::restore::MARKER_NAME;
-use crate::text::TextFault;
 use clap::Args;
 use printer::{InspectError, Printer};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use synod_engine::storage::inspect::log::LogWalk;
+use synod_engine::storage::inspect::{self, Ended, Kind};
+use synod_engine::storage::restore::MARKER_NAME;
+use synod_gateway::text::TextFault;
+use synod_node::console::print_error;
 
 /// Size limit for hex on standard input, which is read into memory.
 const HEX_BYTES_MAX: u64 = 256 << 20;
@@ -124,7 +125,7 @@ fn read_text(input: DataFile) -> Result<String, InspectError> {
     let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Err(error) => Err(TextFault::Io(error)),
         Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),
-        Ok(_) => crate::text::decode(bytes),
+        Ok(_) => synod_gateway::text::decode(bytes),
     };
     text.map_err(|cause| InspectError::Unknown(format!("{name} is neither a backup nor hex: {cause}")))
 }

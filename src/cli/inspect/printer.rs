@@ -3,11 +3,11 @@
 use super::{show, text};
 use crate::cli::Output;
 use crate::cli::restore::{as_words, taken_words};
-use crate::console::print_error;
-use crate::storage::inspect::{Ended, Part};
-use crate::text::escape;
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
+use synod_engine::storage::inspect::{Ended, Part};
+use synod_gateway::text::escape;
+use synod_node::console::print_error;
 
 /// Writes parts to standard output and counts damage.
 pub(super) struct Printer {

@@ -2,18 +2,19 @@
 
 use super::{Limit, Progress, SIGNALS};
 use crate::cli::exit;
-use crate::client::Failure;
-use crate::client::blocking::{Held, HeldLease};
-use crate::client::lease::notice;
-use crate::console::Notes;
-use crate::console::signals::{self, Catcher};
-use crate::platform::{self, boottime};
-use crate::units::format_duration;
 use rustix::process::Signal;
 use std::io;
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use synod_client::Failure;
+use synod_client::blocking::{Held, HeldLease};
+use synod_client::lease::notice;
+use synod_node::console::Notes;
+use synod_node::console::signals::{self, Catcher};
+use synod_platform as platform;
+use synod_platform::boottime;
+use synod_proto::units::format_duration;
 
 /// After a signal, messages wait this long for the reader of standard error.
 const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);

@@ -4,13 +4,13 @@
 //! runs no code between `fork` and `exec`.
 
 use crate::cli::exit;
-use crate::console::print_error;
-use crate::platform;
 use rustix::process::{Pid, Signal, getppid};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command};
+use synod_node::console::print_error;
+use synod_platform as platform;
 
 /// The first argument of the process. The supervisor's id and the words of the command follow.
 pub(super) const FLAG: &str = "--launch-job";

@@ -21,8 +21,6 @@ mod tree;
 
 pub(super) use guarded::Guarded;
 
-use crate::console::signals::{Catcher, Caught};
-use crate::platform::{self, Process, boottime};
 use channel::{Channel, Order, Report};
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use rustix::termios::tcgetpgrp;
@@ -33,6 +31,9 @@ use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
+use synod_node::console::signals::{Catcher, Caught};
+use synod_platform as platform;
+use synod_platform::{Process, boottime};
 
 /// How long processes may take to end before SIGKILL, where no lock sets the time.
 pub(super) const GRACE: Duration = Duration::from_secs(10);

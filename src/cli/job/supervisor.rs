@@ -5,14 +5,15 @@ use super::channel::{Channel, Order, Report};
 use super::tree::Tree;
 use super::{GRACE, Limit, SIGNALS, TICK, launcher};
 use crate::cli::exit;
-use crate::console::print_error;
-use crate::console::signals::Catcher;
-use crate::platform::{self, boottime};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use std::ffi::OsString;
 use std::time::Duration;
 use std::{io, mem};
+use synod_node::console::print_error;
+use synod_node::console::signals::Catcher;
+use synod_platform as platform;
+use synod_platform::boottime;
 
 /// The name of the process. It does not contain "synod", so that it survives `pkill -9 synod`.
 pub(super) const NAME: &str = "job-supervisor";

@@ -3,7 +3,6 @@
 //! With a process table, the job is every descendant of the supervisor, whatever its process group or session. Without
 //! one it is the command's process group, or at a terminal the command alone.
 
-use crate::platform::{self, Process};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, setpgid, setsid, test_kill_process_group, wait,
@@ -14,6 +13,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 use std::{io, thread};
+use synod_platform as platform;
+use synod_platform::Process;
 
 /// Pause between two rounds of SIGKILL.
 const KILL_PAUSE: Duration = Duration::from_millis(20);

@@ -6,19 +6,19 @@ mod owner;
 
 use super::job::Guarded;
 use super::{Global, data, exit};
-use crate::client::blocking::{Client, Error, Lock, LockOptions, Once};
-use crate::client::lock::{TTL_MIN, key_of};
-use crate::client::{Cause, End};
-use crate::console::{Notes, print_error};
-use crate::kv::txn::TTL_MS_MAX;
-use crate::units::{format_duration, parse_duration};
-use crate::wire::Code;
 use clap::Args;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::time::Duration;
+use synod_client::blocking::{Client, Error, Lock, LockOptions, Once};
+use synod_client::lock::{TTL_MIN, key_of};
+use synod_client::{Cause, End};
+use synod_node::console::{Notes, print_error};
+use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_proto::units::{format_duration, parse_duration};
+use synod_proto::wire::Code;
 
 /// Longest text of `--holder`, in bytes. It has to fit into an environment variable.
 const HOLDER_BYTES_MAX: usize = 4096;

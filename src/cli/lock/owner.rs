@@ -1,12 +1,12 @@
 //! Who has a lock, for people: in the value of its key, and in messages.
 
-use crate::client::blocking::{Client, Error, LockOptions};
-use crate::client::lock::is_kept;
-use crate::command::render;
-use crate::kv::{Entry, Range};
-use crate::units::format_duration;
 use bytes::Bytes;
 use std::time::{Duration, SystemTime};
+use synod_client::blocking::{Client, Error, LockOptions};
+use synod_client::lock::is_kept;
+use synod_gateway::command::render;
+use synod_proto::kv::{Entry, Range};
+use synod_proto::units::format_duration;
 
 /// This process, in the value of its lock: `host=web-3,pid=4711,since=2026-01-31T12:00:00Z`.
 pub(super) fn describe() -> String {
@@ -74,7 +74,7 @@ fn unix_now() -> SystemTime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Versioned;
+    use synod_proto::kv::Versioned;
 
     #[test]
     fn a_holder_is_described_with_the_time_that_passed() {

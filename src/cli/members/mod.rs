@@ -6,17 +6,17 @@ mod show;
 
 use super::data::show_failure;
 use super::{Global, Output, diagnosis, exit};
-use crate::client::blocking::{Client, Error};
-use crate::client::{Cause, End, Failure};
-use crate::console::{print, print_error, print_note, report, signals};
-use crate::node::cluster_list::ClusterList;
-use crate::paxos::{MemberRole, NodeId};
-use crate::text::escape;
-use crate::wire::members::{MemberView, NewMember};
-use crate::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp};
 use clap::{Args, Subcommand};
 use std::io;
 use std::time::{Duration, Instant};
+use synod_client::blocking::{Client, Error};
+use synod_client::{Cause, End, Failure};
+use synod_gateway::text::escape;
+use synod_node::cluster_list::ClusterList;
+use synod_node::console::{print, print_error, print_note, report, signals};
+use synod_paxos::{MemberRole, NodeId};
+use synod_proto::wire::members::{MemberView, NewMember};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp};
 
 /// Time before the first line about what a change waits for, and the shortest time between two such lines.
 const NOTE_AFTER: Duration = Duration::from_secs(1);

@@ -2,11 +2,11 @@
 
 use super::member;
 use crate::cli::status::table;
-use crate::console::counted;
-use crate::paxos::{MemberRole, NodeId};
-use crate::wire::members::{MemberView, PROBLEM_ELSEWHERE};
-use crate::wire::{MembersOp, MembersView};
 use serde_json::{Value, json};
+use synod_node::console::counted;
+use synod_paxos::{MemberRole, NodeId};
+use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
+use synod_proto::wire::{MembersOp, MembersView};
 
 /// The next step after an unknown outcome.
 pub(super) const AFTER_UNKNOWN: &str =

@@ -5,13 +5,13 @@
 
 use crate::cli::diagnosis::disk_reserve;
 use crate::cli::{Global, exit};
-use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
-use crate::console::{print_error, report};
-use crate::paxos::NodeId;
 use serde_json::Value;
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
+use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
+use synod_node::console::{print_error, report};
+use synod_paxos::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The checks of `ready`, the most telling first.

@@ -5,13 +5,13 @@ mod all;
 
 use super::global::parse_endpoint;
 use super::{Global, exit};
-use crate::console::{print_error, report};
-use crate::environment;
-use crate::paxos::NodeId;
 use clap::Args;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
+use synod_node::console::{print_error, report};
+use synod_node::environment;
+use synod_paxos::NodeId;
 
 /// A node's response has a few headers and one line.
 const RESPONSE_BYTES_MAX: u64 = 16 << 10;

@@ -5,12 +5,6 @@
 
 use super::NOT_HERE;
 use crate::cli::{Cli, Global};
-use crate::client::blocking::Client;
-use crate::command::arguments;
-use crate::command::lexer::{Lexer, Origin};
-use crate::kv::{Answer, Query, Range, RangeContent};
-use crate::paxos::Slot;
-use crate::wire::{RequestOp, Served};
 use bytes::Bytes;
 use clap::{Arg, ArgAction, Command, CommandFactory};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
@@ -21,6 +15,12 @@ use rustyline::{Context, Helper};
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::time::Duration;
+use synod_client::blocking::Client;
+use synod_gateway::command::arguments;
+use synod_gateway::command::lexer::{Lexer, Origin};
+use synod_paxos::Slot;
+use synod_proto::kv::{Answer, Query, Range, RangeContent};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Longest wait for keys without `--timeout`: a person waits for the prompt.
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -221,7 +221,7 @@ impl Validator for Completion {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::split_line;
+    use synod_gateway::command::split_line;
 
     fn found(line: &str) -> Candidates {
         let partial = partial(line).unwrap();

@@ -19,13 +19,6 @@ pub use super::args::ShellArgs;
 use super::args::{self, Cli, Command};
 use super::inherit::{self, Report};
 use super::{Global, Output, data, exit};
-use crate::client::Security;
-use crate::client::blocking::Client;
-use crate::command::lexer::Token;
-use crate::command::render::quote;
-use crate::command::{DataCommand, LeaseCommand, Verb, arguments, check_one_command};
-use crate::console::{print, print_error};
-use crate::text::stream::{self, Lines};
 use bytes::Bytes;
 use statement::{ReadError, Source, Statement};
 use std::ffi::OsString;
@@ -34,6 +27,13 @@ use std::process::{self, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use synod_client::Security;
+use synod_client::blocking::Client;
+use synod_gateway::command::lexer::Token;
+use synod_gateway::command::render::quote;
+use synod_gateway::command::{DataCommand, LeaseCommand, Verb, arguments, check_one_command};
+use synod_gateway::text::stream::{self, Lines};
+use synod_node::console::{print, print_error};
 
 /// Words that begin a block of lines in a transaction, a workload, Redis or another shell. If such a line is not a valid
 /// command, the lines of its block must not run unconditionally.

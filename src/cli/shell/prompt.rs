@@ -4,8 +4,6 @@ use super::complete::Completion;
 use super::statement::{ReadError, Source, Statement};
 use super::{Ran, Shell};
 use crate::cli::{Global, exit};
-use crate::console::{print_error, print_note, signals};
-use crate::text::stream::Line;
 use rustix::termios::{QueueSelector, tcflush};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
@@ -16,6 +14,8 @@ use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use synod_gateway::text::stream::Line;
+use synod_node::console::{print_error, print_note, signals};
 
 const PROMPT: &str = "synod> ";
 /// The prompt for the further lines of a command.

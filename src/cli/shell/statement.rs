@@ -1,10 +1,10 @@
 //! Joins lines to statements. A statement is one line, unless a quote, a backslash or a here-document continues it.
 //!
-//! Not here: quoting ([`crate::command::lexer`]).
+//! Not here: quoting ([`synod_gateway::command::lexer`]).
 
-use crate::command::lexer::{Lexer, Origin, Token, WordError};
-use crate::text::stream::{Line, Lines};
 use std::io::{self, BufRead};
+use synod_gateway::command::lexer::{Lexer, Origin, Token, WordError};
+use synod_gateway::text::stream::{Line, Lines};
 
 /// Size limit for a statement with its input; the same as for a transaction file.
 const BYTES_MAX: usize = 16 << 20;

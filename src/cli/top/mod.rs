@@ -12,15 +12,15 @@ mod table;
 
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
-use crate::console::print;
-use crate::text::escape;
-use crate::units::parse_positive_duration;
 use clap::Args;
 use screen::Screen;
 use std::io::{self, IsTerminal, Read};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::Duration;
+use synod_gateway::text::escape;
+use synod_node::console::print;
+use synod_proto::units::parse_positive_duration;
 use table::Table;
 
 /// Show live requests, latencies, queues, lag and free disk space; press `q` to quit

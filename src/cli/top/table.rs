@@ -4,11 +4,11 @@
 
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::status;
-use crate::console::counted;
-use crate::units::{round_duration, round_size};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_node::console::counted;
+use synod_proto::units::{round_duration, round_size};
 
 /// The heads of the columns, which are all together narrower than 80 characters.
 const COLUMNS: [(&str, usize); 9] = [

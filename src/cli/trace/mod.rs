@@ -2,7 +2,7 @@
 //!
 //! `select` chooses what belongs to a request. `scene` has what all pictures show; `text`, `svg` and `mermaid` draw it.
 //!
-//! Not here: where the reports come from ([`super::reports`]), how they are joined ([`crate::trace`]), and sentences about
+//! Not here: where the reports come from ([`super::reports`]), how they are joined ([`synod_gateway::trace`]), and sentences about
 //! a request ([`super::explain`]).
 
 mod mermaid;
@@ -15,12 +15,6 @@ mod text;
 
 use super::reports::{ReportsFrom, note_missing};
 use super::{Global, Output, exit};
-use crate::command::render::quote;
-use crate::console::{print, print_error, print_note};
-use crate::text::escape;
-use crate::trace::Trace;
-use crate::trace::joined::Micros;
-use crate::units::parse_positive_duration;
 use clap::Args;
 use scene::{Scene, time};
 use std::ffi::OsString;
@@ -29,6 +23,12 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_gateway::command::render::quote;
+use synod_gateway::text::escape;
+use synod_gateway::trace::Trace;
+use synod_gateway::trace::joined::Micros;
+use synod_node::console::{print, print_error, print_note};
+use synod_proto::units::parse_positive_duration;
 
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.
 const PICTURE_EVENTS_MAX: usize = 400;

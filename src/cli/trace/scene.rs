@@ -6,13 +6,13 @@
 //!
 //! Not here: the formats (`text`, `svg`, `mermaid`), and the choice of what to show (`select`).
 
-use crate::command::render::quote;
-use crate::paxos::NodeId;
-use crate::trace::joined::{Delivery, Message, Micros, Request};
-use crate::trace::words::Words;
-use crate::trace::{Name, Trace};
-use crate::units::round_duration;
 use std::time::Duration;
+use synod_gateway::command::render::quote;
+use synod_gateway::trace::joined::{Delivery, Message, Micros, Request};
+use synod_gateway::trace::words::Words;
+use synod_gateway::trace::{Name, Trace};
+use synod_paxos::NodeId;
+use synod_proto::units::round_duration;
 
 /// Longest key in a label, characters.
 const KEY_CHARS_MAX: usize = 32;

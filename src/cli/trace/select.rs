@@ -2,9 +2,9 @@
 //!
 //! Not here: the picture ([`super::scene`]).
 
-use crate::paxos::NodeId;
-use crate::trace::Trace;
-use crate::trace::joined::{Message, Micros, Request, Stage, Sync};
+use synod_gateway::trace::Trace;
+use synod_gateway::trace::joined::{Message, Micros, Request, Stage, Sync};
+use synod_paxos::NodeId;
 
 /// Messages that come all the time, whatever clients do.
 const ROUTINE: [&str; 2] = ["HEARTBEAT", "HEARTBEAT_ACK"];

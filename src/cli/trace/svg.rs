@@ -5,9 +5,9 @@
 //! Not here: what is shown ([`super::scene`]).
 
 use super::scene::{Event, Kind, Scene};
-use crate::text::escape;
-use crate::trace::joined::Micros;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_gateway::text::escape;
+use synod_gateway::trace::joined::Micros;
 
 /// Pixels.
 const LANE_WIDTH: f64 = 190.0;

@@ -2,9 +2,9 @@
 
 use super::scene::Scene;
 use super::{mermaid, select, svg, text};
-use crate::paxos::{Ballot, NodeId, Slot};
-use crate::trace::Trace;
-use crate::trace::joined::{Delivery, Message, Micros, Node, Request, Stage, Step, Sync};
+use synod_gateway::trace::Trace;
+use synod_gateway::trace::joined::{Delivery, Message, Micros, Node, Request, Stage, Step, Sync};
+use synod_paxos::{Ballot, NodeId, Slot};
 
 const KEY: &[u8] = b"<img onerror=\"a;b\">\n\x1b[2J#";
 

@@ -6,7 +6,7 @@ use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod::cluster::local::API_ADDRESS;
+use synod_lab::cluster::local::API_ADDRESS;
 
 pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
 const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";

@@ -4,8 +4,8 @@ use super::browser::Browser;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
-use synod::playground::catalog::{CHALLENGES, EXERCISES};
-use synod::playground::script::Script;
+use synod_lab::playground::catalog::{CHALLENGES, EXERCISES};
+use synod_lab::playground::script::Script;
 
 /// The button of the planned move.
 const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .primary')";

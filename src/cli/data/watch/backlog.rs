@@ -3,13 +3,13 @@
 //! A thread of its own receives them. Nodes remember a bounded number of changes, and close the connection of a client
 //! that does not read.
 
-use crate::client::blocking::Error;
-use crate::kv::KeyChange;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
+use synod_client::blocking::Error;
+use synod_proto::kv::KeyChange;
 
 /// Bytes of changes that wait here. Further ones wait at the node, for as long as it remembers them.
 const BYTES_MAX: usize = 64 << 20;

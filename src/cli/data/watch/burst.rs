@@ -1,10 +1,10 @@
 //! Several changes for which the command runs once: `--debounce`.
 
 use super::backlog::Backlog;
-use crate::client::blocking::Error;
-use crate::kv::KeyChange;
-use crate::platform::boottime;
 use std::time::Duration;
+use synod_client::blocking::Error;
+use synod_platform::boottime;
+use synod_proto::kv::KeyChange;
 
 /// A burst ends after this number of quiet times at the latest, or steady changes would keep the command from running.
 const QUIET_TIMES_MAX: u32 = 10;

@@ -6,11 +6,6 @@
 use super::burst::Burst;
 use crate::cli::job::{self, Limit};
 use crate::cli::{Global, exit};
-use crate::command::render::{change_name, quote, untagged};
-use crate::console::print_error;
-use crate::console::signals::{Catcher, die_by};
-use crate::kv::KeyChange;
-use crate::platform::boottime;
 use bytes::Bytes;
 use rustix::process::Signal;
 use std::cell::RefCell;
@@ -23,6 +18,11 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
+use synod_gateway::command::render::{change_name, quote, untagged};
+use synod_node::console::print_error;
+use synod_node::console::signals::{Catcher, die_by};
+use synod_platform::boottime;
+use synod_proto::kv::KeyChange;
 
 /// Longest value in the environment. Linux allows 128 KiB, and about 2 MiB for all variables and arguments.
 const VARIABLE_BYTES_MAX: usize = 64 << 10;

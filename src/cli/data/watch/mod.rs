@@ -12,18 +12,18 @@ mod present;
 
 use super::{refuse, show_error, text};
 use crate::cli::{Global, Output, exit, inherit};
-use crate::client::blocking::{Client, Error, Watch};
-use crate::command::request::watched;
-use crate::command::{DataCommand, ParseError, render};
-use crate::console::{is_output_closed, print_all, print_error};
-use crate::kv::{KeyChange, Range};
-use crate::units::parse_positive_duration;
 use backlog::Backlog;
 use burst::Burst;
 use hook::Hook;
 use present::Present;
 use std::io;
 use std::time::Duration;
+use synod_client::blocking::{Client, Error, Watch};
+use synod_gateway::command::request::watched;
+use synod_gateway::command::{DataCommand, ParseError, render};
+use synod_node::console::{is_output_closed, print_all, print_error};
+use synod_proto::kv::{KeyChange, Range};
+use synod_proto::units::parse_positive_duration;
 
 /// While nothing changes, the watch looks after this time whether it was interrupted, or nobody reads its output.
 const LOOK: Duration = Duration::from_millis(200);

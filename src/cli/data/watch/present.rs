@@ -4,13 +4,13 @@
 //! Pages arrive in key order and may be corrected later, so all are read first. Keys and values go to a temporary file.
 //! Memory holds 16 bytes per key, and the names of the keys that changed during the scan.
 
-use crate::client::blocking::{Client, Error, Update};
-use crate::kv::query::Entry;
-use crate::kv::{KeyChange, Range};
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use synod_client::blocking::{Client, Error, Update};
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{KeyChange, Range};
 use tempfile::SpooledTempFile;
 
 /// Bytes of keys and values that are kept in memory. More than that go to a file.
@@ -115,7 +115,7 @@ fn explain(error: &io::Error) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Page, Versioned};
+    use synod_proto::kv::{Page, Versioned};
 
     fn page(entries: &[(&'static str, u64)], removed: &[&'static str], value_bytes: usize) -> Page {
         let entry = |&(key, version): &(&'static str, u64)| Entry {

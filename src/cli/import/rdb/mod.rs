@@ -6,10 +6,10 @@
 mod tests;
 
 use super::entry::Entry;
-use crate::command::render::quote;
-use crate::console::counted;
-use crate::kv::Ttl;
 use std::io::BufRead;
+use synod_gateway::command::render::quote;
+use synod_node::console::counted;
+use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;
 use synod_redis::rdb::{self, Source};
 use synod_redis::{DATE_MS_MAX, database};

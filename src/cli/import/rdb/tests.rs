@@ -3,8 +3,8 @@
 use super::super::entry::Entry;
 use super::Dump;
 use crate::cli::collection_lines::Lines;
-use crate::kv::Ttl;
 use std::collections::BTreeMap;
+use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;
 
 const DUMP: &[u8] = include_bytes!("../../../../tests/fixtures/redis-7.0.rdb");

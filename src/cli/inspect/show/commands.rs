@@ -1,14 +1,14 @@
 //! What clients request and how nodes reply, in frames, entries and kept replies.
 
 use super::{as_object, id, session, versioned};
-use crate::command::render::{action_json, json as served_json, put_bytes};
-use crate::kv::{
+use serde_json::{Map, Value, json};
+use synod_gateway::command::render::{action_json, json as served_json, put_bytes};
+use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
+use synod_proto::kv::{
     Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous, Query,
     Range, RangeContent, Test, Ttl, Writer,
 };
-use crate::paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
-use crate::wire::{Outcome, Reply, Request, RequestOp, body};
-use serde_json::{Map, Value, json};
+use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
 /// An entry with its commands; if this version does not know the kind, its size.
 pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {

@@ -2,17 +2,17 @@
 
 use super::commands::{configuration, done_fields, entry};
 use super::{as_object, hex, id, ids, roster, session, versioned};
-use crate::command::render::put_bytes;
-use crate::kv::TIMELINE_VERSION;
-use crate::kv::item::{Item, SessionHead};
-use crate::paxos::Start;
-use crate::storage::Identity;
-use crate::storage::segment::SegmentHeader;
-use crate::storage::snapshot::Header;
-use crate::storage::unit::UnitHeader;
-use crate::wire::Record;
 use serde_json::{Map, Value, json};
+use synod_engine::kv::TIMELINE_VERSION;
+use synod_engine::kv::item::{Item, SessionHead};
 use synod_engine::kv::{Expiry, Lifetime};
+use synod_engine::storage::Identity;
+use synod_engine::storage::segment::SegmentHeader;
+use synod_engine::storage::snapshot::Header;
+use synod_engine::storage::unit::UnitHeader;
+use synod_gateway::command::render::put_bytes;
+use synod_paxos::Start;
+use synod_proto::wire::Record;
 
 pub(super) fn identity(of: &Identity) -> Value {
     json!({

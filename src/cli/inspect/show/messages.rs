@@ -2,12 +2,12 @@
 
 use super::commands::entry;
 use super::{as_object, hex, ids, roster};
-use crate::command::render::put_bytes;
-use crate::paxos::message::{Heartbeat, HeartbeatAck, Promise};
-use crate::paxos::{Incarnation, Message, Start, Voter};
-use crate::wire::hello::NodeHello;
-use crate::wire::{Hello, HelloKind, Transfer};
 use serde_json::{Value, json};
+use synod_gateway::command::render::put_bytes;
+use synod_paxos::message::{Heartbeat, HeartbeatAck, Promise};
+use synod_paxos::{Incarnation, Message, Start, Voter};
+use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::{Hello, HelloKind, Transfer};
 
 pub(super) fn transfer(of: &Transfer) -> Value {
     match of {

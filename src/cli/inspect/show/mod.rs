@@ -14,15 +14,15 @@ mod messages;
 pub(super) use commands::entry;
 pub(super) use files::record;
 
-use crate::command::render::put_bytes;
-use crate::kv::{SessionRef, Versioned};
-use crate::paxos::NodeId;
-use crate::storage::inspect::Part;
-use crate::wire::{Frame, RosterEntry, frame};
 use commands::{reply, request};
 use files::{identity, item, segment, snapshot, unit};
 use messages::{hello, message, transfer};
 use serde_json::{Map, Value, json};
+use synod_engine::storage::inspect::Part;
+use synod_gateway::command::render::put_bytes;
+use synod_paxos::NodeId;
+use synod_proto::kv::{SessionRef, Versioned};
+use synod_proto::wire::{Frame, RosterEntry, frame};
 
 /// A part of a file: its name and its fields.
 pub(super) fn part(part: &Part) -> (&'static str, Value) {

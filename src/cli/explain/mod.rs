@@ -1,17 +1,19 @@
 //! `synod explain`: where the last write of a key spent its time, or why it was refused or is unknown, in sentences.
 //!
-//! Not here: the sentences ([`trace::explain`](mod@crate::trace::explain)), and the messages as a picture ([`super::trace`]).
+//! Not here: the sentences ([`trace::explain`](mod@crate::cli::explain::sentences)), and the messages as a picture ([`super::trace`]).
+
+pub mod sentences;
 
 use super::reports::{ReportsFrom, note_missing};
 use super::{Global, Output, exit};
-use crate::console::{print, print_error};
-use crate::text::escape;
-use crate::trace::explain::explain;
+use crate::cli::explain::sentences::explain;
 use clap::Args;
 use serde_json::json;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use synod_gateway::text::escape;
+use synod_node::console::{print, print_error};
 
 /// Explain why the last write of KEY was slow, refused or unknown
 ///

@@ -1,10 +1,10 @@
 //! Writes with known times.
 
 use super::*;
-use crate::paxos::Slot;
-use crate::trace::joined::{Message, Note, Step};
-use crate::trace::report::{Report, Times};
 use serde_json::{Value, json};
+use synod_gateway::trace::joined::{Message, Note, Step};
+use synod_gateway::trace::report::{Report, Times};
+use synod_paxos::Slot;
 
 fn node(id: u16, sync_us: u64) -> Node {
     let times = |p50| Times { p50: Some(p50), ..Times::default() };
@@ -114,7 +114,7 @@ fn refused_and_unknown_writes_name_the_next_step() {
 
 #[test]
 fn every_code_of_an_outcome_is_explained_once() {
-    let codes = crate::wire::Code::ALL.iter().filter(|code| **code != crate::wire::Code::Other);
+    let codes = synod_proto::wire::Code::ALL.iter().filter(|code| **code != synod_proto::wire::Code::Other);
     for code in codes {
         let refusals = REFUSALS.iter().filter(|refusal| refusal.code == code.name()).count();
         let unknown = UNKNOWN.iter().filter(|(unknown, _)| *unknown == code.name()).count();
@@ -182,7 +182,7 @@ fn times_have_two_or_three_digits() {
 
 #[test]
 fn a_slow_and_a_repeated_write_of_a_real_cluster_are_explained() {
-    let all: Value = serde_json::from_str(include_str!("../../gateway/trace/three_nodes.json")).unwrap();
+    let all: Value = serde_json::from_str(include_str!("../../../gateway/trace/three_nodes.json")).unwrap();
     let reports = all["reports"].as_array().unwrap().iter();
     let reports: Vec<Report> = reports.map(|report| Report::from_json(report).unwrap()).collect();
     let trace = Trace::join(&reports, NodeId(1));

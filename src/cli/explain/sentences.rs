@@ -5,11 +5,11 @@
 //!
 //! Not here: the steps themselves ([`Trace::join`]).
 
-use super::joined::{Delivery, Micros, Node, Request, Stage, Trace};
-use super::report::is_read;
-use crate::command::render::quote;
-use crate::paxos::NodeId;
 use std::cmp::Reverse;
+use synod_gateway::command::render::quote;
+use synod_gateway::trace::joined::{Delivery, Micros, Node, Request, Stage, Trace};
+use synod_gateway::trace::report::is_read;
+use synod_paxos::NodeId;
 
 /// Most steps that get a sentence of their own.
 const STEPS_MAX: usize = 3;

@@ -1,0 +1,40 @@
+//! Paths that releases had, and that the project itself no longer uses. Programs may, so they keep compiling
+//! (`tests/released_paths.rs`). New code names the package that has the item.
+
+#![allow(missing_docs, reason = "each item is documented at its home")]
+
+/// Further items of `synod::kv`.
+pub(crate) mod kv {
+    pub use synod_engine::kv::{
+        Access, Collection, Expiry, Garbage, HoldsCollection, Key, LeaseNumber, Lifetime, Notice, Overlay,
+        REVISION_GAP, Ran, Recorded, Run, SpaceCheck, State, Stored, TIMELINE_VERSION, Terms, Timeline, Tree,
+        TreeRange, What, clients, decimal, item, key_usage, session, snapshot, state,
+    };
+}
+
+/// Further items of `synod::wire`.
+pub(crate) mod wire {
+    pub use synod_engine::storage::state_codec as state;
+}
+
+/// Further modules of `synod`.
+pub(crate) mod modules {
+    pub use synod_engine::{machine, salvage, storage, version};
+    pub use synod_gateway::{access, command, redis, text};
+    pub use synod_lab::{cluster, playground, sim, stage, workload};
+    pub use synod_node::{certs, console, environment};
+    pub use synod_platform::process;
+    pub use synod_proto::units;
+
+    pub mod node {
+        pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};
+        pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
+        pub use synod_gateway::{Port, check_api_request, faults, http};
+        pub use synod_node::*;
+    }
+
+    pub mod trace {
+        pub use crate::cli::explain::sentences::{self as explain, explain};
+        pub use synod_gateway::trace::*;
+    }
+}
