@@ -40,7 +40,7 @@
 ##
 ## Other checks
 ##   make test-gateway [FILTER=word]                    the unit tests of one package; also
-##                                                      test-paxos, -proto, -platform, -client, -engine, -redis, -node and -lab
+##                                                      test-paxos, -proto, -platform, -client, -command, -engine, -redis, -node, -workload and -lab
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.0 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
@@ -99,7 +99,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
 BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry leases redis http compare instructions tls release one-put limits)
-UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
+UNIT_TESTS = $(addprefix test-,paxos proto platform client command engine redis gateway node workload lab)
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
@@ -197,7 +197,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-slow test-lab test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-slow test-workload test-lab test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi

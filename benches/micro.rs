@@ -21,8 +21,8 @@ use synod_engine::kv::snapshot::{Checker, Loader};
 use synod_engine::machine::RequestId;
 use synod_engine::storage::{Disk, Options, Storage};
 use synod_gateway::trace::{Recorder, Report, Trace};
-use synod_lab::workload::check;
-use synod_lab::workload::history::{End, Function, History, Operation};
+use synod_workload::check;
+use synod_workload::history::{End, Function, History, Operation};
 
 /// Number of commands in a batch.
 const BATCH: u64 = 64;

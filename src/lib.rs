@@ -45,10 +45,12 @@
 //! | `synod-proto` | commands, answers and their encoding: here [`kv`] and [`wire`] |
 //! | `synod-platform` | calls that differ between operating systems |
 //! | `synod-client` | the client library: here [`client`] |
+//! | `synod-command` | the command language of the CLI, the debug port and workloads |
 //! | `synod-engine` | one node without sockets: state machine, log and snapshots |
 //! | `synod-redis` | what Redis commands and scripts do |
 //! | `synod-gateway` | client connections and authorization |
 //! | `synod-node` | the event loop, with sockets and signals |
+//! | `synod-workload` | scripts, load, histories and their checker |
 //! | `synod-lab` | simulator, playground, local clusters |
 //!
 //! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and

@@ -7,8 +7,8 @@
 pub(crate) mod kv {
     pub use synod_engine::kv::{
         Access, Collection, Expiry, Garbage, HoldsCollection, Key, LeaseNumber, Lifetime, Notice, Overlay,
-        REVISION_GAP, Ran, Recorded, Run, SpaceCheck, State, Stored, TIMELINE_VERSION, Terms, Timeline, Tree,
-        TreeRange, What, clients, decimal, item, key_usage, session, snapshot, state,
+        REVISION_GAP, Ran, Recorded, Run, SpaceCheck, State, Stored, Terms, Timeline, Tree, TreeRange, What, clients,
+        item, key_usage, session, snapshot, state,
     };
 }
 
@@ -19,9 +19,10 @@ pub(crate) mod wire {
 
 /// Further modules of `synod`.
 pub(crate) mod modules {
+    pub use synod_command::{self as command, text};
     pub use synod_engine::{machine, salvage, storage, version};
-    pub use synod_gateway::{access, command, redis, text};
-    pub use synod_lab::{cluster, playground, sim, stage, workload};
+    pub use synod_gateway::{access, redis};
+    pub use synod_lab::{cluster, playground, sim, stage};
     pub use synod_node::{certs, console, environment};
     pub use synod_platform::process;
     pub use synod_proto::units;
@@ -31,6 +32,15 @@ pub(crate) mod modules {
         pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
         pub use synod_gateway::{Port, check_api_request, faults, http};
         pub use synod_node::*;
+    }
+
+    pub mod workload {
+        pub use synod_workload::*;
+
+        pub mod check {
+            pub use crate::cli::check::{CheckArgs, run};
+            pub use synod_workload::check::*;
+        }
     }
 
     pub mod trace {

@@ -78,9 +78,16 @@ fn names_in(line: &str) -> Vec<&str> {
 /// The names in the store and in the simulator, each with a file that has it.
 fn names_in_code() -> BTreeMap<String, PathBuf> {
     let mut names = BTreeMap::new();
-    for path in
-        sources(&["src/paxos", "src/proto", "src/client", "src/engine", "src/gateway", "src/node", "src/lab/sim"])
-    {
+    for path in sources(&[
+        "src/paxos",
+        "src/proto",
+        "src/client",
+        "src/command",
+        "src/engine",
+        "src/gateway",
+        "src/node",
+        "src/lab/sim",
+    ]) {
         for line in read(&path).lines() {
             names.extend(names_in(line).into_iter().map(|name| (name.to_string(), path.clone())));
         }

@@ -401,7 +401,7 @@ fn a_preset_prints_its_script_with_the_flags_applied() {
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("param clients 3\n"), "{text}");
-    assert!(synod_lab::workload::script::parse(text.as_bytes(), &BTreeMap::new()).is_ok());
+    assert!(synod_workload::script::parse(text.as_bytes(), &BTreeMap::new()).is_ok());
 }
 
 /// `synod cluster` owns the nodes' processes here, and kills and starts them as the script requires.

@@ -7,7 +7,7 @@ use crate::reference::{Kind, References, Shape};
 use crate::subject::{Load, NodeFlags, Spans, Subject};
 use serde_json::{Value, json};
 use std::time::Duration;
-use synod_lab::workload::presets::{PRESETS, Preset};
+use synod_workload::presets::{PRESETS, Preset};
 
 /// The part of the matrix to measure. The whole matrix takes about half an hour.
 #[derive(clap::Args)]

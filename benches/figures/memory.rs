@@ -3,7 +3,7 @@
 use crate::figure::{head, row, shown};
 use crate::subject::{NodeFlags, Subject};
 use std::time::Duration;
-use synod_lab::workload::generator::KEY_BYTES;
+use synod_workload::generator::KEY_BYTES;
 
 /// The keys.
 #[derive(clap::Args)]

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 use synod::client::ReadsFrom;
-use synod_lab::workload::generator::KEY_BYTES;
+use synod_workload::generator::KEY_BYTES;
 
 /// The variations to measure.
 #[derive(clap::Args)]

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use synod::client::{Options, ReadsFrom};
 use synod::paxos::NodeId;
-use synod_lab::workload::presets::Preset;
-use synod_lab::workload::runner::{self, NodeControl, Report, Settings};
-use synod_lab::workload::script;
 use synod_node::console::signals;
+use synod_workload::presets::Preset;
+use synod_workload::runner::{self, NodeControl, Report, Settings};
+use synod_workload::script;
 
 /// The default of a node. Tests use smaller segments.
 pub(crate) const SEGMENT: [&str; 2] = ["--segment-bytes", "64MiB"];

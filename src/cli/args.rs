@@ -1,6 +1,7 @@
 //! The definition of the command line, and its parser. The parser extends clap: it accepts keys and values that look
 //! like flags, and suggests corrections for mistyped flags and for command names of other tools.
 
+use super::check::CheckArgs;
 use super::global::Global;
 use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, init, inspect, lesson, load, lock, members,
@@ -10,10 +11,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
+use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
-use synod_gateway::command::{DataCommand, Verb};
 use synod_lab::cluster::run::ClusterArgs;
-use synod_lab::workload::check::CheckArgs;
 use synod_node::environment;
 use synod_proto::units::months_warning;
 

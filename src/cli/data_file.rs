@@ -80,7 +80,7 @@ pub(super) struct DataFile {
 impl DataFile {
     /// Opens a file; `-` is standard input. The error is a message for the user.
     pub(super) fn open(path: &Path) -> Result<DataFile, String> {
-        let name = synod_gateway::text::name(path);
+        let name = synod_command::text::name(path);
         let failed = |error: io::Error| format!("cannot read {name}: {error}");
         let source = match is_stdin(path) {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),

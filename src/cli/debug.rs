@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
-use synod_gateway::command::Verb;
+use synod_command::Verb;
 use synod_node::console::{is_output_closed, print_all, print_error};
 use synod_paxos::NodeId;
 

@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use synod_client::probe::ReplyEnd;
 use synod_client::{Cause, End, WrongCluster};
-use synod_gateway::command::{Class, render};
+use synod_command::{Class, render};
 
 /// Done; the answer is yes.
 pub const DONE: u8 = 0;

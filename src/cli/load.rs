@@ -10,16 +10,16 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use synod_client::{Cause, ReadsFrom};
-use synod_gateway::text::{self, escape};
-use synod_lab::workload::check::{self, Verdict};
-use synod_lab::workload::plan::Stop;
-use synod_lab::workload::presets::{ALIAS, KEY_PREFIX, PRESETS, Preset};
-use synod_lab::workload::record::RecordError;
-use synod_lab::workload::runner::{self, NodeControl, Report, RunError, Settings};
-use synod_lab::workload::script::program::PIPELINE_MAX;
-use synod_lab::workload::script::{self, Program, ScriptError};
+use synod_command::text::{self, escape};
 use synod_node::console::{print, print_error, print_note, signals};
 use synod_proto::units::{format_duration, parse_duration, parse_positive_duration, parse_size_in_memory};
+use synod_workload::check::{self, Verdict};
+use synod_workload::plan::Stop;
+use synod_workload::presets::{ALIAS, KEY_PREFIX, PRESETS, Preset};
+use synod_workload::record::RecordError;
+use synod_workload::runner::{self, NodeControl, Report, RunError, Settings};
+use synod_workload::script::program::PIPELINE_MAX;
+use synod_workload::script::{self, Program, ScriptError};
 
 /// File descriptors of one client: two connections while it moves to another node, and one being opened.
 const CLIENT_DESCRIPTORS: u64 = 3;

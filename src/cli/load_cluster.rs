@@ -10,9 +10,9 @@ use synod_client::ReadsFrom;
 use synod_lab::cluster::LocalCluster;
 use synod_lab::cluster::local::ClusterError;
 use synod_lab::cluster::run::{ClusterArgs, LEADER_TIMEOUT, LogPrinter, options};
-use synod_lab::workload::runner::NodeControl;
 use synod_node::console::print_error;
 use synod_paxos::NodeId;
+use synod_workload::runner::NodeControl;
 
 /// The nodes of a local cluster, as a script controls them.
 struct Processes {

@@ -21,13 +21,14 @@
 //!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
-//! * Elsewhere: [`synod_lab::cluster`] and [`synod_lab::workload`] bring their own subcommands.
+//! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
 
 mod args;
 pub mod backup;
 mod backup_file;
 pub mod bundle;
 pub mod certs;
+pub mod check;
 mod collection_lines;
 pub mod data;
 mod data_file;
@@ -76,7 +77,7 @@ use args::Command;
 use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
-use synod_gateway::command::DataCommand;
+use synod_command::DataCommand;
 use synod_node::console::{print_error, signals};
 
 /// Runs the command line of this process.
@@ -124,7 +125,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::User(args) => user::run(&cli.global, args),
         Command::Init(args) => init::run(&cli.global, args),
         Command::Members(args) => members::run(&cli.global, args),
-        Command::Check(args) => Ok(synod_lab::workload::check::run(args, cli.global.output == Output::Json)),
+        Command::Check(args) => Ok(check::run(args, cli.global.output == Output::Json)),
         Command::Sim(args) => sim::run(args),
         Command::Lesson(args) => lesson::run(args),
         Command::Playground(args) => playground::run(args),

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};
-use synod_gateway::text;
+use synod_command::text;
 use synod_gateway::trace::{Report, Trace};
 use synod_node::console::print_note;
 use synod_paxos::NodeId;

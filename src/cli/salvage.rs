@@ -9,10 +9,10 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_command::text::escape;
 use synod_engine::salvage::{AfterGap, Coverage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Failure, OpenError};
-use synod_gateway::text::escape;
 use synod_node::console::{counted, print_error, print_note};
 use synod_paxos::{NodeId, Slot};
 

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use synod_gateway::text;
+use synod_command::text;
 use synod_proto::wire::Secret;
 
 const VARIABLE: &str = "SYNOD_SECRET";

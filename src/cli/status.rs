@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::io;
 use std::time::Duration;
 use synod_client::probe::{NoStatus, NodeStatus};
-use synod_gateway::text::escape;
+use synod_command::text::escape;
 use synod_node::console::{counted, print};
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.

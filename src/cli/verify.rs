@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
-use synod_gateway::text::escape;
+use synod_command::text::escape;
 use synod_node::console::{print, print_error};
 
 /// Nodes grouped by digest.

@@ -3,8 +3,8 @@
 //! The protocol has no request that deletes a range. `del --prefix`, the library and FLUSHDB list the keys and delete
 //! them in transactions, possibly through another node, so such a transaction is recognised by its form.
 
-use crate::command::render::quote;
 use crate::context::Context;
+use synod_command::render::quote;
 use synod_paxos::Slot;
 use synod_proto::kv::{Action, Op};
 use synod_proto::wire::RequestOp;

@@ -4,11 +4,11 @@
 
 pub use synod_proto::wire::members::split_port;
 
-use crate::command::AcceptorFailures;
 use clap::ValueEnum;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::tls::Files;
+use synod_command::AcceptorFailures;
 use synod_engine::connections::Security;
 use synod_engine::machine::{Quota, Settings};
 use synod_paxos::NodeId;

@@ -13,10 +13,10 @@
 //!
 //! Not here: parsing of the commands (`command::fault`), and the effects of a failed acceptor (`paxos::replica`).
 
-use crate::command::fault::Direction;
-use crate::command::{AcceptorFailures, FaultCommand};
 use std::fmt;
 use std::time::Duration;
+use synod_command::fault::Direction;
+use synod_command::{AcceptorFailures, FaultCommand};
 use synod_engine::machine::Input;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;

@@ -55,10 +55,10 @@
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], [`limits`] | memory and deadlines |
 //! | [`access`], `rights` | users, and the rights that each request needs |
-//! | [`redis`], [`command`], `local_client` | Redis commands; the commands that the debug port shares with the CLI; retries |
+//! | [`redis`], `local_client` | Redis connections; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`] | the web UI |
-//! | [`config`], [`first_line`], [`text`] | the node's settings; clients on the wrong port; decoding and escaping |
+//! | [`config`], [`first_line`] | the node's settings; clients on the wrong port |
 //!
 //! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
 //! ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
@@ -67,7 +67,6 @@
 
 pub mod access;
 pub mod buffers;
-pub mod command;
 pub mod config;
 pub mod faults;
 pub mod first_line;
@@ -76,7 +75,6 @@ pub mod limits;
 pub mod monitor;
 pub mod page;
 pub mod redis;
-pub mod text;
 pub mod timers;
 pub mod trace;
 

@@ -29,13 +29,6 @@
 //! breaks one protocol rule on purpose, which shows both why the rule exists and that the checker notices. A test that
 //! needs particular faults at particular moments uses a [`sim::Scenario`].
 //!
-//! # Workloads and histories
-//!
-//! [`workload`] runs scripts of operations against a real cluster and measures throughput and latency. It can also
-//! record a *history*: the call and the reply of every operation, with their times. The history checker then decides
-//! whether it is linearizable, that is, whether each operation could have taken effect at one instant between its call
-//! and its reply.
-//!
 //! # Local clusters
 //!
 //! [`cluster`] starts nodes as child processes, which exit when their launcher does. *Torture* runs a workload on such
@@ -50,15 +43,13 @@
 //! # Reading order
 //!
 //! 1. [`sim`]: `options`, `world`, `faults`, `checks`, then `shrink` and `lessons`.
-//! 2. [`workload`]: `script`, `plan`, `runner`, then `history` and `check`.
-//! 3. [`cluster`]: `local`, then `torture`.
-//! 4. [`redis`]: the Redis clients of the simulator and of torture, and the checker of their replies.
-//! 5. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
+//! 2. [`cluster`]: `local`, then `torture`.
+//! 3. [`redis`]: the Redis clients of the simulator and of torture, and the checker of their replies.
+//! 4. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
 //!
-//! `docs/testing.md` explains how to replay a seed and how to add a fault or a check. `docs/workloads.md` defines the
-//! script language.
+//! `docs/testing.md` explains how to replay a seed and how to add a fault or a check.
 //!
-//! Not here: the model checker, the files of the golden scripts and the fuzzers, which are in `tests/`.
+//! Not here: load and the history checker ([`synod_workload`]); the model checker, the files of the golden scripts and the fuzzers, which are in `tests/`.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
@@ -68,4 +59,3 @@ pub mod playground;
 pub mod redis;
 pub mod sim;
 pub mod stage;
-pub mod workload;

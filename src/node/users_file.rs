@@ -7,9 +7,9 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use synod_command::text;
 use synod_gateway::access::Users;
 use synod_gateway::access::users::sha256;
-use synod_gateway::text;
 use synod_paxos::time::Time;
 
 /// Largest users file.

@@ -1,7 +1,7 @@
 //! Numbers as Redis reads and prints them.
 
 use crate::error::{self, Error};
-use synod_engine::kv::decimal;
+use synod_proto::kv::decimal;
 
 /// The longest text of a floating-point number, as in Redis.
 const FLOAT_BYTES_MAX: usize = 5 << 10;

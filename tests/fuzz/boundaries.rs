@@ -120,7 +120,7 @@ const DATA_LINES: [&str; 13] = [
 
 #[test]
 fn boundary_values_of_text_commands_are_applied_or_refused() {
-    let op = |line: &str| synod_gateway::command::parse_line(line)?.into_request_op();
+    let op = |line: &str| synod_command::parse_line(line)?.into_request_op();
     for template in DATA_LINES {
         op(template).unwrap_or_else(|error| panic!("{template}: {error}"));
         for line in variants(template) {

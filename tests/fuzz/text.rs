@@ -4,15 +4,16 @@ use super::driver::{Target, fuzz};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::time::Time;
+use synod_command as command;
+use synod_command::{DataCommand, FaultCommand};
 use synod_gateway::check_api_request;
-use synod_gateway::command::{self, DataCommand, FaultCommand};
 use synod_gateway::http::{self, Hosts, Response, Site};
-use synod_lab::workload::check::{self, Verdict, edn};
-use synod_lab::workload::history::{self, History, ReadError};
-use synod_lab::workload::plan::Plan;
-use synod_lab::workload::script;
 use synod_node::cluster_list::ClusterList;
 use synod_proto::units;
+use synod_workload::check::{self, Verdict, edn};
+use synod_workload::history::{self, History, ReadError};
+use synod_workload::plan::Plan;
+use synod_workload::script;
 
 /// Tokens of commands.
 pub(crate) const COMMAND_WORDS: [&str; 36] = [

@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use synod_command::text::escape;
 use synod_engine::version::VERSION;
-use synod_gateway::text::escape;
 use synod_node::console::{counted, print_error, print_note, report};
 
 /// Save the nodes' recent activity for a bug report; keys and values are redacted

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 
 /// The fields with a key, as text and as base64.
 const KEY: &str = "key";

@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use synod_gateway::command::{DataCommand, TxnLines};
-use synod_gateway::text;
+use synod_command::text;
+use synod_command::{DataCommand, TxnLines};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::TXN_BYTES_MAX;
 

@@ -12,7 +12,7 @@ use std::{io, thread};
 use synod_client::End;
 use synod_client::blocking::{Client, Error, Lease};
 use synod_client::lease::{Renewal, keep_alive};
-use synod_gateway::command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
+use synod_command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
 use synod_node::console::{print_error, report};
 use synod_paxos::time::Time;
 use synod_platform::boottime;

@@ -11,7 +11,7 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::tasks::removal::Removal;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 use synod_node::console::{counted, print_error, report};
 use synod_proto::kv::{Answer, Done, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};

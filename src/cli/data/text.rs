@@ -1,7 +1,7 @@
 //! Replies as text.
 
 use std::io::{self, IsTerminal};
-use synod_gateway::command::{LeaseReply, Reply, Shape, render};
+use synod_command::{LeaseReply, Reply, Shape, render};
 use synod_node::console::{counted, print_error};
 use synod_proto::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
 use synod_proto::units::format_time_left;

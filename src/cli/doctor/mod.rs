@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use synod_gateway::text::escape;
+use synod_command::text::escape;
 use synod_node::console::print;
 use synod_proto::units::round_duration;
 

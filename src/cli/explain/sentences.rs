@@ -6,7 +6,7 @@
 //! Not here: the steps themselves ([`Trace::join`]).
 
 use std::cmp::Reverse;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 use synod_gateway::trace::joined::{Delivery, Micros, Node, Request, Stage, Trace};
 use synod_gateway::trace::report::is_read;
 use synod_paxos::NodeId;

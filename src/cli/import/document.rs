@@ -4,7 +4,7 @@
 //! Not here: what an element means (`entry`, `foreign`).
 
 use std::io::{self, BufRead};
-use synod_gateway::text::stream::LINE_BYTES_MAX;
+use synod_command::text::stream::LINE_BYTES_MAX;
 
 /// What the next bytes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The entries of a file or stream of any size, in memory one at a time. Recognises the format by the first bytes.
 //!
-//! Accepts the encodings and line ends of [`synod_gateway::text`].
+//! Accepts the encodings and line ends of [`synod_command::text`].
 
 use super::document::Document;
 use super::entry::{Entry, Unfinished, unix_ms};
@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
 use std::os::fd::OwnedFd;
-use synod_gateway::text::TextFault;
-use synod_gateway::text::stream::{self, Line, Lines};
+use synod_command::text::TextFault;
+use synod_command::text::stream::{self, Line, Lines};
 
 /// Bytes that tell the kind of a binary file. The shortest entry is longer, so reading them delays none.
 const HEAD_BYTES: u64 = 20;

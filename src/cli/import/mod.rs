@@ -30,8 +30,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use synod_client::End;
-use synod_gateway::command::render::quote;
-use synod_gateway::text;
+use synod_command::render::quote;
+use synod_command::text;
 use synod_node::console::{counted, print_error, report, signals};
 use writer::Writer;
 

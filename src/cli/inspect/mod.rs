@@ -19,10 +19,10 @@ use printer::{InspectError, Printer};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use synod_command::text::TextFault;
 use synod_engine::storage::inspect::log::LogWalk;
 use synod_engine::storage::inspect::{self, Ended, Kind};
 use synod_engine::storage::restore::MARKER_NAME;
-use synod_gateway::text::TextFault;
 use synod_node::console::print_error;
 
 /// Size limit for hex on standard input, which is read into memory.
@@ -125,7 +125,7 @@ fn read_text(input: DataFile) -> Result<String, InspectError> {
     let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Err(error) => Err(TextFault::Io(error)),
         Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),
-        Ok(_) => synod_gateway::text::decode(bytes),
+        Ok(_) => synod_command::text::decode(bytes),
     };
     text.map_err(|cause| InspectError::Unknown(format!("{name} is neither a backup nor hex: {cause}")))
 }

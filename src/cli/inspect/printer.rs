@@ -5,8 +5,8 @@ use crate::cli::Output;
 use crate::cli::restore::{as_words, taken_words};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
+use synod_command::text::escape;
 use synod_engine::storage::inspect::{Ended, Part};
-use synod_gateway::text::escape;
 use synod_node::console::print_error;
 
 /// Writes parts to standard output and counts damage.

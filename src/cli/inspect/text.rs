@@ -1,7 +1,7 @@
 //! Formats the fields of a part as one line of text, `name=value`. Byte strings and long lists are shortened.
 
 use serde_json::Value;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 
 /// Number of bytes of a string, or members of a list, that are shown.
 const TEXT_BYTES_MAX: usize = 64;

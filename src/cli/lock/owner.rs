@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::time::{Duration, SystemTime};
 use synod_client::blocking::{Client, Error, LockOptions};
 use synod_client::lock::is_kept;
-use synod_gateway::command::render;
+use synod_command::render;
 use synod_proto::kv::{Entry, Range};
 use synod_proto::units::format_duration;
 

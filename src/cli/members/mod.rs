@@ -11,7 +11,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End, Failure};
-use synod_gateway::text::escape;
+use synod_command::text::escape;
 use synod_node::cluster_list::ClusterList;
 use synod_node::console::{print, print_error, print_note, report, signals};
 use synod_paxos::{MemberRole, NodeId};

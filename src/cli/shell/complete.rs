@@ -16,8 +16,8 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 use std::time::Duration;
 use synod_client::blocking::Client;
-use synod_gateway::command::arguments;
-use synod_gateway::command::lexer::{Lexer, Origin};
+use synod_command::arguments;
+use synod_command::lexer::{Lexer, Origin};
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
@@ -221,7 +221,7 @@ impl Validator for Completion {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_gateway::command::split_line;
+    use synod_command::split_line;
 
     fn found(line: &str) -> Candidates {
         let partial = partial(line).unwrap();

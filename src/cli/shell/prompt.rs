@@ -14,7 +14,7 @@ use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use synod_gateway::text::stream::Line;
+use synod_command::text::stream::Line;
 use synod_node::console::{print_error, print_note, signals};
 
 const PROMPT: &str = "synod> ";

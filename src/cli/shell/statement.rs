@@ -1,10 +1,10 @@
 //! Joins lines to statements. A statement is one line, unless a quote, a backslash or a here-document continues it.
 //!
-//! Not here: quoting ([`synod_gateway::command::lexer`]).
+//! Not here: quoting ([`synod_command::lexer`]).
 
 use std::io::{self, BufRead};
-use synod_gateway::command::lexer::{Lexer, Origin, Token, WordError};
-use synod_gateway::text::stream::{Line, Lines};
+use synod_command::lexer::{Lexer, Origin, Token, WordError};
+use synod_command::text::stream::{Line, Lines};
 
 /// Size limit for a statement with its input; the same as for a transaction file.
 const BYTES_MAX: usize = 16 << 20;

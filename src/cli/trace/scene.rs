@@ -7,7 +7,7 @@
 //! Not here: the formats (`text`, `svg`, `mermaid`), and the choice of what to show (`select`).
 
 use std::time::Duration;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 use synod_gateway::trace::joined::{Delivery, Message, Micros, Request};
 use synod_gateway::trace::words::Words;
 use synod_gateway::trace::{Name, Trace};

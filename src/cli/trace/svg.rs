@@ -6,7 +6,7 @@
 
 use super::scene::{Event, Kind, Scene};
 use std::collections::{BTreeMap, BTreeSet};
-use synod_gateway::text::escape;
+use synod_command::text::escape;
 use synod_gateway::trace::joined::Micros;
 
 /// Pixels.

@@ -9,12 +9,12 @@
 //! kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change updates it, and it does not depend on the order
 //! of reading.
 
+use super::TIMELINE_VERSION;
 use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
 use super::expiry::{Expiry, LeaseNumber};
 use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
-use super::timeline::TIMELINE_VERSION;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};

@@ -7,6 +7,7 @@ use super::testing::UNIX_MS;
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
+use proptest::test_runner::FileFailurePersistence;
 use std::collections::BTreeMap;
 use synod_paxos::ids::{LogTime, Slot};
 
@@ -328,7 +329,10 @@ fn reload(replay: &mut Replay, meanwhile: &[(u64, Vec<Drawn>)]) -> (Summary, Sta
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("regressions"))),
+        ..ProptestConfig::with_cases(300)
+    })]
 
     #[test]
     fn every_answer_and_every_key_is_that_of_the_model(log in any_log()) {

@@ -14,6 +14,7 @@
 //! commands run. For each write, the store decides the answer, the session or client reserves space for it, and only
 //! then the map changes. So a refused write has no effect.
 
+use super::TIMELINE_VERSION;
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
@@ -28,7 +29,7 @@ use super::replies::{Replies, shared_copy};
 use super::session::{Admission, Admitted, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
-use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
+use super::timeline::{Timeline, revision_after_restore};
 use super::tree::settle_allocator;
 use bytes::Bytes;
 use synod_paxos::Configurations;

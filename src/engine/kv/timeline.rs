@@ -12,8 +12,6 @@ use super::command::Stamp;
 use synod_paxos::Ballot;
 use synod_paxos::ids::{LogTime, Slot};
 
-/// The first version of the protocol whose entries carry a ballot and dates.
-pub const TIMELINE_VERSION: u16 = 3;
 /// The revision of a restored cluster rises by this number if no date can be used. At a million changes per second, the
 /// old cluster could run for another hour before it reaches it.
 pub const REVISION_GAP: u64 = 1 << 32;
@@ -108,7 +106,7 @@ mod tests {
 
     fn of_version_3() -> ClientLog {
         let mut log = ClientLog::new();
-        let version = EntryContent::<Bytes>::Version(TIMELINE_VERSION);
+        let version = EntryContent::<Bytes>::Version(synod_proto::kv::TIMELINE_VERSION);
         log.state.apply_entry(log.state.applied().next(), log.now, &version, &mut Vec::new());
         log
     }

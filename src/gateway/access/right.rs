@@ -1,9 +1,9 @@
 //! What an operation needs, and what a user was granted.
 
-use crate::command::render::quote;
 use bytes::Bytes;
 use std::fmt;
 use std::str::FromStr;
+use synod_command::render::quote;
 use synod_proto::kv::Range;
 
 /// Longest part of a key in a message, bytes.

@@ -4,12 +4,12 @@
 //! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/security.md` describes the file.
 
 use super::right::{Grant, Right};
-use crate::command::lexer::{self, Word};
 use ring::digest;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::str::FromStr;
+use synod_command::lexer::{self, Word};
 use synod_proto::wire::Secret;
 
 /// Longest name of a user, bytes.

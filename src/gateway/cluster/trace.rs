@@ -4,12 +4,12 @@
 
 use crate::cluster::collector::Answer;
 use crate::limits::ROWS_MAX;
-use crate::text::escape::push_line;
 use crate::trace::joined::{Message, Micros, Node};
 use crate::trace::{Report, Trace};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use synod_command::text::escape::push_line;
 use synod_paxos::NodeId;
 
 /// Newest requests of each node on the page.

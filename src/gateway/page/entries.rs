@@ -3,8 +3,8 @@
 //! The node that serves the page reads its own copies. Reports name an entry only by its checksum, so no value passes
 //! through them to `synod trace` or into a bundle.
 
-use crate::command::render::field;
 use serde_json::{Value, json};
+use synod_command::render::field;
 use synod_engine::machine::Machine;
 use synod_paxos::{Entry, EntryKind, Slot};
 use synod_proto::kv::{Action, Effect, Op};

@@ -1,6 +1,6 @@
 //! The client protocols. Each is a module that implements [`Session`], and a few lines in this file.
 //!
-//! * [`binary`]: frames, as in `protocol.md`. [`redis`]: Redis and Sentinel commands. [`api`]: the JSON API.
+//! * [`binary`]: frames, as in `protocol.md`. [`api`]: the JSON API.
 //!   [`http`]: probes, metrics and the web UI. [`debug`]: lines of text.
 //! * [`debug_port`]: decides between the last three by the first line. [`remote`]: a command that another node has sent.
 
@@ -9,7 +9,6 @@ pub(crate) mod binary;
 mod debug;
 mod debug_port;
 pub(crate) mod http;
-mod redis;
 mod remote;
 #[cfg(test)]
 mod rights_tests;
@@ -23,6 +22,7 @@ use crate::client::Client;
 use crate::host::Node;
 use crate::limits::{DEBUG_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
 use crate::port::Port;
+use crate::redis::connection::{self, RedisSession, SentinelSession};
 use crate::session::Session;
 use crate::shared::Shared;
 use std::net::SocketAddr;
@@ -59,8 +59,8 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
         Port::Api => return api::open(shared, client, false, now),
-        Port::Redis => Box::new(redis::RedisSession::new(shared, client, now)),
-        Port::Sentinel => Box::new(redis::SentinelSession::new(client, now)),
+        Port::Redis => Box::new(RedisSession::new(shared, client, now)),
+        Port::Sentinel => Box::new(SentinelSession::new(client, now)),
     };
     (port, session)
 }
@@ -93,7 +93,7 @@ pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> V
 pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
     let mut sessions = shared.redis.shared.advance(node.machine.state(), || node.machine.scratch(now));
     if !sessions.is_empty() {
-        redis::observe(shared, node, now);
+        connection::observe(shared, node, now);
     }
     if shared.redis.switch.is_some() {
         sessions.extend(shared.connections(Port::Sentinel));

@@ -1,6 +1,7 @@
 //! The Redis protocol, without I/O: bytes and outcomes of requests in, bytes and requests out.
 //!
 //! * [`resp`]: bytes to requests. [`command`]: the commands that concern a connection or a node.
+//! * `connection`: admission and retries for a connection of the Redis or the Sentinel port.
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`] and [`scripts`].
@@ -8,11 +9,11 @@
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
 //! * `port`: the figures of the node, and when the ports are open.
 //!
-//! Not here: what data commands and scripts do ([`synod_redis`]); admission, retries and the connection itself
-//! (`protocols::redis`).
+//! Not here: what data commands and scripts do ([`synod_redis`]).
 
 pub mod channels;
 pub mod command;
+pub(crate) mod connection;
 pub mod keyspace;
 pub mod notifications;
 pub(crate) mod port;

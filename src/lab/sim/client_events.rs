@@ -10,14 +10,14 @@ use super::redis_clients::KEY_PREFIX;
 use super::report::{Counts, Violation};
 use super::world::World;
 use super::{leases, loads, narrate, users};
-use crate::workload::plan::Ended;
-use crate::workload::record::RecordError;
 use bytes::Bytes;
 use synod_client::machine::{Effect, Input as ClientInput};
 use synod_client::{Cause, End as OperationEnd, WriteId};
 use synod_gateway::Port;
 use synod_proto::kv::{Answer, KeyChanges, Op, Query, Writer};
 use synod_proto::wire::{Code, Frame, Hello, Request, RequestOp, Served, frame};
+use synod_workload::plan::Ended;
+use synod_workload::record::RecordError;
 
 /// Number of sent writes that are kept for late copies.
 const SENT_WRITES_MAX: usize = 64;

@@ -11,8 +11,6 @@ use super::node::{SimNode, StopCause};
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
-use crate::workload::check::{Verdict, check};
-use crate::workload::record::Recorder;
 use fastrand::Rng;
 use std::ops::Range;
 use std::time::Duration;
@@ -22,6 +20,8 @@ use synod_paxos::time::Time;
 use synod_paxos::{Member, Role, Slot};
 use synod_proto::kv::command::IDLE_EXPIRY_MS;
 use synod_proto::wire::Code;
+use synod_workload::check::{Verdict, check};
+use synod_workload::record::Recorder;
 
 /// Longest time of a request after faults have ended, and a third of the time until all nodes have applied the same
 /// log.

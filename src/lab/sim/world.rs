@@ -29,7 +29,6 @@ use super::syncs::DiskSpeed;
 use super::transcript::{LineKind, Transcript};
 use super::users::ChangingUsers;
 use super::watchers::{self, Watches};
-use crate::workload::record::Recorder;
 use bytes::Bytes;
 use fastrand::Rng;
 use std::cell::{Cell, RefCell};
@@ -46,6 +45,7 @@ use synod_paxos::NodeId;
 use synod_paxos::replica::BACKLOG_BYTES;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_workload::record::Recorder;
 
 /// Of the clusters with several builds, one in this number begins with an older version of the protocol.
 const CLUSTERS_OF_OLDER_VERSIONS: u8 = 2;

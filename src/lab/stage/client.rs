@@ -1,9 +1,9 @@
 //! The only client of a script: its requests and their replies.
 
 use super::{Stage, StageResult, words};
+use synod_command::{TxnLines, parse_line};
 use synod_engine::kv::{Answer, Done, Op};
 use synod_engine::machine::{Input, RequestId};
-use synod_gateway::command::{TxnLines, parse_line};
 use synod_paxos::{LogTime, NodeId, Slot};
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, Served};
 

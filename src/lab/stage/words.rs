@@ -3,10 +3,10 @@
 
 use super::{Node, Stage, programs};
 use std::fmt;
+use synod_command::render;
 use synod_engine::input::TurnInput;
 use synod_engine::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
 use synod_engine::machine::{Input, Note};
-use synod_gateway::command::render;
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
 use synod_proto::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};

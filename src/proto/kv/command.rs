@@ -10,6 +10,8 @@ use synod_paxos::Ballot;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
 
+/// The first version of the protocol whose entries carry a ballot and dates.
+pub const TIMELINE_VERSION: u16 = 3;
 /// Longest key, bytes. The shortest is one byte.
 pub const KEY_BYTES_MAX: usize = 1024;
 /// Longest value, bytes. The empty value is a value.

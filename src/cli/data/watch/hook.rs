@@ -18,7 +18,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
-use synod_gateway::command::render::{change_name, quote, untagged};
+use synod_command::render::{change_name, quote, untagged};
 use synod_node::console::print_error;
 use synod_node::console::signals::{Catcher, die_by};
 use synod_platform::boottime;

@@ -7,7 +7,7 @@ mod tests;
 
 use super::entry::Entry;
 use std::io::BufRead;
-use synod_gateway::command::render::quote;
+use synod_command::render::quote;
 use synod_node::console::counted;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;

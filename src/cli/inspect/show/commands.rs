@@ -2,7 +2,7 @@
 
 use super::{as_object, id, session, versioned};
 use serde_json::{Map, Value, json};
-use synod_gateway::command::render::{action_json, json as served_json, put_bytes};
+use synod_command::render::{action_json, json as served_json, put_bytes};
 use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use synod_proto::kv::{
     Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous, Query,

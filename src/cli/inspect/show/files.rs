@@ -3,15 +3,15 @@
 use super::commands::{configuration, done_fields, entry};
 use super::{as_object, hex, id, ids, roster, session, versioned};
 use serde_json::{Map, Value, json};
-use synod_engine::kv::TIMELINE_VERSION;
+use synod_command::render::put_bytes;
 use synod_engine::kv::item::{Item, SessionHead};
 use synod_engine::kv::{Expiry, Lifetime};
 use synod_engine::storage::Identity;
 use synod_engine::storage::segment::SegmentHeader;
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::unit::UnitHeader;
-use synod_gateway::command::render::put_bytes;
 use synod_paxos::Start;
+use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::wire::Record;
 
 pub(super) fn identity(of: &Identity) -> Value {

@@ -3,7 +3,7 @@
 use super::commands::entry;
 use super::{as_object, hex, ids, roster};
 use serde_json::{Value, json};
-use synod_gateway::command::render::put_bytes;
+use synod_command::render::put_bytes;
 use synod_paxos::message::{Heartbeat, HeartbeatAck, Promise};
 use synod_paxos::{Incarnation, Message, Start, Voter};
 use synod_proto::wire::hello::NodeHello;

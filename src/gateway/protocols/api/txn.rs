@@ -4,9 +4,9 @@ use super::arguments::Arguments;
 use super::call::{Call, Facts, Progress};
 use super::json::{self, Bounded, bytes_field};
 use super::response::{ApiError, Response};
-use crate::command::render::action_json;
 use bytes::Bytes;
 use serde::Deserialize;
+use synod_command::render::action_json;
 use synod_proto::kv::{Action, Answer, Comparison, Condition, Done, Test, Ttl, Txn};
 
 /// When a written key expires.

@@ -4,11 +4,12 @@
 //! has the others. `help` is generated from the same table as the error messages.
 
 use crate::access::Right;
-use crate::command::fault::FAULT_FORMS;
-use crate::command::{self, DataCommand, FaultCommand, ParseError, Verb, split_line};
 use crate::limits::{ROWS_MAX, TRACE_EVENTS_DEFAULT};
 use crate::monitor::event_log::EVENTS_MAX;
 use std::ffi::OsString;
+use synod_command as command;
+use synod_command::fault::FAULT_FORMS;
+use synod_command::{DataCommand, FaultCommand, ParseError, Verb, split_line};
 use synod_paxos::NodeId;
 use synod_proto::wire::Secret;
 

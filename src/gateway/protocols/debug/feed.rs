@@ -1,8 +1,8 @@
 //! Formats the event log for `tail`, as text or as JSON.
 
 use crate::monitor::event_log::{EventLog, Position};
-use crate::text::escape::push_line;
 use serde_json::{Value, json};
+use synod_command::text::escape::push_line;
 
 /// A session that follows the event log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

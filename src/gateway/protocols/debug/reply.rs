@@ -4,9 +4,9 @@
 //! `name name=value …`. A list of objects becomes one line for each, `row-name first-value name=value …`. No name begins
 //! with `OK` or `ERR`, and no value contains a line break, so the end of a reply is unambiguous.
 
-use crate::command::render::quote;
-use crate::text::escape::push_line;
 use serde_json::{Map, Value};
+use synod_command::render::quote;
+use synod_command::text::escape::push_line;
 
 /// The text for `null` and for an empty list.
 const NONE: &str = "none";

@@ -2,7 +2,6 @@
 //! documented in `docs/debug-port.md`.
 
 use super::command;
-use crate::command::render::quote;
 use crate::config::DebugListen;
 use crate::context::Context;
 use crate::host::Node;
@@ -10,6 +9,7 @@ use crate::monitor::readiness::Readiness;
 use crate::monitor::status::{self, ballot, millis};
 use serde_json::{Map, Value, json};
 use std::path::Path;
+use synod_command::render::quote;
 use synod_engine::connections::Peer;
 use synod_engine::machine::{SlotView, Status};
 use synod_engine::storage;

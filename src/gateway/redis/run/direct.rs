@@ -2,7 +2,7 @@
 
 use super::native::valid_key;
 use bytes::Bytes;
-use synod_engine::kv::decimal;
+use synod_proto::kv::decimal;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
 use synod_redis::reply::{OK, Reply};
 use synod_redis::{SetCondition, SetOptions, TimeUnit, error, number};

@@ -6,7 +6,7 @@
 //! cluster's responsibility.
 //!
 //! Not here: the schedule of faults ([`super::schedule`]), and the check that no write was lost
-//! ([`crate::workload::check`]).
+//! ([`synod_workload::check`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

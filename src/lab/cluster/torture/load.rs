@@ -5,15 +5,10 @@
 //! stream is offset by half a round. While one stream ends a round and opens new sessions, the other one writes, so a
 //! gap without writes is caused by the cluster and not by the clients.
 //!
-//! Not here: fault injection ([`super`]), and the checker ([`crate::workload::check`]).
+//! Not here: fault injection ([`super`]), and the checker ([`synod_workload::check`]).
 
 use super::redis::{RedisClients, RedisResults};
 use crate::cluster::LocalCluster;
-use crate::workload::check::{self, Verdict};
-use crate::workload::history::{self, End, Function, History};
-use crate::workload::record::RecordError;
-use crate::workload::runner::{self, RunError, Settings};
-use crate::workload::script;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -24,6 +19,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use synod_client::Options;
+use synod_workload::check::{self, Verdict};
+use synod_workload::history::{self, End, Function, History};
+use synod_workload::record::RecordError;
+use synod_workload::runner::{self, RunError, Settings};
+use synod_workload::script;
 
 /// The workload of each round. Both streams together have 16 clients with two operations in flight each, and
 /// four that renew a lease, and then revoke it or let it expire.

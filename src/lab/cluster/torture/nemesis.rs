@@ -17,8 +17,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use synod_client::probe::ReplyEnd;
-use synod_gateway::command::FaultCommand;
-use synod_gateway::command::fault::Direction;
+use synod_command::FaultCommand;
+use synod_command::fault::Direction;
 use synod_node::console;
 use synod_paxos::NodeId;
 

@@ -1,0 +1,354 @@
+//! Connections of the Redis and Sentinel ports. [`crate::redis`] understands the commands, and a [`LocalClient`] runs
+//! the requests that they lead to, one at a time.
+
+use crate::access::Users;
+use crate::budget::Pressure;
+use crate::client::Client;
+use crate::cluster::collector::{Answer, Purpose};
+use crate::context::{Context, Cost, OtherClients};
+use crate::host::Node;
+use crate::kept_replies::Occasion;
+use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
+use crate::local_client::{LocalClient, Next, Task};
+use crate::redis::questions::Question;
+use crate::redis::sentinel::{Sentinel, Switch, View};
+use crate::redis::session::{self, Ask, Facts};
+use crate::redis::subscribers::Position;
+use crate::reply_size::answer_size;
+use crate::session::{Session, Step};
+use crate::shared::Shared;
+use bytes::{Bytes, BytesMut};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Reply, Request};
+
+/// A connection of the Redis port.
+#[derive(Debug)]
+pub(crate) struct RedisSession {
+    commands: session::Session,
+    cluster: LocalClient,
+}
+
+/// A connection of the Sentinel port, which the node answers without the cluster.
+#[derive(Debug)]
+pub(crate) struct SentinelSession(Sentinel);
+
+impl RedisSession {
+    pub(crate) fn new(shared: &mut Shared, client: &mut Client, now: Time) -> RedisSession {
+        client.buffers.keep_input();
+        shared.redis.shared.counts.connections += 1;
+        RedisSession {
+            commands: session::Session::new(client.id, client.address(), now),
+            cluster: LocalClient::default(),
+        }
+    }
+
+    /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
+    fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
+        while let Some(Ask::Cluster { op, timeout }) = ask {
+            if self.commands.is_flushing() {
+                crate::audit::deletion(context, &op);
+            }
+            self.cluster.set_cluster(context.shared.redis.cluster);
+            let next = self.cluster.begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
+            ask = self.follow(context, next);
+        }
+    }
+
+    /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
+    fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
+        match next {
+            Next::Ask(id, request) => admit(context, id, request),
+            Next::Wait => {}
+            Next::End(outcome) => {
+                context.release(self.cluster.release(Occasion::Answered));
+                return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
+            }
+        }
+        None
+    }
+
+    /// Runs a step that no input has caused. If it ends a wait, the input that was read meanwhile is due.
+    fn wake(&mut self, context: &mut Context<'_>, step: impl FnOnce(&mut Self, &mut Context<'_>) -> Option<Ask>) {
+        let was_waiting = self.commands.is_waiting();
+        let ask = step(self, context);
+        self.go_on(context, ask);
+        if was_waiting && !self.commands.is_waiting() {
+            context.client.is_paused = true;
+            // The client could not finish its next request while it was not read.
+            context.client.buffers.frame_taken();
+        }
+    }
+
+    fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
+        let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
+        let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
+        let line = question.line();
+        let timeout = context.shared.redis.shared.timeout() / REDIS_QUESTION_TIMEOUT_DIVISOR;
+        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
+            run(context, |_, _, inner| self.commands.on_answers(None, inner));
+        }
+    }
+}
+
+/// Most replies are far smaller than their bound, so the memory must be free but is not reserved.
+fn admit(context: &mut Context<'_>, id: u64, request: Request) {
+    let reply_bytes = answer_size(&request.op).bytes_max();
+    context.admit(id, request, Cost { reply_bytes, ..Cost::SMALL });
+}
+
+impl Session for RedisSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if self.commands.is_waiting() {
+            // A repeat of its attempt must not take an element for a client that is gone.
+            if context.client.has_input_ended && self.commands.has_waited() {
+                context.close();
+            }
+        } else if prepare(&self.commands, context, node) {
+            let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
+            let is_taken = ask.is_some() || self.commands.is_waiting();
+            match ask {
+                Some(Ask::Peers(question)) => self.ask_peers(context, node, &question),
+                ask => self.go_on(context, ask),
+            }
+            if is_taken {
+                return Step::Taken;
+            }
+        }
+        await_input(&self.commands, context)
+    }
+
+    /// While a command waits, the rest of a pipeline is read ahead, so that the next batch is full. A blocked client is
+    /// read so that the node notices when it closes.
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        let held = client.buffers.input.len();
+        let reads_ahead = held < TYPED_BYTES_MAX && (held > 0 || self.commands.is_blocked());
+        (self.commands.is_waiting() && !reads_ahead) || is_hoarding(client, pressure)
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        self.commands.is_waiting() && !self.commands.is_parked()
+    }
+
+    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
+        refusal(detail)
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        let next = self.cluster.on_reply(context.now, request, reply);
+        self.wake(context, |session, context| session.follow(context, next));
+    }
+
+    fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        let answers: Vec<Bytes> = answers.into_values().flatten().collect();
+        self.wake(context, |session, context| {
+            run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
+            None
+        });
+    }
+
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        self.wake(context, |session, context| run(context, |_, _, inner| session.commands.on_notice(inner)));
+    }
+
+    fn on_idle(&mut self) -> bool {
+        self.commands.on_pause()
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.cluster.deadline().or(self.commands.timeout())
+    }
+
+    fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        observe(context.shared, node, context.now);
+        self.wake(context, |session, context| {
+            if !session.cluster.is_busy() {
+                return run(context, |_, _, inner| session.commands.on_timeout(inner));
+            }
+            session.cluster.set_cluster(context.shared.redis.cluster);
+            let next = session.cluster.on_deadline(context.now);
+            session.follow(context, next)
+        });
+    }
+
+    fn on_close(&mut self, context: &mut Context<'_>) {
+        self.commands.close(&mut context.shared.redis.shared);
+        context.release(self.cluster.release(Occasion::ConnectionCloses));
+        if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
+            admit(context, id, request);
+        }
+    }
+
+    fn has_quit(&self) -> bool {
+        self.commands.has_ended() && (!self.commands.is_waiting() || self.commands.is_parked())
+    }
+
+    fn reader_patience(&self) -> Option<Duration> {
+        Some(REDIS_READER_PATIENCE)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.commands.held_bytes()
+    }
+
+    fn describe(&self, now: Time, user: &str) -> Option<String> {
+        Some(self.commands.describe(now, user))
+    }
+}
+
+impl SentinelSession {
+    pub(crate) fn new(client: &Client, now: Time) -> SentinelSession {
+        SentinelSession(Sentinel::new(client.id, client.address(), now))
+    }
+}
+
+impl Session for SentinelSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if prepare(self.0.session(), context, node) {
+            run(context, |input, view, inner| self.0.receive(input, view, inner));
+        }
+        await_input(self.0.session(), context)
+    }
+
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        is_hoarding(client, pressure)
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        false
+    }
+
+    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
+        refusal(detail)
+    }
+
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        let port = &context.shared.redis;
+        if let Some(Switch { from, to }) = &port.switch {
+            let mut message = self.0.announce(&port.view.service, from, to);
+            context.write(&mut message);
+        }
+    }
+
+    fn has_quit(&self) -> bool {
+        self.0.session().has_ended()
+    }
+
+    fn reader_patience(&self) -> Option<Duration> {
+        Some(REDIS_READER_PATIENCE)
+    }
+
+    fn describe(&self, now: Time, user: &str) -> Option<String> {
+        Some(self.0.session().describe(now, user))
+    }
+}
+
+/// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.
+fn is_hoarding(client: &Client, pressure: Pressure) -> bool {
+    pressure == Pressure::Full && client.unsent_bytes() > 0
+}
+
+fn refusal(detail: &str) -> Bytes {
+    format!("-ERR {detail}\r\n").into()
+}
+
+/// Returns whether there are commands to run, and the client may run any.
+fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'_>) -> bool {
+    if let Err(why) = context.check_channel() {
+        context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
+        return false;
+    }
+    let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
+    if has_commands {
+        observe(context.shared, node, context.now);
+    }
+    has_commands
+}
+
+pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
+    let clients = shared.redis_connections();
+    shared.redis.observe(&shared.config, node.machine, clients, now);
+}
+
+fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
+    let buffers = &mut context.client.buffers;
+    let missing = commands.missing(buffers.input.len());
+    buffers.settle(context.now, missing);
+    Step::NeedsInput
+}
+
+/// Runs one step of the Redis protocol, and passes on its replies and denials.
+fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut session::Context<'_>) -> T) -> T {
+    let unix_us = context.unix_us();
+    let Context { now, client, shared, others, .. } = context;
+    let port = &mut shared.redis;
+    let mut out = std::mem::take(&mut port.out);
+    let mut inner = session::Context {
+        now: *now,
+        node: &NodeView {
+            now: *now,
+            unix_us,
+            facts: &port.facts,
+            position: port.position,
+            has_programs: port.has_programs,
+            users: shared.users.as_ref(),
+            others: *others,
+        },
+        identity: &mut client.identity,
+        shared: &mut port.shared,
+        unsent_bytes: client.buffers.output.len(),
+        out: &mut out,
+        is_memory_full: shared.budget.is_full(),
+    };
+    let result = step(&mut client.buffers.input, &port.view, &mut inner);
+    client.identify_by_certificate(); // after RESET
+    if let Some(denial) = port.shared.denial.take() {
+        context.log_denial(&denial);
+    }
+    context.write(&mut out);
+    context.shared.redis.out = out;
+    result
+}
+
+/// The node as a Redis connection sees it.
+struct NodeView<'a> {
+    now: Time,
+    unix_us: u64,
+    facts: &'a Facts,
+    position: Position,
+    has_programs: bool,
+    users: Option<&'a Users>,
+    others: &'a dyn OtherClients,
+}
+
+impl session::Node for NodeView<'_> {
+    fn unix_us(&self) -> u64 {
+        self.unix_us
+    }
+
+    fn users(&self) -> Option<&Users> {
+        self.users
+    }
+
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn has_programs(&self) -> bool {
+        self.has_programs
+    }
+
+    fn facts(&self) -> Facts {
+        self.facts.clone()
+    }
+
+    fn other_clients(&self) -> Vec<(u64, String)> {
+        self.others.describe(self.now, &|client| {
+            let user = self.users.and_then(|users| users.user(&client.identity));
+            user.map_or("default", |user| &user.name).into()
+        })
+    }
+}
