@@ -704,13 +704,14 @@ mod tests {
         // additional flags, part of the message
         let wrong: &[(&[&str], &str)] = &[
             (&["--id", "4", "--cluster", THREE], "--id 4 is not in --cluster"),
-            (&["--id", "0", "--cluster", THREE], "1 to 65535, or `auto`"),
+            (&["--id", "0", "--cluster", THREE], "1 to 65535, `auto` or `ordinal`"),
             (&["--id", "auto", "--cluster", THREE], "matches no entry"),
             (&["--id", "1", "--cluster", "1=a:1,1=b:1"], "id 1 stands twice"),
             (&["--id", "1", "--cluster", "1=a:1,2=a:1"], "a:1 stands twice"),
             (&["--id", "1", "--cluster", "1=a"], "not HOST:PORT"),
             (&["--id", "1", "--cluster", "0=a:1"], "'0' is no node id"),
-            (&["--id", "1", "--cluster", ""], "not ID=HOST:PORT"),
+            (&["--id", "1", "--cluster", ""], "--join is missing"),
+            (&["--id", "1", "--cluster", "a:1"], "not ID=HOST:PORT"),
             (&["--id", "1", "--cluster", THREE, "--heartbeat", "101ms"], "--heartbeat 101ms × 3"),
             (&["--id", "1", "--cluster", THREE, "--heartbeat", "50"], "50"),
             (&["--id", "1", "--cluster", THREE, "--read-lease", "149ms"], "--read-lease must be at least 3 heartbeats"),

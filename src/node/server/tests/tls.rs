@@ -286,6 +286,8 @@ fn a_handshake_that_a_client_calls_off_is_no_failure_but_one_that_is_cut_is() {
         let cluster = String::new();
         let mut session = Session::dial(&played.nobody(), Expected::AnyNode { cluster });
         session.flush(&mut stream).unwrap();
+        // A node begins no handshake on a connection that has already ended.
+        stream.read_exact(&mut [0]).unwrap();
         if is_called_off {
             session.end();
             session.flush(&mut stream).unwrap();
