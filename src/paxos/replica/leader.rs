@@ -1,22 +1,21 @@
-//! The leader: phase 2, heartbeats, and stepping down. Invariant:
-//! * `leader-needs-quorum`: A leader that has heard no quorum for an election timeout steps down.
+//! Phase 2: the leader proposes entries, counts the votes, and repeats an ACCEPT that gets no quorum.
+//!
+//! An entry passes through [`Replica::propose`], `send_accept`, `on_accepted` and `add_votes`, in this order.
+//!
+//! Not here: heartbeats and read rounds (`heartbeats`), and the end of a leadership (`step_down`).
 
+use super::followers::Followers;
 use super::read_leases::HeldReadLease;
+use super::round_schedule::RoundSchedule;
 use super::slow_disk::VoteLag;
-use super::{Claim, Config, Proposer, RESEND_BYTES, Replica, Role};
+use super::{Claim, Config, Proposer, RESEND_BYTES, Replica};
 use crate::election::PreVote;
-use crate::message::{Confirmation, Heartbeat, HeartbeatAck};
 use crate::outbox::{Note, Outbox, Write};
 use crate::proposer::{Phase2, QuorumReport};
 use crate::rounds::{LastHeard, Rounds};
 use crate::time::Time;
-use crate::{Ballot, Entry, Message, NodeId, Slot, Voter, VoterSet};
-use std::collections::BTreeMap;
+use crate::{Ballot, Entry, Message, NodeId, Slot, Voter};
 use std::time::Duration;
-
-/// For this time after a round with all peers, rounds for reads ask only the fastest quorum. If a member of it stops
-/// answering, a read waits at most this long for the next round with all peers.
-const QUORUM_ROUNDS_FOR: Duration = Duration::from_millis(5);
 
 /// The state of a leader.
 #[derive(Clone, Debug)]
@@ -25,86 +24,23 @@ pub(super) struct Leader {
     pub(super) rounds: Rounds,
     /// A peer refused this leader, so it asks whether a quorum would follow it to a higher ballot; with the deadline.
     pub(super) challenge: Option<(PreVote, Time)>,
-    /// The lease of this ballot.
+    /// The read lease of this ballot.
     pub(super) held: HeldReadLease,
     pub(super) lag: VoteLag,
-    heard: LastHeard,
-    since: Time,
-    /// When the last new entry was proposed.
-    last_entry_at: Time,
-    /// The last round that asked all peers, and when it began.
-    full_round: (u64, Time),
-    /// When the last round for reads began.
-    read_round_at: Option<Time>,
-    proposed: Proposed,
+    pub(super) heard: LastHeard,
+    /// When this node began to lead.
+    pub(super) since: Time,
+    pub(super) schedule: RoundSchedule,
+    pub(super) followers: Followers,
     /// The deadline for fetching the entries that phase 1 reported as chosen.
     fetch_due: Option<Time>,
-    peers: BTreeMap<NodeId, PeerProgress>,
-    /// The newest clock reading of each member, which heartbeats echo.
-    clocks_ms: BTreeMap<NodeId, u64>,
     /// The learners were sent all chosen entries up to here.
     pushed_upto: Slot,
 }
 
-/// The last report of a follower.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PeerProgress {
-    /// End of the prefix that the follower knows as chosen.
-    pub chosen_upto: Slot,
-    /// Free bytes on its disk.
-    pub free_bytes: u64,
-    /// When its last answer arrived.
-    pub heard_at: Time,
-    /// Bytes of proposed entries that `free_bytes` already accounts for.
-    counted_bytes: u64,
-    /// It would not campaign (`stalled-node-does-not-campaign`).
-    is_stalled: bool,
-}
-
-/// The bytes that a leader has proposed. A follower reports its free space only with heartbeat answers. In between,
-/// fast writers could use up the reserve, so the leader subtracts what the last report cannot include.
-#[derive(Clone, Copy, Debug, Default)]
-struct Proposed {
-    /// Bytes on disk of the entries proposed at this ballot.
-    bytes: u64,
-    /// The value of `bytes` at the last two marks, the older one first.
-    marks: [u64; 2],
-    marked_at: Time,
-}
-
-impl Proposed {
-    /// Marks the current value when a heartbeat is sent. Rounds of reads may follow each other faster than answers
-    /// arrive, so marks are at least one heartbeat apart.
-    fn mark(&mut self, now: Time, heartbeat: Duration) {
-        if now >= self.marked_at + heartbeat {
-            (self.marks, self.marked_at) = ([self.marks[1], self.bytes], now);
-        }
-    }
-
-    /// Bytes that a follower has accounted for if its answer arrives now. It answers the last heartbeat or the one
-    /// before.
-    fn counted_bytes(&self) -> u64 {
-        self.marks[0]
-    }
-}
-
 impl Leader {
-    /// When the next round with all peers is due: early, if a round with fewer is not confirmed.
     fn heartbeat_at(&self, config: &Config) -> Time {
-        let (round, begun) = self.full_round;
-        match self.rounds.last() > self.rounds.confirmed().max(round) {
-            true => begun + QUORUM_ROUNDS_FOR.min(config.timing.heartbeat),
-            false => begun + config.timing.heartbeat,
-        }
-    }
-
-    /// The members that a round for reads asks; `None`: all. Beside writes any follower may be waiting for its disk, so
-    /// the fastest quorum changes from round to round.
-    fn quorum_for_reads(&self, now: Time) -> Option<VoterSet> {
-        let is_recent = |at: Time| now < at + QUORUM_ROUNDS_FOR;
-        let is_writing = self.phase2.open_size().0 > 0 || is_recent(self.last_entry_at);
-        let is_reading = self.read_round_at.is_some_and(is_recent);
-        self.rounds.fastest_quorum().filter(|_| is_reading && !is_writing && is_recent(self.full_round.1))
+        self.schedule.full_round_at(&self.rounds, config.timing.heartbeat)
     }
 
     pub(super) fn deadline(&self, config: &Config) -> Time {
@@ -168,12 +104,8 @@ impl Replica {
             lag: VoteLag::default(),
             heard: LastHeard::all(&self.config.membership, now),
             since: now,
-            last_entry_at: now,
-            full_round: (0, now),
-            read_round_at: None,
-            proposed: Proposed::default(),
-            peers: BTreeMap::new(),
-            clocks_ms: BTreeMap::new(),
+            schedule: RoundSchedule::new(now),
+            followers: Followers::default(),
             pushed_upto: self.learner.chosen_upto().max(report.chosen_upto),
         }));
         self.election.lead(ballot, now);
@@ -230,9 +162,9 @@ impl Replica {
             return;
         };
         let ballot = leader.phase2.ballot;
-        leader.last_entry_at = now;
+        leader.schedule.on_proposed(now);
         leader.rounds.propose(slot);
-        leader.proposed.bytes += entry.body.len() as u64 + super::RECORD_BYTES;
+        leader.followers.on_proposed(entry.body.len() as u64 + super::RECORD_BYTES);
         let message = self.accept_message(ballot, slot, entry.clone());
         for node in self.others() {
             out.send(node, message.clone());
@@ -270,7 +202,7 @@ impl Replica {
         }
     }
 
-    /// The answer to phase 2. Only votes at the leader's ballot count.
+    /// Phase 2b: a peer has accepted the slots from `first` to `last`. Only votes at the leader's ballot count.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
     pub(super) fn on_accepted(
         &mut self,
@@ -342,153 +274,12 @@ impl Replica {
         }
     }
 
-    /// Begins a round of confirmation with a heartbeat to all peers. Returns its number, or `None` if this node does
-    /// not lead, or may confirm no read.
-    pub fn begin_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
-        self.begin_round_with(now, None, out)
-    }
-
-    /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
-    /// a quorum. To the other peers this is the same as a lost heartbeat.
-    pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
-        let (true, Proposer::Leader(leader)) = (self.may_confirm_reads(), &mut self.proposer) else {
-            return None;
-        };
-        let asked = leader.quorum_for_reads(now);
-        leader.read_round_at = Some(now);
-        self.begin_round_with(now, asked, out)
-    }
-
-    /// `asked`: the members that get a heartbeat; `None`: all.
-    fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
-        let (votes, clock, may_confirm) = (self.votes(), self.grants.clock(), self.may_confirm_reads());
-        let Proposer::Leader(leader) = &mut self.proposer else {
-            return None;
-        };
-        // Heartbeats that repeat the last round keep the followers, and confirm nothing new.
-        let begun = may_confirm.then(|| leader.rounds.begin(now, clock));
-        let (round, ballot) = (leader.rounds.last(), leader.phase2.ballot);
-        if asked.is_none() {
-            leader.full_round = (round, now);
-            leader.proposed.mark(now, self.config.timing.heartbeat);
-        }
-        if votes {
-            leader.heard.hear(self.config.node, now);
-            leader.rounds.answer(&self.config.membership, self.config.node, round);
-            self.grant(ballot, out);
-            self.renew_lease(); // a cluster of one
-        }
-        let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
-        for node in self.other_members().into_iter().filter(is_asked) {
-            self.send_heartbeat_to(now, node, out);
-        }
-        begun
-    }
-
-    pub(super) fn send_heartbeat_to(&self, now: Time, node: NodeId, out: &mut Outbox) {
-        let Proposer::Leader(leader) = &self.proposer else {
-            return;
-        };
-        // Until everything that phase 1 reported is chosen, the watermark may lack writes that the previous leader
-        // acknowledged.
-        let is_recovered = self.learner.chosen_upto() >= leader.phase2.recovery_upto;
-        let begun = leader.rounds.confirmed_begun().filter(|_| is_recovered);
-        let confirmed = begun.map(|begun| now.since(begun).as_millis());
-        let ((applied, digest), (agreed, agreed_digest)) = (self.digests.newest(), self.digests.agreed());
-        let heartbeat = Heartbeat {
-            ballot: leader.phase2.ballot,
-            round: leader.rounds.last(),
-            chosen_upto: self.learner.chosen_upto(),
-            // Round up, so that state never looks younger than it is.
-            confirmed_ms: confirmed.map_or(u32::MAX, |ms| u32::try_from(ms + 1).unwrap_or(u32::MAX)),
-            echo_ms: leader.clocks_ms.get(&node).copied().unwrap_or(0),
-            applied,
-            digest,
-            agreed,
-            agreed_digest,
-            log_time: None,
-        };
-        out.send(node, Message::Heartbeat(heartbeat));
-    }
-
-    /// A follower confirms that it has promised no higher ballot.
-    pub(super) fn on_heartbeat_ack(&mut self, now: Time, from: NodeId, ack: HeartbeatAck, out: &mut Outbox) {
-        if !self.counts(from, &ack.voter) || self.role() != Role::Leader(ack.ballot) {
-            return;
-        }
-        let Proposer::Leader(leader) = &mut self.proposer else {
-            return;
-        };
-        leader.heard.hear(from, now);
-        leader.rounds.answer(&self.config.membership, from, ack.round);
-        let peer = leader.peers.entry(from).or_default();
-        *peer = PeerProgress {
-            chosen_upto: peer.chosen_upto.max(ack.chosen_upto),
-            free_bytes: ack.free_bytes,
-            heard_at: now,
-            counted_bytes: leader.proposed.counted_bytes(),
-            ..*peer
-        };
-        self.note_clock_of(from, ack.clock_ms);
-        self.renew_lease();
-        self.digests.on_peer_digest(from, ack.applied, ack.digest);
-        // A follower may know slots as chosen that this leader misses.
-        self.learner.observe(ack.chosen_upto.min(self.fetch_limit()));
-        self.tick_catch_up(now, out);
-    }
-
-    /// What this node can confirm now, under the conditions of a heartbeat's answer.
-    pub fn confirmation(&self) -> Option<Confirmation> {
-        // After a switch, a node follows the last leader until it hears its new ballot.
-        let is_current =
-            |ballot: &Ballot| ballot.config() == self.config.membership.number && *ballot >= self.promised();
-        let ballot = self.leader().filter(|ballot| self.votes() && is_current(ballot))?;
-        let voter = self.voter();
-        Some(Confirmation { ballot, voter })
-    }
-
-    /// `confirm-reads`: whether this leader and the voter `from` are a quorum that has promised no higher ballot. That
-    /// holds only for reads that had arrived at `from` when it sent `confirmation`, and grants no lease.
-    pub fn is_confirmed_by(&mut self, from: NodeId, confirmation: &Confirmation) -> bool {
-        let members = &self.config.membership;
-        self.role() == Role::Leader(confirmation.ballot)
-            && self.votes()
-            && members.contains(from)
-            && members.suffice(2)
-            && self.may_confirm_reads()
-            && self.counts(from, &confirmation.voter)
-    }
-
     /// The last slot to fetch. A leader fetches only slots that phase 1 reported as chosen. The slots above are chosen
     /// by votes at its own ballot.
     pub(super) fn fetch_limit(&self) -> Slot {
         match &self.proposer {
             Proposer::Leader(leader) => leader.phase2.phase1_chosen_upto,
             _ => Slot(u64::MAX),
-        }
-    }
-
-    /// A peer has promised a higher ballot.
-    pub(super) fn on_nack(&mut self, now: Time, ballot: Ballot, promised: Ballot, out: &mut Outbox) {
-        self.observe(promised);
-        match &self.proposer {
-            Proposer::Candidate { phase1, .. } if phase1.ballot == ballot => {
-                self.lose_election(now, format!("refused, {promised} is promised"), out);
-            }
-            Proposer::Leader(leader) if leader.phase2.ballot == ballot && leader.challenge.is_none() => {
-                if !self.config.rules.pre_vote {
-                    return self.step_down(now, format!("refused, {promised} is promised"), out);
-                }
-                let ask = self.send_pre_vote(now, out);
-                out.note(Note::StartsPreVote {
-                    attempt: ask.attempt,
-                    reason: "refused by a promise to a higher ballot",
-                });
-                if let Proposer::Leader(leader) = &mut self.proposer {
-                    leader.challenge = Some((ask, now + self.config.timing.election_timeout));
-                }
-            }
-            _ => {}
         }
     }
 
@@ -567,85 +358,6 @@ impl Replica {
         }
     }
 
-    /// A new link to `peer` may lead to a new process with another clock. Its clock is echoed again after its next
-    /// answer.
-    pub(super) fn forget_clock_of(&mut self, peer: NodeId) {
-        if let Proposer::Leader(leader) = &mut self.proposer {
-            leader.clocks_ms.remove(&peer);
-        }
-    }
-
-    /// Takes a reading of a member's [`Replica::clock_ms`]. Learners answer no heartbeats, so they report it separately.
-    pub fn note_clock_of(&mut self, peer: NodeId, clock_ms: u64) {
-        if let Proposer::Leader(leader) = &mut self.proposer {
-            let newest = leader.clocks_ms.entry(peer).or_default();
-            *newest = clock_ms.max(*newest);
-        }
-    }
-
-    /// Leaves the ballot. It is never used again.
-    pub(super) fn step_down(&mut self, now: Time, reason: String, out: &mut Outbox) {
-        self.release_lease(out);
-        if let Proposer::Leader(leader) = &self.proposer {
-            out.note(Note::StepsDown { ballot: leader.phase2.ballot, reason });
-            self.proposer = Proposer::Follower;
-            self.election.lose_leader();
-            self.election.wait_for_leader(now);
-        }
-    }
-
-    /// The disk of this leader is almost full. Offers leadership to a follower with at least `bytes` free. The leader
-    /// must have led for an election timeout, so that two nodes without space do not alternate. If no follower has
-    /// space, it stays.
-    pub fn hand_over_for_space(&mut self, now: Time, bytes: u64, out: &mut Outbox) {
-        if let Proposer::Leader(leader) = &self.proposer
-            && now >= leader.since + self.config.timing.election_timeout
-        {
-            self.hand_over_with_space(now, bytes, out);
-        }
-    }
-
-    /// Takes whether a follower has reported a stalled sync. Its heartbeat answers do not show that.
-    pub fn note_stalled(&mut self, node: NodeId, is_stalled: bool) {
-        if let Proposer::Leader(leader) = &mut self.proposer
-            && let Some(peer) = leader.peers.get_mut(&node)
-        {
-            peer.is_stalled = is_stalled;
-        }
-    }
-
-    /// Hands leadership to the follower that knows most and answered lately, and steps down. `None` if there is none,
-    /// or if this node does not lead.
-    pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
-        self.hand_over_with_space(now, 0, out)
-    }
-
-    fn hand_over_with_space(&mut self, now: Time, free_bytes_min: u64, out: &mut Outbox) -> Option<NodeId> {
-        let Proposer::Leader(leader) = &self.proposer else {
-            return None;
-        };
-        let since = now - self.config.timing.heartbeat * 3;
-        let fresh = leader
-            .peers
-            .iter()
-            .filter(|(_, peer)| peer.heard_at >= since && peer.free_bytes >= free_bytes_min && !peer.is_stalled);
-        let (to, _) = fresh.max_by_key(|(node, peer)| (peer.chosen_upto, std::cmp::Reverse(**node)))?;
-        let to = *to;
-        self.hand_over_to(now, to, out);
-        Some(to)
-    }
-
-    /// Asks the voter `to` to campaign at once, and steps down.
-    pub fn hand_over_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
-        let Role::Leader(ballot) = self.role() else { return };
-        // With the last watermark, the successor need not fetch entries that it has accepted.
-        self.send_heartbeat_to(now, to, out);
-        self.release_lease(out); // otherwise the lease would keep others from promising the successor's ballot
-        out.send(to, Message::HandOver { ballot });
-        out.note(Note::HandsOver { to });
-        self.step_down(now, format!("hands over to {to}"), out);
-    }
-
     /// The number of open slots, and the bytes of their entries.
     pub fn open_size(&self) -> (usize, usize) {
         match &self.proposer {
@@ -681,46 +393,6 @@ impl Replica {
         }
     }
 
-    /// The last round that a quorum confirmed at this ballot.
-    pub fn confirmed_round(&self) -> u64 {
-        match &self.proposer {
-            Proposer::Leader(leader) => leader.rounds.confirmed(),
-            _ => 0,
-        }
-    }
-
-    /// Whether a quorum has at least `bytes` free on disk, after writing everything that this leader has proposed.
-    pub fn has_room_at_quorum(&self, bytes: u64) -> bool {
-        let Proposer::Leader(leader) = &self.proposer else {
-            return true;
-        };
-        let has_room = |node: &NodeId| match leader.peers.get(node) {
-            _ if *node == self.config.node => self.room >= bytes,
-            Some(peer) => peer.free_bytes >= bytes.saturating_add(leader.proposed.bytes - peer.counted_bytes),
-            None => true, // a peer that has not answered yet is no reason to refuse writes
-        };
-        let membership = &self.config.membership;
-        let with_room = membership.voters().iter().filter(|node| has_room(node)).count();
-        membership.suffice(with_room)
-    }
-
-    /// The last report of each follower.
-    pub fn peer_progress(&self) -> Vec<(NodeId, PeerProgress)> {
-        match &self.proposer {
-            Proposer::Leader(leader) => leader.peers.iter().map(|(node, peer)| (*node, *peer)).collect(),
-            _ => Vec::new(),
-        }
-    }
-
-    /// Whether a quorum, this node included, was heard within the election timeout (`leader-needs-quorum`).
-    pub fn hears_quorum(&self, now: Time) -> bool {
-        let Proposer::Leader(leader) = &self.proposer else {
-            return false;
-        };
-        let heard = leader.heard.after(&self.config.membership, now - self.config.timing.election_timeout);
-        self.config.membership.is_quorum(heard)
-    }
-
     /// Whether a chosen entry shows that this leader's ballot has lost: another entry than the one that it proposed for
     /// the slot, or an entry for a slot where it has proposed nothing. Phase 1 reported everything that lower ballots
     /// chose, so a higher ballot chose this one. If the leader learned the entry and continued, its watermark would
@@ -746,24 +418,5 @@ impl Replica {
             self.wrote_acceptance = true;
         }
         true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_counts_only_what_was_proposed_before_the_heartbeat_that_it_may_answer() {
-        let heartbeat = Duration::from_millis(50);
-        let mut proposed = Proposed::default();
-        let mut counted = Vec::new();
-        for ms in (100..=200).step_by(10) {
-            proposed.bytes += 1;
-            proposed.mark(Time::from_millis(ms), heartbeat);
-            counted.push(proposed.counted_bytes());
-        }
-        // Marks are made at 100, 150 and 200 ms, whatever rounds there are between them.
-        assert_eq!(counted, [0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 6]);
     }
 }

@@ -9,24 +9,30 @@
 //!
 //! Modules:
 //! * [`mod@self`]: routing, durability, deadlines.
-//! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2, heartbeats, step-down.
-//! * `leases`: leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost durable
-//!   state. `reconfiguration`: the α window, and the switch to other members.
+//! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
+//! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
+//!   report. `step_down`: refusals, loss of the quorum, and hand-over.
+//! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost
+//!   durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long.
 
 mod campaign;
 mod catch_up;
 mod claims;
+mod followers;
+mod heartbeats;
 mod leader;
 mod read_leases;
 mod reconfiguration;
+mod round_schedule;
 mod slow_disk;
 mod state_recovery;
+mod step_down;
 #[cfg(test)]
 mod tests;
 mod votes;
 
-pub use leader::PeerProgress;
+pub use followers::PeerProgress;
 pub use slow_disk::SlowLeader;
 
 use super::acceptor::{AHEAD_SLOTS_MAX, Acceptor, Vote};

@@ -1,0 +1,167 @@
+//! A leader's heartbeats, and their answers. Each heartbeat belongs to a round. Once a quorum has answered a round, the
+//! leader knows that it still led when the round began, and may answer the reads that arrived before (`confirm-reads`).
+//!
+//! Not here: counting the answers (`rounds`), when a round is due (`round_schedule`), and what a follower does with a
+//! heartbeat (`catch_up`).
+
+use super::{PeerProgress, Proposer, Replica, Role};
+use crate::message::{Confirmation, Heartbeat, HeartbeatAck};
+use crate::outbox::Outbox;
+use crate::time::Time;
+use crate::{Ballot, Message, NodeId, VoterSet};
+
+impl Replica {
+    /// Begins a round of confirmation with a heartbeat to all peers. Returns its number, or `None` if this node does
+    /// not lead, or may confirm no read.
+    pub fn begin_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
+        self.begin_round_with(now, None, out)
+    }
+
+    /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
+    /// a quorum. To the other peers this is the same as a lost heartbeat.
+    pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
+        let (true, Proposer::Leader(leader)) = (self.may_confirm_reads(), &mut self.proposer) else {
+            return None;
+        };
+        let asked = leader.schedule.begin_read_round(now, &leader.rounds, leader.phase2.open_size().0 > 0);
+        self.begin_round_with(now, asked, out)
+    }
+
+    /// `asked`: the members that get a heartbeat; `None`: all.
+    fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
+        let (votes, clock, may_confirm) = (self.votes(), self.grants.clock(), self.may_confirm_reads());
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return None;
+        };
+        // Repeating the last round's number keeps the followers from campaigning, but confirms no new read.
+        let begun = may_confirm.then(|| leader.rounds.begin(now, clock));
+        let (round, ballot) = (leader.rounds.last(), leader.phase2.ballot);
+        if asked.is_none() {
+            leader.schedule.on_full_round(now, round);
+            leader.followers.on_full_round(now, self.config.timing.heartbeat);
+        }
+        if votes {
+            leader.heard.hear(self.config.node, now);
+            leader.rounds.answer(&self.config.membership, self.config.node, round);
+            self.grant(ballot, out);
+            self.renew_lease(); // a cluster of one
+        }
+        let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
+        for node in self.other_members().into_iter().filter(is_asked) {
+            self.send_heartbeat_to(now, node, out);
+        }
+        begun
+    }
+
+    pub(super) fn send_heartbeat_to(&self, now: Time, node: NodeId, out: &mut Outbox) {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return;
+        };
+        // Until everything that phase 1 reported is chosen, the watermark may lack writes that the previous leader
+        // acknowledged.
+        let is_recovered = self.learner.chosen_upto() >= leader.phase2.recovery_upto;
+        let begun = leader.rounds.confirmed_begun().filter(|_| is_recovered);
+        let confirmed = begun.map(|begun| now.since(begun).as_millis());
+        let ((applied, digest), (agreed, agreed_digest)) = (self.digests.newest(), self.digests.agreed());
+        let heartbeat = Heartbeat {
+            ballot: leader.phase2.ballot,
+            round: leader.rounds.last(),
+            chosen_upto: self.learner.chosen_upto(),
+            // Round up, so that state never looks younger than it is.
+            confirmed_ms: confirmed.map_or(u32::MAX, |ms| u32::try_from(ms + 1).unwrap_or(u32::MAX)),
+            echo_ms: leader.followers.clock_ms(node),
+            applied,
+            digest,
+            agreed,
+            agreed_digest,
+            log_time: None,
+        };
+        out.send(node, Message::Heartbeat(heartbeat));
+    }
+
+    /// A follower confirms that it has promised no higher ballot.
+    pub(super) fn on_heartbeat_ack(&mut self, now: Time, from: NodeId, ack: HeartbeatAck, out: &mut Outbox) {
+        if !self.counts(from, &ack.voter) || self.role() != Role::Leader(ack.ballot) {
+            return;
+        }
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return;
+        };
+        leader.heard.hear(from, now);
+        leader.rounds.answer(&self.config.membership, from, ack.round);
+        leader.followers.on_ack(now, from, &ack);
+        self.renew_lease();
+        self.digests.on_peer_digest(from, ack.applied, ack.digest);
+        // A follower may know slots as chosen that this leader misses.
+        self.learner.observe(ack.chosen_upto.min(self.fetch_limit()));
+        self.tick_catch_up(now, out);
+    }
+
+    /// The last round that a quorum confirmed at this ballot.
+    pub fn confirmed_round(&self) -> u64 {
+        match &self.proposer {
+            Proposer::Leader(leader) => leader.rounds.confirmed(),
+            _ => 0,
+        }
+    }
+
+    /// The leader's ballot, if this node could answer its heartbeat now. A follower sends this with its request for a read
+    /// index, which can save the leader a round.
+    pub fn confirmation(&self) -> Option<Confirmation> {
+        // After a switch, a node follows the last leader until it hears its new ballot.
+        let is_current =
+            |ballot: &Ballot| ballot.config() == self.config.membership.number && *ballot >= self.promised();
+        let ballot = self.leader().filter(|ballot| self.votes() && is_current(ballot))?;
+        let voter = self.voter();
+        Some(Confirmation { ballot, voter })
+    }
+
+    /// `confirm-reads`: whether this leader and the voter `from` are a quorum that has promised no higher ballot. That
+    /// holds only for reads that had arrived at `from` when it sent `confirmation`, and grants no lease.
+    pub fn is_confirmed_by(&mut self, from: NodeId, confirmation: &Confirmation) -> bool {
+        let members = &self.config.membership;
+        self.role() == Role::Leader(confirmation.ballot)
+            && self.votes()
+            && members.contains(from)
+            && members.suffice(2)
+            && self.may_confirm_reads()
+            && self.counts(from, &confirmation.voter)
+    }
+
+    /// A new link to `peer` may lead to a new process with another clock. Its clock is echoed again after its next
+    /// answer.
+    pub(super) fn forget_clock_of(&mut self, peer: NodeId) {
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.followers.forget_clock(peer);
+        }
+    }
+
+    /// Records a reading of a member's [`Replica::clock_ms`]. Learners answer no heartbeats, so they report it separately.
+    pub fn note_clock_of(&mut self, peer: NodeId, clock_ms: u64) {
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.followers.note_clock(peer, clock_ms);
+        }
+    }
+
+    /// Whether a quorum has at least `bytes` free on disk, after writing everything that this leader has proposed.
+    pub fn has_room_at_quorum(&self, bytes: u64) -> bool {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return true;
+        };
+        let has_room = |node: &NodeId| match *node == self.config.node {
+            true => self.room >= bytes,
+            false => leader.followers.has_room(*node, bytes),
+        };
+        let membership = &self.config.membership;
+        let with_room = membership.voters().iter().filter(|node| has_room(node)).count();
+        membership.suffice(with_room)
+    }
+
+    /// The last report of each follower.
+    pub fn peer_progress(&self) -> Vec<(NodeId, PeerProgress)> {
+        match &self.proposer {
+            Proposer::Leader(leader) => leader.followers.progress().collect(),
+            _ => Vec::new(),
+        }
+    }
+}

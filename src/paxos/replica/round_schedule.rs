@@ -1,0 +1,53 @@
+//! When a leader sends heartbeats, and to whom. This affects only latency: `rounds` decides what the answers confirm.
+
+use crate::VoterSet;
+use crate::rounds::Rounds;
+use crate::time::Time;
+use std::time::Duration;
+
+/// For this time after a round with all peers, rounds for reads ask only the fastest quorum. If a member of it stops
+/// answering, a read waits at most this long for the next round with all peers.
+const QUORUM_ROUNDS_FOR: Duration = Duration::from_millis(5);
+
+/// The recent rounds and proposals of a leader.
+#[derive(Clone, Debug)]
+pub(super) struct RoundSchedule {
+    /// When the last new entry was proposed.
+    last_entry_at: Time,
+    /// The last round that asked all peers, and when it began.
+    full_round: (u64, Time),
+    /// When the last round for reads began.
+    read_round_at: Option<Time>,
+}
+
+impl RoundSchedule {
+    pub(super) fn new(now: Time) -> RoundSchedule {
+        RoundSchedule { last_entry_at: now, full_round: (0, now), read_round_at: None }
+    }
+
+    pub(super) fn on_proposed(&mut self, now: Time) {
+        self.last_entry_at = now;
+    }
+
+    pub(super) fn on_full_round(&mut self, now: Time, round: u64) {
+        self.full_round = (round, now);
+    }
+
+    /// When the next round with all peers is due: after `heartbeat`, or earlier if a round with fewer is not confirmed.
+    pub(super) fn full_round_at(&self, rounds: &Rounds, heartbeat: Duration) -> Time {
+        let (round, begun) = self.full_round;
+        match rounds.last() > rounds.confirmed().max(round) {
+            true => begun + QUORUM_ROUNDS_FOR.min(heartbeat),
+            false => begun + heartbeat,
+        }
+    }
+
+    /// Begins a round for reads, and returns the members to ask; `None`: all. During writes any follower may be waiting
+    /// for its disk, so the fastest quorum changes from round to round, and all are asked.
+    pub(super) fn begin_read_round(&mut self, now: Time, rounds: &Rounds, has_open_slots: bool) -> Option<VoterSet> {
+        let is_recent = |at: Time| now < at + QUORUM_ROUNDS_FOR;
+        let is_writing = has_open_slots || is_recent(self.last_entry_at);
+        let is_reading = self.read_round_at.replace(now).is_some_and(is_recent);
+        rounds.fastest_quorum().filter(|_| is_reading && !is_writing && is_recent(self.full_round.1))
+    }
+}

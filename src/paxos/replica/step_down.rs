@@ -1,0 +1,98 @@
+//! How a leadership ends: a peer refuses the ballot, no quorum answers, or the leader hands over. Invariant:
+//! * `leader-needs-quorum`: A leader that has heard no quorum for an election timeout steps down.
+
+use super::{Proposer, Replica, Role};
+use crate::outbox::{Note, Outbox};
+use crate::time::Time;
+use crate::{Ballot, Message, NodeId};
+
+impl Replica {
+    /// Stops leading. The ballot is never used again.
+    pub(super) fn step_down(&mut self, now: Time, reason: String, out: &mut Outbox) {
+        self.release_lease(out);
+        if let Proposer::Leader(leader) = &self.proposer {
+            out.note(Note::StepsDown { ballot: leader.phase2.ballot, reason });
+            self.proposer = Proposer::Follower;
+            self.election.lose_leader();
+            self.election.wait_for_leader(now);
+        }
+    }
+
+    /// Whether a quorum, this node included, was heard within the election timeout (`leader-needs-quorum`).
+    pub fn hears_quorum(&self, now: Time) -> bool {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return false;
+        };
+        let heard = leader.heard.after(&self.config.membership, now - self.config.timing.election_timeout);
+        self.config.membership.is_quorum(heard)
+    }
+
+    /// A peer has promised a higher ballot. A candidate gives up. A leader first asks whether a quorum would follow it to
+    /// a still higher ballot, so that one peer cannot depose it.
+    pub(super) fn on_nack(&mut self, now: Time, ballot: Ballot, promised: Ballot, out: &mut Outbox) {
+        self.observe(promised);
+        match &self.proposer {
+            Proposer::Candidate { phase1, .. } if phase1.ballot == ballot => {
+                self.lose_election(now, format!("refused, {promised} is promised"), out);
+            }
+            Proposer::Leader(leader) if leader.phase2.ballot == ballot && leader.challenge.is_none() => {
+                if !self.config.rules.pre_vote {
+                    return self.step_down(now, format!("refused, {promised} is promised"), out);
+                }
+                let ask = self.send_pre_vote(now, out);
+                out.note(Note::StartsPreVote {
+                    attempt: ask.attempt,
+                    reason: "refused by a promise to a higher ballot",
+                });
+                if let Proposer::Leader(leader) = &mut self.proposer {
+                    leader.challenge = Some((ask, now + self.config.timing.election_timeout));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The disk of this leader is almost full. Offers leadership to a follower with at least `bytes` free. The leader
+    /// must have led for an election timeout, so that two nodes without space do not alternate. If no follower has
+    /// space, it stays.
+    pub fn hand_over_for_space(&mut self, now: Time, bytes: u64, out: &mut Outbox) {
+        if let Proposer::Leader(leader) = &self.proposer
+            && now >= leader.since + self.config.timing.election_timeout
+        {
+            self.hand_over_with_space(now, bytes, out);
+        }
+    }
+
+    /// Records whether a follower has reported a stalled sync. Its heartbeat answers do not show that.
+    pub fn note_stalled(&mut self, node: NodeId, is_stalled: bool) {
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.followers.note_stalled(node, is_stalled);
+        }
+    }
+
+    /// Hands leadership to the most up-to-date follower that has answered recently, and steps down. `None` if there is
+    /// none, or if this node does not lead.
+    pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
+        self.hand_over_with_space(now, 0, out)
+    }
+
+    fn hand_over_with_space(&mut self, now: Time, free_bytes_min: u64, out: &mut Outbox) -> Option<NodeId> {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return None;
+        };
+        let to = leader.followers.successor(now - self.config.timing.heartbeat * 3, free_bytes_min)?;
+        self.hand_over_to(now, to, out);
+        Some(to)
+    }
+
+    /// Asks the voter `to` to campaign at once, and steps down.
+    pub fn hand_over_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
+        let Role::Leader(ballot) = self.role() else { return };
+        // With the last watermark, the successor need not fetch entries that it has accepted.
+        self.send_heartbeat_to(now, to, out);
+        self.release_lease(out); // otherwise the lease would keep others from promising the successor's ballot
+        out.send(to, Message::HandOver { ballot });
+        out.note(Note::HandsOver { to });
+        self.step_down(now, format!("hands over to {to}"), out);
+    }
+}
