@@ -101,7 +101,7 @@ impl Replica {
                 round,
                 chosen_upto: self.learner.chosen_upto(),
                 clock_ms: self.clock_ms(now),
-                free_bytes: self.free_bytes.min(self.room), // without the bytes written since it was measured
+                free_bytes: self.space.left_bytes(),
                 applied,
                 digest,
                 voter: self.voter(),

@@ -149,7 +149,7 @@ impl Replica {
             return true;
         };
         let has_room = |node: &NodeId| match *node == self.config.node {
-            true => self.room >= bytes,
+            true => self.space.left_bytes() >= bytes,
             false => leader.followers.has_room(*node, bytes),
         };
         let membership = &self.config.membership;

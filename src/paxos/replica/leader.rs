@@ -4,6 +4,7 @@
 //!
 //! Not here: heartbeats and read rounds (`heartbeats`), and the end of a leadership (`step_down`).
 
+use super::disk_space::record_bytes;
 use super::followers::Followers;
 use super::read_leases::HeldReadLease;
 use super::round_schedule::RoundSchedule;
@@ -164,7 +165,7 @@ impl Replica {
         let ballot = leader.phase2.ballot;
         leader.schedule.on_proposed(now);
         leader.rounds.propose(slot);
-        leader.followers.on_proposed(entry.body.len() as u64 + super::RECORD_BYTES);
+        leader.followers.on_proposed(record_bytes(&entry));
         let message = self.accept_message(ballot, slot, entry.clone());
         for node in self.others() {
             out.send(node, message.clone());
@@ -410,7 +411,7 @@ impl Replica {
     pub(super) fn learn_from_peer(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         let is_on_disk =
             self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry == *entry);
-        if !is_on_disk && !self.learner.knows(slot) && !self.take_room(entry) {
+        if !is_on_disk && !self.learner.knows(slot) && !self.space.take(entry) {
             return false;
         }
         if self.learner.learn(slot, entry) && !is_on_disk {

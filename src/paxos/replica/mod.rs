@@ -8,22 +8,25 @@
 //!   vote, no pre-vote answer and no confirmation. It does not count itself as heard either.
 //!
 //! Modules:
-//! * [`mod@self`]: routing, durability, deadlines.
+//! * [`mod@self`]: routing, durability, deadlines. `config`: the settings. `replay`: restoring the log's records.
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
 //! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
 //!   report. `step_down`: refusals, loss of the quorum, and hand-over.
 //! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost
 //!   durable state. `reconfiguration`: the α window, and the switch to other members.
-//! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long.
+//! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
 
 mod campaign;
 mod catch_up;
 mod claims;
+mod config;
+mod disk_space;
 mod followers;
 mod heartbeats;
 mod leader;
 mod read_leases;
 mod reconfiguration;
+mod replay;
 mod round_schedule;
 mod slow_disk;
 mod state_recovery;
@@ -32,12 +35,14 @@ mod step_down;
 mod tests;
 mod votes;
 
+pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
 pub use followers::PeerProgress;
+pub use replay::HardState;
 pub use slow_disk::SlowLeader;
 
-use super::acceptor::{AHEAD_SLOTS_MAX, Acceptor, Vote};
+use super::acceptor::{AHEAD_SLOTS_MAX, Acceptor};
 use super::digests::{Digests, Health};
-use super::election::{Election, PreVote, Timing};
+use super::election::{Election, PreVote};
 use super::identity::Incarnations;
 use super::learner::Learner;
 use super::outbox::{Note, Outbox, Output, PeerFault, Write};
@@ -45,58 +50,21 @@ use super::proposer::Phase1;
 use super::read_lease::Grants;
 use super::recovery::Recovery;
 use super::rounds::Freshness;
-use super::{Ballot, Entry, EntryKind, Incarnation, LogTime, Membership, Message, NodeId, Slot, Voter};
-use crate::rules::Rules;
+use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter};
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
 use claims::{Claim, Claims};
+use disk_space::DiskSpace;
 use leader::Leader;
 use slow_disk::Backlog;
 use std::time::Duration;
 
-/// The value of [`Config::part_bytes`] in a node.
-pub const PART_BYTES: usize = 1 << 20;
 /// A node accepts and learns nothing more than this number of slots above its chosen prefix. It catches up first.
 /// Correct peers are not affected, because an acceptor at its limit of [`AHEAD_SLOTS_MAX`] accepts no further slot
 /// anyway. Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
 pub(crate) const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
-/// The value of [`Config::backlog_bytes`] in a node: twice the entries that a leader keeps open.
-pub const BACKLOG_BYTES: usize = 8 << 20;
-const RECORD_BYTES: u64 = super::outbox::RECORD_BYTES as u64;
 /// Limit for the bytes of entries that one retry sends to one peer. The next retry sends the rest.
 pub(crate) const RESEND_BYTES: usize = 4 << 20;
-
-/// The settings of a replica.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// This node.
-    pub node: NodeId,
-    /// The members of configuration 1.
-    pub membership: Membership,
-    /// [`ALPHA`](crate::configuration::ALPHA). Tests use less, but always the same on all nodes.
-    pub alpha: u64,
-    /// The incarnation with which its data directory was created.
-    pub incarnation: Incarnation,
-    /// The log begins after this slot.
-    pub base: Slot,
-    /// Election timing.
-    pub timing: Timing,
-    /// Which rules are kept.
-    pub rules: Rules,
-    /// `Some`: this node reads by its lease while it leads. The value limits the error of clock rates, in millionths.
-    pub read_lease_ppm: Option<u32>,
-    /// Bytes of applied entries kept in memory.
-    pub cache_bytes: usize,
-    /// Limit for the bytes of entries in one part of a promise and in one CHOSEN message. One entry always fits. At
-    /// most [`PART_BYTES`], for which frames have space.
-    pub part_bytes: usize,
-    /// With this many bytes of records and claims waiting for the disk, the node takes on no further entries.
-    pub backlog_bytes: usize,
-    /// Seed of the replica's own generator.
-    pub seed: u64,
-    /// Makes the no-op that fills a gap. Paxos agrees on opaque entries and cannot encode one.
-    pub noop: fn() -> Entry,
-}
 
 /// The state of this node's proposer.
 #[derive(Clone, Debug)]
@@ -150,17 +118,6 @@ enum AcceptorState {
     Rereading(Acceptor),
 }
 
-/// The state that agreement needs in the log besides entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HardState {
-    /// The highest ballot promised.
-    pub promised: Ballot,
-    /// The highest ballot used.
-    pub used: Ballot,
-    /// End of the prefix that is known as chosen.
-    pub chosen_upto: Slot,
-}
-
 /// The part of one node in agreement.
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -191,11 +148,11 @@ pub struct Replica {
     /// The last slot of this configuration, once the next one is chosen and applied.
     last_slot: Option<Slot>,
     recovery: Option<Recovery>,
-    /// Bytes of entries that still fit on the disk: the last measurement, less what was written since.
-    room: u64,
+    space: DiskSpace,
+    /// An entry was written in this turn, so the watermark can share its sync.
     wrote_acceptance: bool,
+    /// The last watermark that was written to the log.
     recorded_upto: Slot,
-    free_bytes: u64,
     digests: Digests,
     /// The last result of comparing digests.
     health: Health,
@@ -228,84 +185,14 @@ impl Replica {
             recovered_in: None,
             last_slot: None,
             recovery: None,
-            room: u64::MAX,
+            space: DiskSpace::UNMEASURED,
             wrote_acceptance: false,
             recorded_upto: config.base,
-            free_bytes: u64::MAX,
             digests: Digests::default(),
             health: Health::Sound,
             duel_at: None,
             config,
         }
-    }
-
-    /// A snapshot holds the state as of `upto`. The entries up to there are chosen, and are not needed.
-    pub fn skip_to(&mut self, upto: Slot, log_time: LogTime) {
-        self.learner.skip_to(upto, log_time);
-        self.forget_chosen();
-    }
-
-    /// What a checkpoint must repeat before the start of the log is removed, besides entries after the snapshot. `None`
-    /// while the acceptor is down, because its promise is unknown then.
-    pub fn hard_state(&self) -> Option<HardState> {
-        let acceptor = self.acceptor()?;
-        Some(HardState { promised: acceptor.promised(), used: self.used, chosen_upto: self.learner.chosen_upto() })
-    }
-
-    /// The record that the log should have for the entry of `slot`, if the entry is in memory: chosen, voted for, or a
-    /// copy of a peer's vote.
-    pub fn record_of(&self, slot: Slot) -> Option<Write> {
-        if let Some(entry) = self.learner.entry(slot) {
-            let entry = entry.clone();
-            return Some(Write::Learned { slot, entry });
-        }
-        let vote = self.acceptor()?.vote(slot)?.clone();
-        let Vote { ballot, entry, is_copy } = vote;
-        Some(match is_copy {
-            true => Write::Copied { slot, ballot, entry },
-            false => Write::Accepted { slot, ballot, entry },
-        })
-    }
-
-    /// Restores one durable record. Called in log order, before everything else.
-    pub fn recover(&mut self, write: Write) {
-        match write {
-            Write::Used(ballot) => self.used = self.used.max(ballot),
-            Write::Promised(ballot) if self.config.rules.promise_survives_restart => {
-                self.recovering_acceptor().recover_promised(ballot);
-            }
-            Write::Promised(_) => {}
-            // The snapshot covers this slot, so only the promise matters that accepting it implied.
-            Write::Accepted { slot, ballot, .. } if slot <= self.learner.chosen_upto() => {
-                self.recovering_acceptor().recover_promised(ballot);
-            }
-            Write::Accepted { slot, ballot, entry } => self.recovering_acceptor().recover_accepted(slot, ballot, entry),
-            Write::Learned { slot, entry } => {
-                self.learner.learn(slot, &entry);
-            }
-            Write::ChosenUpto(upto) => self.recover_chosen_upto(upto),
-            Write::Copied { slot, ballot, entry } if slot > self.learner.chosen_upto() => {
-                self.recovering_acceptor().copy(slot, ballot, &entry);
-            }
-            Write::Copied { .. } => {}
-            Write::Recovered { config } => self.recovered_in = Some(config),
-        }
-        if self.config.rules.use_ballots_once {
-            self.highest_seen = self.highest_seen.max(self.used).max(self.promised());
-        }
-    }
-
-    /// Restores a watermark: the last record of each slot up to `upto` holds the chosen entry.
-    fn recover_chosen_upto(&mut self, upto: Slot) {
-        while self.learner.chosen_upto() < upto {
-            let slot = self.learner.chosen_upto().next();
-            let entry = self.acceptor().and_then(|acceptor| acceptor.vote(slot)).map(|vote| vote.entry.clone());
-            // The record is missing, so the watermark proves nothing. The entry is fetched from a peer.
-            let Some(entry) = entry else { break };
-            self.learner.learn(slot, &entry);
-        }
-        self.recorded_upto = self.learner.chosen_upto();
-        self.forget_chosen();
     }
 
     /// Starts to take part. No leader is known, so the first campaign begins after one to two election timeouts.
@@ -322,12 +209,12 @@ impl Replica {
     /// Sets how many bytes of records fit on the disk, without the reserve for promises and used ballots. Entries that
     /// do not fit are neither accepted nor learned.
     pub fn set_free_bytes(&mut self, free_bytes: u64) {
-        (self.free_bytes, self.room) = (free_bytes, free_bytes);
+        self.space = DiskSpace::measured(free_bytes);
     }
 
     /// Free bytes on the disk, as [`Replica::set_free_bytes`] was last given them.
     pub fn free_bytes(&self) -> u64 {
-        self.free_bytes
+        self.space.measured_bytes()
     }
 
     /// Whether this node may accept or learn in `slot` already ([`REACH_SLOTS`]).
@@ -340,23 +227,6 @@ impl Replica {
     fn refuse(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
         out.note(Note::PeerFault { peer, fault });
         out.push(Output::Refuse { peer, fault });
-    }
-
-    /// Whether entries with bodies of these lengths fit on the disk together.
-    fn has_room_for(&self, bodies: impl Iterator<Item = usize>) -> bool {
-        bodies.map(|body| body as u64 + RECORD_BYTES).sum::<u64>() <= self.room
-    }
-
-    /// Reserves disk space for an entry. False if it does not fit. Some entries may use the reserve for promises: no read is
-    /// served without a barrier, and a full disk can only be replaced by a change of version and members.
-    fn take_room(&mut self, entry: &Entry) -> bool {
-        if self.room == u64::MAX {
-            return true; // no disk was measured
-        }
-        let bytes = entry.body.len() as u64 + RECORD_BYTES;
-        let left = self.room.checked_sub(bytes);
-        self.room = left.unwrap_or(self.room);
-        left.is_some() || entry.is_unstamped() || entry.kind == EntryKind::Version
     }
 
     /// The digest of the state as of `applied`.

@@ -2,7 +2,7 @@
 //! ([`crate::recovery`]). Invariant:
 //! * `recover-from-the-whole`: Only a node that votes in the same configuration answers.
 
-use super::{AcceptorState, Claim, Proposer, RECORD_BYTES, Replica};
+use super::{AcceptorState, Claim, Proposer, Replica};
 use crate::message::RecoverAnswer;
 use crate::outbox::{Note, Outbox, Write};
 use crate::promises::QuorumReport;
@@ -162,7 +162,7 @@ impl Replica {
         let accepted = report.accepted.iter().map(|(slot, (_, entry))| (slot, entry));
         let entries = report.chosen.iter().chain(accepted);
         let news = entries.filter(|(slot, _)| !self.learner.knows(**slot));
-        self.has_room_for(news.map(|(_, entry)| entry.body.len()))
+        self.space.fits(news.map(|(_, entry)| entry))
     }
 
     /// Stores copies of the reported votes for slots that are not known as chosen. Returns their number.
@@ -175,7 +175,7 @@ impl Replica {
             let (slot, ballot) = (*slot, *ballot);
             if !self.learner.knows(slot) && acceptor.copy(slot, ballot, entry) {
                 let entry = entry.clone();
-                self.room = self.room.saturating_sub(entry.body.len() as u64 + RECORD_BYTES);
+                self.space.take_unchecked(&entry);
                 out.write(Write::Copied { slot, ballot, entry });
                 copied += 1;
             }

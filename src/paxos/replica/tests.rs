@@ -1,8 +1,11 @@
 //! Tests of single replicas with hand-made messages: the age of state, limits, and faults of peers.
 
 use super::*;
+use crate::LogTime;
+use crate::election::Timing;
 use crate::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise};
 use crate::outbox::Output;
+use crate::rules::Rules;
 use crate::testing::{ballot, entry};
 use crate::time::Boottime;
 

@@ -173,7 +173,7 @@ impl Replica {
         }
         let is_held =
             self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.ballot == ballot);
-        if !is_held && !self.take_room(entry) {
+        if !is_held && !self.space.take(entry) {
             return false; // like a lost message
         }
         match self.acceptor_mut().map(|acceptor| acceptor.accept(ballot, slot, entry)) {

@@ -1,0 +1,54 @@
+//! The disk space that a replica may use for entries. An entry that does not fit is neither accepted nor learned.
+
+use crate::{Entry, EntryKind};
+
+/// The last measurement of free space, and what is left of it. Both exclude the reserve for promises and used ballots,
+/// and are `u64::MAX` until a disk is measured.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskSpace {
+    measured_bytes: u64,
+    /// The measurement, less the entries written since.
+    left_bytes: u64,
+}
+
+/// The bytes that the record of `entry` takes on disk.
+pub(super) fn record_bytes(entry: &Entry) -> u64 {
+    entry.body.len() as u64 + crate::outbox::RECORD_BYTES as u64
+}
+
+impl DiskSpace {
+    pub(super) const UNMEASURED: DiskSpace = DiskSpace::measured(u64::MAX);
+
+    pub(super) const fn measured(bytes: u64) -> DiskSpace {
+        DiskSpace { measured_bytes: bytes, left_bytes: bytes }
+    }
+
+    pub(super) fn measured_bytes(&self) -> u64 {
+        self.measured_bytes
+    }
+
+    pub(super) fn left_bytes(&self) -> u64 {
+        self.left_bytes
+    }
+
+    /// Whether these entries fit together.
+    pub(super) fn fits<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> bool {
+        entries.map(record_bytes).sum::<u64>() <= self.left_bytes
+    }
+
+    /// Reserves disk space for an entry. False if it does not fit. Some entries may use the reserve for promises: no read is
+    /// served without a barrier, and a full disk can only be replaced by a change of version and members.
+    pub(super) fn take(&mut self, entry: &Entry) -> bool {
+        if self.left_bytes == u64::MAX {
+            return true; // no disk was measured
+        }
+        let left = self.left_bytes.checked_sub(record_bytes(entry));
+        self.left_bytes = left.unwrap_or(self.left_bytes);
+        left.is_some() || entry.is_unstamped() || entry.kind == EntryKind::Version
+    }
+
+    /// Counts an entry that is written whether or not it fits.
+    pub(super) fn take_unchecked(&mut self, entry: &Entry) {
+        self.left_bytes = self.left_bytes.saturating_sub(record_bytes(entry));
+    }
+}
