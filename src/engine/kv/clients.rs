@@ -14,6 +14,9 @@
 //! writes under an idempotency key (`keyed`).
 
 pub use super::command::VALID_MS_MAX;
+/// The released name of [`ClientRecords`].
+#[doc(hidden)]
+pub use ClientRecords as Clients;
 
 mod keyed;
 
@@ -52,7 +55,7 @@ pub(super) struct Client {
 
 /// All clients that wrote recently.
 #[derive(Clone, Debug, Default)]
-pub struct Clients {
+pub struct ClientRecords {
     records: Records<Client>,
     /// Clients by the group of their `until`.
     by_end: BTreeSet<(u64, u128)>,
@@ -60,10 +63,10 @@ pub struct Clients {
     bytes: u64,
 }
 
-impl Clients {
+impl ClientRecords {
     /// An empty table that hashes ids with `seed`.
-    pub(super) fn seeded(seed: u64) -> Clients {
-        Clients { records: Records::seeded(seed), ..Clients::default() }
+    pub(super) fn seeded(seed: u64) -> ClientRecords {
+        ClientRecords { records: Records::seeded(seed), ..ClientRecords::default() }
     }
 
     /// Number of clients.
@@ -150,7 +153,7 @@ impl Clients {
         }
     }
 
-    /// Whether [`Clients::admit`] would not run this number at `now` or later: it has run, is settled, or is too late.
+    /// Whether [`ClientRecords::admit`] would not run this number at `now` or later: it has run, is settled, or is too late.
     pub(crate) fn is_decided(&self, (id, until): (u128, LogTime), number: u64, now: LogTime) -> bool {
         let replies = self.replies_of(id);
         now > until || replies.is_some_and(|replies| number < replies.low() || replies.find(number).is_some())

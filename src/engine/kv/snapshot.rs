@@ -10,7 +10,7 @@
 //!
 //! Not here: bytes (`wire::state`), files (`storage::snapshot`).
 
-use super::clients::Clients;
+use super::clients::ClientRecords;
 use super::collection::Collection;
 use super::command::{Done, ValueRef};
 use super::digest::{self, DataParts, content_of};
@@ -62,7 +62,7 @@ pub struct Loader {
     summary: Summary,
     store: Store,
     sessions: Sessions,
-    clients: Clients,
+    clients: ClientRecords,
     configurations: Configurations,
     /// The last session or client, and the number of its replies that are missing.
     open: Option<(Owner, usize)>,

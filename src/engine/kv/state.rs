@@ -17,7 +17,7 @@
 use super::TIMELINE_VERSION;
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
-use super::clients::Clients;
+use super::clients::ClientRecords;
 use super::collection::HoldsCollection;
 use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
 use super::digest::{self, DataParts, Digest, content_of};
@@ -61,7 +61,7 @@ struct Cut {
 pub struct State {
     store: Store,
     sessions: Sessions,
-    clients: Clients,
+    clients: ClientRecords,
     /// The version of the protocol in force.
     version: u16,
     applied: Slot,
@@ -79,8 +79,8 @@ pub struct State {
     notices: Notices,
 }
 
-/// What a write does once its answer has a place.
-enum Effect<'a, B> {
+/// The change of the map that a write has decided on. It is committed only after the reply was kept.
+enum PendingChange<'a, B> {
     Load(&'a Load<B>),
     One(Change<'a>),
     Many(Changes<'a>),
@@ -103,7 +103,7 @@ impl State {
         State {
             store: Store::seeded(seed),
             sessions: Sessions::seeded(seed),
-            clients: Clients::seeded(seed),
+            clients: ClientRecords::seeded(seed),
             version: 1,
             applied: Slot::ZERO,
             log_time: LogTime(0),
@@ -453,7 +453,7 @@ impl State {
     }
 
     /// The clients of version 2.
-    pub fn clients(&self) -> &Clients {
+    pub fn clients(&self) -> &ClientRecords {
         &self.clients
     }
 
@@ -605,7 +605,7 @@ impl State {
     }
 
     /// The parts that a loader fills.
-    pub(super) fn into_parts(self) -> (Store, Sessions, Clients, Rules) {
+    pub(super) fn into_parts(self) -> (Store, Sessions, ClientRecords, Rules) {
         (self.store, self.sessions, self.clients, self.rules)
     }
 
@@ -614,7 +614,7 @@ impl State {
         summary: &Summary,
         mut store: Store,
         sessions: Sessions,
-        clients: Clients,
+        clients: ClientRecords,
         configurations: Configurations,
         rules: Rules,
     ) -> State {
@@ -730,34 +730,34 @@ impl State {
             Err(not_run) => return not_run,
         };
         let decided = match &command.op {
-            Op::Settle => Ok((Answer::Never, Effect::One(Change::Nothing))),
+            Op::Settle => Ok((Answer::Never, PendingChange::One(Change::Nothing))),
             Op::Load(load) => Ok(match self.store.decide_load(load) {
-                written @ Answer::Written { .. } => (written, Effect::Load(load)),
-                other => (other, Effect::One(Change::Nothing)),
+                written @ Answer::Written { .. } => (written, PendingChange::Load(load)),
+                other => (other, PendingChange::One(Change::Nothing)),
             }),
             Op::Txn(txn) => {
                 let decided = self.store.decide_txn(txn, clock);
-                decided.map(|(answer, changes)| (Answer::Txn(answer), Effect::Many(changes)))
+                decided.map(|(answer, changes)| (Answer::Txn(answer), PendingChange::Many(changes)))
             }
-            op => self.store.decide(op).map(|(answer, change)| (answer, Effect::One(change))),
+            op => self.store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change))),
         };
-        let (answer, effect) = match decided {
+        let (answer, change) = match decided {
             Ok(decided) => decided,
             Err(refusal) => return (Applied::Refused(refusal), None),
         };
-        let revision = match &effect {
-            Effect::Load(_) => self.store.revision() + 1,
-            Effect::One(change) => self.store.revision_after(*change),
-            Effect::Many(changes) => self.store.revision() + u64::from(!changes.keys.is_empty()),
+        let revision = match &change {
+            PendingChange::Load(_) => self.store.revision() + 1,
+            PendingChange::One(change) => self.store.revision_after(*change),
+            PendingChange::Many(changes) => self.store.revision() + u64::from(!changes.keys.is_empty()),
         };
         let done = Done { slot: at.slot, revision, answer };
         if let Err(refusal) = client.keep(command.number, &done) {
             return (Applied::Refused(refusal), None);
         }
-        match effect {
-            Effect::Load(load) => self.store.commit_load(load, clock),
-            Effect::One(change) => self.store.commit(change),
-            Effect::Many(changes) => {
+        match change {
+            PendingChange::Load(load) => self.store.commit_load(load, clock),
+            PendingChange::One(change) => self.store.commit(change),
+            PendingChange::Many(changes) => {
                 if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
                     let expiries = changes.keys.values().flatten().filter_map(|new| new.expiry);
                     let deadlines = expiries.filter_map(|expiry| expiry.lifetime().own_deadline());
@@ -777,7 +777,7 @@ impl State {
 /// it.
 fn admit<'r, B: AsRef<[u8]>>(
     sessions: &'r mut Sessions,
-    clients: &'r mut Clients,
+    clients: &'r mut ClientRecords,
     command: &Command<B>,
     at: Position,
     clock: Clock,

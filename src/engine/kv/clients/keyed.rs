@@ -6,7 +6,7 @@
 //!
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
-use super::{CLIENTS_MAX, Client, Clients, GRACE_MS, REPLIES_BYTES_MAX, late, move_group};
+use super::{CLIENTS_MAX, Client, ClientRecords, GRACE_MS, REPLIES_BYTES_MAX, late, move_group};
 use crate::kv::command::{Command, Refusal, Writer};
 use crate::kv::records::Record;
 use crate::kv::replies::{Mark, Replies};
@@ -25,7 +25,7 @@ impl Client {
     }
 }
 
-impl Clients {
+impl ClientRecords {
     /// Whether `command` is a keyed write that can never run, because its key is used and outlasts its time limit.
     pub(crate) fn is_key_used<B>(&self, command: &Command<B>) -> bool {
         let Writer::Client { id, valid_until } = command.writer else {
