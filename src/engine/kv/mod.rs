@@ -16,14 +16,14 @@
 //!   `journal`: what they have replaced. `spares`: the overlay's second copies of busy collections.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
-//! * [`state`]: all of this, applied entry by entry.
+//! * [`state`]: all of this, applied entry by entry. `write`: the steps of one write.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
 //! * `tree`: the elements of a collection.
 //! * [`databases`]: the key prefixes whose keys are counted separately.
 //! * `usage`: the memory that the quota counts. `open_values`: the lengths that unapplied writes may store.
 //! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
-//!   `cut`: the map's share of it.
+//!   `cut`: the map's share of it. `snapshot_cursor`: how far it has been read.
 
 mod actions;
 mod changes;
@@ -51,6 +51,7 @@ mod room;
 mod run;
 pub mod session;
 pub mod snapshot;
+mod snapshot_cursor;
 mod spares;
 mod staged;
 pub mod state;
@@ -60,6 +61,7 @@ mod timeline;
 mod tree;
 mod unit_keys;
 mod usage;
+mod write;
 
 #[cfg(test)]
 mod lease_tests;

@@ -15,22 +15,23 @@
 //! then the map changes. So a refused write has no effect.
 
 use super::TIMELINE_VERSION;
-use super::actions::{Changes, Clock};
+use super::actions::Clock;
 use super::changes::Recorded;
 use super::clients::ClientRecords;
 use super::collection::HoldsCollection;
 use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
-use super::digest::{self, DataParts, Digest, content_of};
+use super::digest::{self, Digest, content_of};
 use super::effect::Effects;
-use super::elements::Load;
 use super::item::{ItemRef, Mismatch, Position, Summary};
 use super::notices::{Notice, Notices};
 use super::replies::{Replies, shared_copy};
-use super::session::{Admission, Admitted, SessionView, Sessions};
-use super::store::{Change, Store};
+use super::session::{SessionView, Sessions};
+use super::snapshot_cursor::SnapshotCursor;
+use super::store::Store;
 use super::stored::Stored;
 use super::timeline::{Timeline, revision_after_restore};
 use super::tree::settle_allocator;
+use super::write::{PendingChange, admit, expire_keys_of};
 use bytes::Bytes;
 use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
@@ -44,17 +45,6 @@ const PREFETCHED_COMMANDS: usize = 256;
 pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 /// No further key expires in an entry after the values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
-
-/// A snapshot that is being read.
-#[derive(Clone, Debug)]
-struct Cut {
-    summary: Summary,
-    /// They are the first items; empty once they were read.
-    configurations: Configurations,
-    /// Sum of the digests of all items read so far.
-    sum: u64,
-    parts: DataParts,
-}
 
 /// The replicated state.
 #[derive(Clone, Debug)]
@@ -75,15 +65,8 @@ pub struct State {
     /// This node's own clock. Only the broken rule of a lesson uses it.
     clock: LogTime,
     /// The snapshot that is being read.
-    cut: Option<Cut>,
+    snapshot: Option<SnapshotCursor>,
     notices: Notices,
-}
-
-/// The change of the map that a write has decided on. It is committed only after the reply was kept.
-enum PendingChange<'a, B> {
-    Load(&'a Load<B>),
-    One(Change<'a>),
-    Many(Changes<'a>),
 }
 
 impl Default for State {
@@ -114,7 +97,7 @@ impl State {
             expired_keys: 0,
             clock: LogTime(0),
             notices: Notices::default(),
-            cut: None,
+            snapshot: None,
         }
     }
 
@@ -250,23 +233,6 @@ impl State {
         }
     }
 
-    /// `due-keys-are-absent`: removes the due keys and leases that `op` names, ahead of their turn.
-    fn expire_keys_of<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
-        let effects = match op {
-            Op::Effects(effects) => Some(effects.iter().filter_map(|effect| effect.changed_key())),
-            _ => None,
-        };
-        for key in op.keys().map(AsRef::as_ref).chain(effects.into_iter().flatten()) {
-            let expired = self.store.expire_key(key, self.log_time, &mut self.digest);
-            self.expired_keys += expired.map_or(0, |expired| expired.keys);
-        }
-        let Op::Txn(txn) = op else { return };
-        for id in txn.leases() {
-            let expired = self.store.expire_lease(id.as_ref(), self.log_time, &mut self.digest);
-            self.expired_keys += expired.map_or(0, |expired| expired.keys);
-        }
-    }
-
     /// Whether version 3 of the protocol is in force.
     pub(crate) fn has_timeline(&self) -> bool {
         self.version >= TIMELINE_VERSION
@@ -382,7 +348,7 @@ impl State {
         self.store.changes_known_after()
     }
 
-    /// The content that is applied next is a part of this entry. The recent changes share its memory.
+    /// Names the buffer that the next entry was decoded from, so that recent changes can refer to it instead of copying.
     pub fn share(&mut self, entry: &Bytes) {
         self.store.share(entry);
     }
@@ -535,8 +501,7 @@ impl State {
         self.sessions.begin_cut(self.applied);
         self.clients.begin_cut(self.applied);
         self.store.begin_cut();
-        self.cut =
-            Some(Cut { summary, configurations: self.configurations.clone(), sum: 0, parts: DataParts::default() });
+        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone()));
         summary
     }
 
@@ -555,41 +520,18 @@ impl State {
         bytes_max: usize,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
-        let cut = self.cut.as_mut().expect("a snapshot was begun");
-        let mut given = 0;
-        for configuration in std::mem::take(&mut cut.configurations).iter() {
-            cut.sum = cut.sum.wrapping_add(digest::of_configuration(configuration));
-            given += give(ItemRef::Configuration(configuration));
-        }
-        if given > 0 {
+        let cursor = self.snapshot.as_mut().expect("a snapshot was begun");
+        if cursor.advance(&mut self.sessions, &mut self.clients, &mut self.store, bytes_max, give) {
             return Ok(true);
         }
-        if self.sessions.next_of_cut(bytes_max, &mut cut.sum, give)
-            || self.clients.next_of_cut(bytes_max, &mut cut.sum, give)
-        {
-            return Ok(true);
-        }
-        let mut counted = |item: ItemRef<'_>| {
-            cut.sum = cut.sum.wrapping_add(cut.parts.next(item));
-            give(item)
-        };
-        if self.store.next_of_cut(bytes_max, &mut counted) {
-            return Ok(true);
-        }
-        let Cut { summary, sum, .. } = *cut;
-        self.cut = None;
-        let found = content_of(sum, &summary);
-        if found == summary.content {
-            Ok(false)
-        } else {
-            let stated = summary.content;
-            Err(Mismatch { stated, found })
-        }
+        let verified = cursor.verify();
+        self.snapshot = None;
+        verified.map(|()| false)
     }
 
     /// Ends a snapshot early.
     pub(crate) fn end_snapshot(&mut self) {
-        self.cut = None;
+        self.snapshot = None;
         self.sessions.end_cut();
         self.clients.end_cut();
         self.store.end_cut();
@@ -633,7 +575,7 @@ impl State {
             expired_keys: 0,
             clock: LogTime::default(),
             notices: Notices::beginning_after(summary.slot),
-            cut: None,
+            snapshot: None,
         }
     }
 
@@ -679,7 +621,7 @@ impl State {
         clock: Clock,
     ) -> Applied {
         if self.has_expiry_backlog() {
-            self.expire_keys_of(&command.op);
+            self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
         // With a stamp below log time, the program may have used a key that has expired since.
         let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
@@ -722,75 +664,23 @@ impl State {
         clock: Clock,
     ) -> (Applied, Option<Refusal>) {
         if self.has_expiry_backlog() {
-            self.expire_keys_of(&command.op);
+            self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
         let has_timeline = self.has_timeline();
         let client = match admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules) {
             Ok(client) => client,
             Err(not_run) => return not_run,
         };
-        let decided = match &command.op {
-            Op::Settle => Ok((Answer::Never, PendingChange::One(Change::Nothing))),
-            Op::Load(load) => Ok(match self.store.decide_load(load) {
-                written @ Answer::Written { .. } => (written, PendingChange::Load(load)),
-                other => (other, PendingChange::One(Change::Nothing)),
-            }),
-            Op::Txn(txn) => {
-                let decided = self.store.decide_txn(txn, clock);
-                decided.map(|(answer, changes)| (Answer::Txn(answer), PendingChange::Many(changes)))
-            }
-            op => self.store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change))),
-        };
-        let (answer, change) = match decided {
+        let (answer, change) = match PendingChange::decide(&self.store, &command.op, clock) {
             Ok(decided) => decided,
             Err(refusal) => return (Applied::Refused(refusal), None),
         };
-        let revision = match &change {
-            PendingChange::Load(_) => self.store.revision() + 1,
-            PendingChange::One(change) => self.store.revision_after(*change),
-            PendingChange::Many(changes) => self.store.revision() + u64::from(!changes.keys.is_empty()),
-        };
-        let done = Done { slot: at.slot, revision, answer };
+        let done = Done { slot: at.slot, revision: change.revision_after(&self.store), answer };
         if let Err(refusal) = client.keep(command.number, &done) {
             return (Applied::Refused(refusal), None);
         }
-        match change {
-            PendingChange::Load(load) => self.store.commit_load(load, clock),
-            PendingChange::One(change) => self.store.commit(change),
-            PendingChange::Many(changes) => {
-                if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
-                    let expiries = changes.keys.values().flatten().filter_map(|new| new.expiry);
-                    let deadlines = expiries.filter_map(|expiry| expiry.lifetime().own_deadline());
-                    deadlines.for_each(|deadline| self.timeline.guard(deadline));
-                }
-                for (_, lease) in changes.leases.remaining() {
-                    self.timeline.guard(lease.deadline);
-                }
-                self.store.commit_all(&changes);
-            }
-        }
+        let guards_keys = has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty());
+        change.commit(&mut self.store, &mut self.timeline, clock, guards_keys);
         (Applied::Done(done), None)
-    }
-}
-
-/// The record that will keep the reply of a write, or the result of a write that does not run, as [`State::run`] returns
-/// it.
-fn admit<'r, B: AsRef<[u8]>>(
-    sessions: &'r mut Sessions,
-    clients: &'r mut ClientRecords,
-    command: &Command<B>,
-    at: Position,
-    clock: Clock,
-    rules: Rules,
-) -> Result<Admitted<'r>, (Applied, Option<Refusal>)> {
-    let admission = match command.writer {
-        Writer::Session(session) => sessions.admit(session, command, at, clock.log_time, rules),
-        Writer::Client { id, valid_until } => clients.admit((id, valid_until), command, at.slot, clock.log_time, rules),
-    };
-    match admission {
-        Admission::Run(client) => Ok(client),
-        Admission::Repeat(done) => Err((Applied::Done(done), None)),
-        Admission::Reuse(done) => Err((Applied::Done(done), Some(Refusal::SessionExpired))),
-        Admission::Refused(refusal) => Err((Applied::Refused(refusal), None)),
     }
 }
