@@ -7,6 +7,7 @@
 //! protocol).
 
 use crate::access::Right;
+use synod_proto::kv::txn::{Description, Operation};
 use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::wire::RequestOp;
 
@@ -58,20 +59,13 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
 
 /// A revoke needs no right to the keys that it removes: whoever attached them could write both them and the lease.
 fn of_action<'a, E>(action: &'a Action, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
-    match action {
-        Action::Get { key } => check(Right::Read(key)),
-        Action::Put { key, value: _, ttl: _ }
-        | Action::Del { key }
-        | Action::Expire { key, ttl: _ }
-        | Action::Add { key, by: _ }
-        | Action::AddDecimal { key, by: _ }
-        | Action::Append { key, suffix: _ }
-        | Action::SetRange { key, offset: _, part: _ } => check(Right::Write(key)),
-        Action::Grant { lease, ttl_ms: _ } | Action::KeepAlive { lease } | Action::Revoke { lease } => {
-            check(Right::Write(lease))
+    let Description { target, operation, lease, name: _, value: _, ttl: _ } = action.describe();
+    match operation {
+        Operation::ReadKey => check(Right::Read(target)),
+        Operation::WriteValue(_) | Operation::ChangeKey => {
+            check(Right::Write(target))?;
+            lease.map_or(Ok(()), |lease| check(Right::Write(lease)))
         }
-        Action::PutWithLease { key, value: _, lease } | Action::Attach { key, lease } => {
-            check(Right::Write(key)).and_then(|()| check(Right::Write(lease)))
-        }
+        Operation::CreateLease | Operation::ChangeLease => check(Right::Write(target)),
     }
 }

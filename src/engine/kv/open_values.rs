@@ -3,7 +3,7 @@
 //! A reply can repeat a value that an earlier write has yet to store, so the applied length is no bound for it.
 
 use super::command::{Op, VALUE_BYTES_MAX};
-use super::txn::Action;
+use super::txn::{Operation, Written};
 use super::usage::written_bytes_max;
 use std::collections::BTreeMap;
 use synod_proto::kv::Effect;
@@ -36,9 +36,12 @@ impl OpenValues {
     pub(crate) fn note(&mut self, op: &Op) {
         match op {
             Op::Put { key, value, .. } | Op::Cas { key, value, .. } => self.add(key, value.len(), 0),
-            Op::Txn(txn) => txn.actions().for_each(|action| match action {
-                Action::Append { key, suffix } => self.add(key, 0, suffix.len()),
-                _ => self.add(action.key(), written_bytes_max(action).unwrap_or(0), 0),
+            Op::Txn(txn) => txn.actions().for_each(|action| {
+                let bytes = written_bytes_max(action).unwrap_or(0);
+                match action.describe().operation {
+                    Operation::WriteValue(Written::Suffix) => self.add(action.key(), 0, bytes),
+                    _ => self.add(action.key(), bytes, 0),
+                }
             }),
             Op::Effects(effects) => effects.iter().for_each(|effect| match effect {
                 Effect::Put { key, value, .. } => self.add(key, value.len(), 0),

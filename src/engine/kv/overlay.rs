@@ -18,7 +18,7 @@ use super::map::OrderedMap;
 use super::spares::{Spare, Spares};
 use super::stored::Stored;
 use super::tree::{Garbage, PATH_BYTES};
-use super::txn::Action;
+use super::txn::{Action, Operation};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use synod_paxos::Slot;
@@ -108,18 +108,10 @@ impl Overlay {
     }
 
     fn mark_action(&mut self, slot: Slot, action: &Action<impl AsRef<[u8]>>) {
-        match action {
-            Action::Get { .. } | Action::Grant { .. } => {}
-            Action::KeepAlive { .. } | Action::Revoke { .. } => self.lease_mark = Some(slot),
-            Action::Put { key, .. }
-            | Action::Del { key }
-            | Action::Expire { key, .. }
-            | Action::Add { key, .. }
-            | Action::AddDecimal { key, .. }
-            | Action::Append { key, .. }
-            | Action::SetRange { key, .. }
-            | Action::PutWithLease { key, .. }
-            | Action::Attach { key, .. } => self.mark_key(slot, key.as_ref()),
+        match action.describe().operation {
+            Operation::ReadKey | Operation::CreateLease => {}
+            Operation::ChangeLease => self.lease_mark = Some(slot),
+            Operation::WriteValue(_) | Operation::ChangeKey => self.mark_key(slot, action.key().as_ref()),
         }
     }
 

@@ -10,7 +10,7 @@ use super::open_values::OpenLength;
 use super::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
 use super::state::State;
 use super::tree::Tree;
-use super::txn::{ANSWER_BYTES_MAX, Action};
+use super::txn::{ANSWER_BYTES_MAX, Action, Description, Operation, Written};
 use crate::program::Value;
 use std::collections::BTreeMap;
 
@@ -71,16 +71,17 @@ impl State {
     }
 
     fn answers_bytes_max(actions: &[Action], value_bytes: impl Fn(&[u8]) -> usize) -> usize {
-        let has_get = actions.iter().any(|action| matches!(action, Action::Get { .. }));
+        let has_get = actions.iter().any(|action| action.describe().operation == Operation::ReadKey);
         let (mut added, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
         for action in actions {
-            match action {
-                Action::Get { key } => bytes += value_bytes(key) + added.get(&**key).unwrap_or(&0),
-                Action::AddDecimal { .. } => bytes += NUMBER_BYTES_MAX,
+            let key = &**action.key();
+            match action.describe().operation {
+                Operation::ReadKey => bytes += value_bytes(key) + added.get(key).unwrap_or(&0),
+                Operation::WriteValue(Written::DecimalSum) => bytes += NUMBER_BYTES_MAX,
                 _ => {}
             }
             if has_get && let Some(written) = written_bytes_max(action) {
-                *added.entry(action.key()).or_default() += written;
+                *added.entry(key).or_default() += written;
             }
         }
         bytes.min(ANSWER_BYTES_MAX) + actions.len() * ACTION_OVERHEAD_BYTES
@@ -129,32 +130,26 @@ pub(crate) fn growth_max(op: &Op) -> u64 {
 }
 
 fn action_growth_max(action: &Action) -> u64 {
-    let of_lease = match action {
-        Action::Grant { lease, .. } => lease.len() as u64 + LEASE_OVERHEAD_BYTES,
-        Action::PutWithLease { .. } | Action::Attach { .. } => ATTACHMENT_OVERHEAD_BYTES,
-        _ => 0,
+    let Description { operation, target, lease, .. } = action.describe();
+    let of_lease = match operation {
+        Operation::CreateLease => target.len() as u64 + LEASE_OVERHEAD_BYTES,
+        Operation::WriteValue(_) | Operation::ChangeKey => lease.map_or(0, |_| ATTACHMENT_OVERHEAD_BYTES),
+        Operation::ReadKey | Operation::ChangeLease => 0,
     };
-    of_lease + written_bytes_max(action).map_or(0, |bytes| new_key(action.key(), bytes))
+    of_lease + written_bytes_max(action).map_or(0, |bytes| new_key(target, bytes))
 }
 
 /// The most that `action` adds to the value of its key; `None`: it writes no value.
 pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
-    match action {
-        Action::Get { .. }
-        | Action::Del { .. }
-        | Action::Expire { .. }
-        | Action::Grant { .. }
-        | Action::KeepAlive { .. }
-        | Action::Revoke { .. }
-        | Action::Attach { .. } => None,
-        Action::Put { value, .. } | Action::PutWithLease { value, .. } | Action::Append { suffix: value, .. } => {
-            Some(value.len())
-        }
-        Action::Add { .. } | Action::AddDecimal { .. } => Some(NUMBER_BYTES_MAX),
-        Action::SetRange { offset, part, .. } => {
-            Some((*offset as usize).saturating_add(part.len()).min(VALUE_BYTES_MAX))
-        }
-    }
+    let Description { operation: Operation::WriteValue(written), value, .. } = action.describe() else {
+        return None;
+    };
+    let carried = value.map_or(0, |value| value.len());
+    Some(match written {
+        Written::Whole | Written::Suffix => carried,
+        Written::Part { offset } => (offset as usize).saturating_add(carried).min(VALUE_BYTES_MAX),
+        Written::Sum { .. } | Written::DecimalSum => NUMBER_BYTES_MAX,
+    })
 }
 
 /// The share of a key in [`State::usage`]. A copy of a collection counts in full, since it may come to share nothing.

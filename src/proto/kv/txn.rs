@@ -127,6 +127,59 @@ pub enum Action<B = Bytes> {
     Attach { key: B, lease: B },
 }
 
+/// What an action reads, writes and carries ([`Action::describe`]).
+#[derive(Debug)]
+pub struct Description<'a, B> {
+    /// Its name in logs and output.
+    pub name: &'static str,
+    /// The key or the lease's id that `operation` applies to.
+    pub target: &'a B,
+    /// What it does to `target`.
+    pub operation: Operation,
+    /// The lease that it names: `target` itself, or the lease that it attaches the key to.
+    pub lease: Option<&'a B>,
+    /// The bytes that it carries.
+    pub value: Option<&'a B>,
+    /// The TTL that it gives to `target`.
+    pub ttl: Option<Ttl>,
+}
+
+/// What an action does to its key or lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Answers with the key's value, and changes nothing.
+    ReadKey,
+    /// Writes the key's value, and creates the key if it is absent.
+    WriteValue(Written),
+    /// Removes a key, or changes when it expires.
+    ChangeKey,
+    /// Creates a lease without keys.
+    CreateLease,
+    /// Renews or removes a lease, which affects all of its keys.
+    ChangeLease,
+}
+
+/// How an action makes the new value of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Written {
+    /// The carried bytes replace the value.
+    Whole,
+    /// The carried bytes are appended.
+    Suffix,
+    /// The carried bytes overwrite a part.
+    Part {
+        /// Where the part begins, in bytes.
+        offset: u32,
+    },
+    /// A whole number is added.
+    Sum {
+        /// The number.
+        by: i64,
+    },
+    /// The carried decimal number is added. The answer carries the result.
+    DecimalSum,
+}
+
 /// The answer of one action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ActionAnswer {
@@ -229,7 +282,7 @@ impl<B> Txn<B> {
 
     /// Whether any action may change a key or a lease.
     pub fn may_write(&self) -> bool {
-        self.actions().any(|action| !matches!(action, Action::Get { .. }))
+        self.actions().any(|action| action.describe().operation != Operation::ReadKey)
     }
 
     /// Whether an action may need disk space for new data. The others are those that free a full disk.
@@ -252,94 +305,72 @@ impl<B> Txn<B> {
 }
 
 impl<B> Action<B> {
+    /// What the action reads, writes and carries. Rights, limits, the memory quota and `synod inspect` all follow from
+    /// this. Each arm names every field, so a new key without a right does not compile (`permit-every-key`).
+    #[inline(always)] // most callers need one field, and the others are then never computed
+    pub fn describe(&self) -> Description<'_, B> {
+        let of = |name, target, operation| Description { name, target, operation, lease: None, value: None, ttl: None };
+        let write = |name, key, written, value| Description { value, ..of(name, key, Operation::WriteValue(written)) };
+        let of_lease = |name, id, operation| Description { lease: Some(id), ..of(name, id, operation) };
+        match self {
+            Action::Get { key } => of("get", key, Operation::ReadKey),
+            Action::Put { key, value, ttl } => {
+                Description { ttl: Some(*ttl), ..write("put", key, Written::Whole, Some(value)) }
+            }
+            Action::Del { key } => of("del", key, Operation::ChangeKey),
+            Action::Expire { key, ttl } => Description { ttl: Some(*ttl), ..of("expire", key, Operation::ChangeKey) },
+            Action::Add { key, by } => write("incr", key, Written::Sum { by: *by }, None),
+            Action::AddDecimal { key, by } => write("add_decimal", key, Written::DecimalSum, Some(by)),
+            Action::Append { key, suffix } => write("append", key, Written::Suffix, Some(suffix)),
+            Action::SetRange { key, offset, part } => {
+                write("set_range", key, Written::Part { offset: *offset }, Some(part))
+            }
+            Action::Grant { lease, ttl_ms } => {
+                Description { ttl: Some(Ttl::After(*ttl_ms)), ..of_lease("grant", lease, Operation::CreateLease) }
+            }
+            Action::KeepAlive { lease } => of_lease("keep_alive", lease, Operation::ChangeLease),
+            Action::Revoke { lease } => of_lease("revoke", lease, Operation::ChangeLease),
+            Action::PutWithLease { key, value, lease } => {
+                Description { lease: Some(lease), ..write("put_with_lease", key, Written::Whole, Some(value)) }
+            }
+            Action::Attach { key, lease } => {
+                Description { lease: Some(lease), ..of("attach", key, Operation::ChangeKey) }
+            }
+        }
+    }
+
     /// The key of the action, or the lease's id if it has no key ([`Action::has_key`]).
     pub fn key(&self) -> &B {
-        match self {
-            Action::Get { key }
-            | Action::Put { key, .. }
-            | Action::Del { key }
-            | Action::Expire { key, .. }
-            | Action::Add { key, .. }
-            | Action::AddDecimal { key, .. }
-            | Action::Append { key, .. }
-            | Action::SetRange { key, .. }
-            | Action::PutWithLease { key, .. }
-            | Action::Attach { key, .. } => key,
-            Action::Grant { lease, .. } | Action::KeepAlive { lease } | Action::Revoke { lease } => lease,
-        }
+        self.describe().target
     }
 
     /// Whether it names a key, and not only a lease.
     pub fn has_key(&self) -> bool {
-        !matches!(self, Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. })
+        !matches!(self.describe().operation, Operation::CreateLease | Operation::ChangeLease)
     }
 
     /// The id of the lease that it names, if any.
     pub fn lease(&self) -> Option<&B> {
-        match self {
-            Action::Grant { lease, .. }
-            | Action::KeepAlive { lease }
-            | Action::Revoke { lease }
-            | Action::PutWithLease { lease, .. }
-            | Action::Attach { lease, .. } => Some(lease),
-            Action::Get { .. }
-            | Action::Put { .. }
-            | Action::Del { .. }
-            | Action::Expire { .. }
-            | Action::Add { .. }
-            | Action::AddDecimal { .. }
-            | Action::Append { .. }
-            | Action::SetRange { .. } => None,
-        }
+        self.describe().lease
     }
 
     /// The bytes that the action brings, if any.
     pub fn value(&self) -> Option<&B> {
-        match self {
-            Action::Put { value, .. }
-            | Action::PutWithLease { value, .. }
-            | Action::AddDecimal { by: value, .. }
-            | Action::Append { suffix: value, .. }
-            | Action::SetRange { part: value, .. } => Some(value),
-            Action::Get { .. }
-            | Action::Del { .. }
-            | Action::Expire { .. }
-            | Action::Add { .. }
-            | Action::Grant { .. }
-            | Action::KeepAlive { .. }
-            | Action::Revoke { .. }
-            | Action::Attach { .. } => None,
-        }
+        self.describe().value
     }
 
     /// The action's name in logs and output.
     pub fn name(&self) -> &'static str {
-        match self {
-            Action::Get { .. } => "get",
-            Action::Put { .. } => "put",
-            Action::Del { .. } => "del",
-            Action::Expire { .. } => "expire",
-            Action::Add { .. } => "incr",
-            Action::AddDecimal { .. } => "add_decimal",
-            Action::Append { .. } => "append",
-            Action::SetRange { .. } => "set_range",
-            Action::Grant { .. } => "grant",
-            Action::KeepAlive { .. } => "keep_alive",
-            Action::Revoke { .. } => "revoke",
-            Action::PutWithLease { .. } => "put_with_lease",
-            Action::Attach { .. } => "attach",
-        }
+        self.describe().name
     }
 
     pub(super) fn adds_data(&self) -> bool {
-        !matches!(
-            self,
-            Action::Get { .. }
-                | Action::Del { .. }
-                | Action::Expire { .. }
-                | Action::KeepAlive { .. }
-                | Action::Revoke { .. }
-        )
+        let Description { operation, lease, .. } = self.describe();
+        match operation {
+            Operation::WriteValue(_) | Operation::CreateLease => true,
+            Operation::ChangeKey => lease.is_some(),
+            Operation::ReadKey | Operation::ChangeLease => false,
+        }
     }
 }
 

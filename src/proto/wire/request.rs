@@ -9,10 +9,9 @@ use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
-use crate::kv::txn::{ACTIONS_MAX, TTL_MS_MAX, TXN_BYTES_MAX};
+use crate::kv::txn::{ACTIONS_MAX, Description, Operation, TTL_MS_MAX, TXN_BYTES_MAX};
 use crate::kv::{
-    Action, Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn,
-    Versioned, Writer,
+    Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, Versioned, Writer,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -590,28 +589,13 @@ fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
         }
     }
     for action in txn.actions() {
-        check_key(action.key())?;
-        match action {
-            Action::Put { value, ttl, .. } => {
-                check_value(value)?;
-                check_ttl(*ttl)?;
-            }
-            Action::Expire { ttl, .. } => check_ttl(*ttl)?,
-            Action::AddDecimal { by: value, .. }
-            | Action::Append { suffix: value, .. }
-            | Action::PutWithLease { value, .. }
-            | Action::SetRange { part: value, .. } => check_value(value)?,
-            Action::Get { .. }
-            | Action::Del { .. }
-            | Action::Add { .. }
-            | Action::KeepAlive { .. }
-            | Action::Revoke { .. }
-            | Action::Attach { .. } => {}
-            Action::Grant { ttl_ms: 0, .. } => {
-                return Err((Code::BadRequest, "a lease needs a TTL of at least 1 ms".into()));
-            }
-            Action::Grant { ttl_ms, .. } => check_ttl(Ttl::After(*ttl_ms))?,
+        let Description { target, operation, value, ttl, .. } = action.describe();
+        check_key(target)?;
+        value.map_or(Ok(()), check_value)?;
+        if operation == Operation::CreateLease && ttl == Some(Ttl::After(0)) {
+            return Err((Code::BadRequest, "a lease needs a TTL of at least 1 ms".into()));
         }
+        ttl.map_or(Ok(()), check_ttl)?;
     }
     let bytes = txn_bytes(txn);
     if bytes > TXN_BYTES_MAX {
@@ -682,6 +666,7 @@ fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kv::Action;
 
     /// A client decides by the version whether a node knows the write, before it gives the write a number.
     #[test]

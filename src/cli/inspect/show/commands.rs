@@ -4,6 +4,7 @@ use super::{as_object, id, session, versioned};
 use serde_json::{Map, Value, json};
 use synod_command::render::{action_json, json as served_json, put_bytes};
 use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
+use synod_proto::kv::txn::{Description, Operation, Written};
 use synod_proto::kv::{
     Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous, Query,
     Range, RangeContent, Test, Ttl, Writer,
@@ -155,24 +156,17 @@ fn action<B: AsRef<[u8]>>(of: &Action<B>) -> Value {
     if let Some(value) = of.value() {
         put_bytes(&mut fields, "value", value.as_ref());
     }
-    match of {
-        Action::Put { ttl, .. } | Action::Expire { ttl, .. } => match ttl {
-            Ttl::Never => {}
-            Ttl::After(ms) => drop(fields.insert("ttl_ms".into(), (*ms).into())),
-            Ttl::At(ms) => drop(fields.insert("expires_unix_ms".into(), (*ms).into())),
-            Ttl::Keep => drop(fields.insert("ttl_ms".into(), "kept".into())),
-        },
-        Action::Add { by, .. } => drop(fields.insert("by".into(), (*by).into())),
-        Action::SetRange { offset, .. } => drop(fields.insert("offset".into(), (*offset).into())),
-        Action::Get { .. }
-        | Action::Del { .. }
-        | Action::AddDecimal { .. }
-        | Action::Append { .. }
-        | Action::KeepAlive { .. }
-        | Action::Revoke { .. }
-        | Action::PutWithLease { .. }
-        | Action::Attach { .. } => {}
-        Action::Grant { ttl_ms, .. } => drop(fields.insert("ttl_ms".into(), (*ttl_ms).into())),
+    let Description { ttl, operation, .. } = of.describe();
+    match ttl {
+        None | Some(Ttl::Never) => {}
+        Some(Ttl::After(ms)) => drop(fields.insert("ttl_ms".into(), ms.into())),
+        Some(Ttl::At(ms)) => drop(fields.insert("expires_unix_ms".into(), ms.into())),
+        Some(Ttl::Keep) => drop(fields.insert("ttl_ms".into(), "kept".into())),
+    }
+    match operation {
+        Operation::WriteValue(Written::Sum { by }) => drop(fields.insert("by".into(), by.into())),
+        Operation::WriteValue(Written::Part { offset }) => drop(fields.insert("offset".into(), offset.into())),
+        _ => {}
     }
     Value::Object(fields)
 }
