@@ -62,3 +62,6 @@ pub const REPAIR_TURN_BYTES: usize = 1 << 20;
 pub const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Longest time between two surveys.
 pub const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// How often waiting requests are checked for passed deadlines. Each write is checked again before it is proposed.
+pub(crate) const SWEEP: Duration = Duration::from_millis(20);

@@ -4,11 +4,12 @@
 
 use super::agreement::Agreement;
 use super::clients::{Requester, check, not_done, refuse, reply};
-use super::identity::{InitRefusal, Survey};
+use super::identity::InitRefusal;
 use super::io::Effect;
 use super::machine::Machine;
+use super::survey::Survey;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, InitRequest, Outcome, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 impl Machine {
     pub(super) fn on_init(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
@@ -48,6 +49,3 @@ impl Machine {
         }
     }
 }
-
-/// The request that waits for a survey.
-pub(super) type WaitingInit = Option<(Requester, Box<InitRequest>)>;

@@ -1,8 +1,8 @@
 //! The inputs, effects and settings of the machine.
 
-use super::identity::Survey;
 use super::memory::Memory;
 use super::quota::Quota;
+use super::survey::Survey;
 use crate::kv::query::PAGE_BYTES;
 use crate::limits::OVERLAY_BYTES;
 use crate::program::UNIT_STEPS;

@@ -11,15 +11,14 @@ use super::agreement::Agreement;
 use super::batch_wait::{BatchWait, Disk};
 use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records, Weakness};
-use super::init::WaitingInit;
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::lag::Lag;
+use super::leadership::Leadership;
 use super::log_time::{Demand, Stamps, Timekeeper};
-use super::members::Leadership;
 use super::memory::RealMemory;
 use super::notices::Notices;
-use super::progress::Reports;
 use super::quota::QuotaCheck;
+use super::reports::Reports;
 use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
 use super::watches::Watches;
@@ -31,7 +30,7 @@ use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Hello, Outcome, Record, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Hello, InitRequest, Outcome, Record, Reply, Request, RequestOp, Served};
 
 /// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
 /// of many keys would be busy for seconds otherwise.
@@ -57,7 +56,8 @@ pub struct Machine {
     pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
-    pub(super) waiting_init: WaitingInit,
+    /// The request to found a cluster that waits for a survey.
+    pub(super) waiting_init: Option<(Requester, Box<InitRequest>)>,
     notices: Notices,
     pub(super) out: Outbox,
     pub(super) started: Time,

@@ -4,10 +4,7 @@
 //! in the heap. Each node measures that overhead for itself, because its heap depends on its own history. Invariant:
 //! * `quota-fits-memory`: The quota that a node applies and reports leaves room for its measured overhead and a reserve.
 //!
-//! Not here: the measurement (`node::memory_meter`), and which quota counts (`quota`).
-
-use super::io::{Effect, Note};
-use super::machine::Machine;
+//! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
 
 /// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
 /// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
@@ -35,7 +32,7 @@ pub struct Memory {
 pub(super) struct RealMemory {
     /// The last measurement, and the highest usage that it allows. `None`: the system does not say.
     last: Option<(Memory, u64)>,
-    /// Whether the log's last word is a shortage.
+    /// Whether a shortage was logged, and its end was not.
     is_short: bool,
 }
 
@@ -67,30 +64,25 @@ pub(super) fn unmarked(quota_bytes: u64) -> u64 {
     quota_bytes - u64::from(is_quota_lowered(quota_bytes))
 }
 
-impl Machine {
-    /// The last measurement of this node's memory.
-    pub fn memory(&self) -> Option<Memory> {
-        self.memory.last.map(|(memory, _)| memory)
+impl RealMemory {
+    /// The last measurement.
+    pub(super) fn last(&self) -> Option<Memory> {
+        self.last.map(|(memory, _)| memory)
     }
 
     /// `quota-fits-memory`: the configured quota, or what the memory can hold if that is less.
-    pub(super) fn own_quota_bytes(&self) -> u64 {
-        let configured = unmarked(self.settings.quota.bytes);
+    pub(super) fn quota_bytes(&self, configured_bytes: u64) -> u64 {
+        let configured = unmarked(configured_bytes);
         let lowered = |(_, usage_max): (Memory, u64)| usage_max.saturating_sub(0xff) & !0xff | LOWERED_MARK;
-        self.memory.last.map_or(configured, |last| lowered(last).min(configured))
+        self.last.map_or(configured, |last| lowered(last).min(configured))
     }
 
-    pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {
-        let usage = self.state.usage();
-        self.memory.last = Some((memory, memory.usage_max(usage)));
-        self.note_reply_room();
-        let (quota, was_short) = (self.own_quota_bytes(), self.memory.is_short);
+    /// Takes a measurement at this `usage`. Returns whether the node is short of memory, if that has changed.
+    pub(super) fn measure(&mut self, memory: Memory, usage: u64, configured_bytes: u64) -> Option<bool> {
+        self.last = Some((memory, memory.usage_max(usage)));
+        let (quota, was_short) = (self.quota_bytes(configured_bytes), self.is_short);
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
-        self.memory.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;
-        match (was_short, self.memory.is_short) {
-            (false, true) => effects.push(Effect::Note(Note::MemoryShort { memory, usage, quota })),
-            (true, false) => effects.push(Effect::Note(Note::MemoryAvailable)),
-            _ => {}
-        }
+        self.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;
+        (self.is_short != was_short).then_some(self.is_short)
     }
 }

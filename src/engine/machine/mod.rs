@@ -3,7 +3,8 @@
 //! [`Machine`] routes inputs to parts that own their state: [`synod_paxos`] agrees on entries, [`crate::kv`] applies
 //! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
 //! `log_time` stamps entries, `watches` reports changes, and `members` decides about other members and leaders.
-//! Imports go one way: the parts know `io`, and `machine` knows the parts. One loop calls it, `node::turn`, in a real
+//! Imports go one way: the parts know `io`, `machine` knows the parts, and only the files that connect several parts
+//! (such as `members`, `capacity` and `status`) know `machine`. One loop calls it, [`crate::turn`], in a real
 //! node and in the simulator. How to drive it:
 //!
 //! 1. Call `step` once for each input, in the order of arrival, with the time at which the turn began.
@@ -18,12 +19,14 @@ mod agreement;
 mod apply_guard;
 mod batch_wait;
 mod bounds;
+mod capacity;
 mod clients;
 mod damage;
 mod identity;
 mod init;
 pub mod io;
 mod lag;
+mod leadership;
 mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;
@@ -37,9 +40,11 @@ mod quota;
 mod reconfiguration;
 mod reply_room;
 mod reply_shares;
+mod reports;
 mod shutdown;
 mod snapshot;
 mod status;
+mod survey;
 mod sync_times;
 #[cfg(test)]
 mod tests;
@@ -51,7 +56,7 @@ mod watches;
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
-pub use identity::{Answer, DialList, Identity, Origin, Probe, ReadLeaseView, Survey};
+pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use memory::{Memory, is_quota_lowered};
@@ -59,6 +64,7 @@ pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_supersed
 pub use quota::{Quota, QuotaView};
 pub use reply_room::SMALL_REPLY_BYTES;
 pub use status::Status;
+pub use survey::{Answer, Probe, Survey};
 pub(crate) use translate::content as decode_entry;
 pub use views::{SlotState, SlotView};
 pub use watches::PROGRESS_EVERY;

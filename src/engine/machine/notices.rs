@@ -1,6 +1,6 @@
 //! Notices to the operator: each once, when what it reports begins.
 
-use super::identity::Identity;
+use super::identity::{ID_IN_USE, Identity};
 use super::io::{Effect, Note};
 use std::time::Duration;
 use synod_paxos::recovery::Stage;
@@ -110,7 +110,6 @@ const UNCONFIRMED: &str = "not confirmed yet";
 const LOST: &str = "lost its memory";
 const RECOVERS: &str = "recovers";
 const SUPERSEDED: &str = "another process runs under this id";
-pub(super) const ID_IN_USE: &str = "a member with its id runs at";
 
 /// Whether the `voter_reason` of a status says that the node has lost its durable state, and has not recovered yet.
 pub fn has_lost_state(voter_reason: &str) -> bool {

@@ -1,4 +1,4 @@
-//! The memory quota: which one counts, and whether a write fits.
+//! The memory quota, and whether a write fits.
 //!
 //! Invariant:
 //! * `data-fits-quota`: A leader proposes a write that adds data only if the data, with the most that this write and the
@@ -7,11 +7,10 @@
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
-//! Not here: what counts as usage (`kv::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`), and
-//! the default (`node::memory`).
+//! Not here: what counts as usage (`kv::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`),
+//! which quota counts (`capacity`), and the default (`node::memory`).
 
-use super::machine::Machine;
-use super::memory::{is_quota_lowered, unmarked};
+use super::memory::is_quota_lowered;
 use crate::kv::{Op, State, growth_max, lock};
 use crate::program::Allowance;
 use std::ops::Add;
@@ -19,9 +18,6 @@ use synod_paxos::NodeId;
 use synod_proto::units::round_size;
 use synod_proto::wire::request::QUOTA_DETAIL;
 
-/// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
-/// refuses nothing that worked.
-const VERSION_WITH_QUOTA: u16 = 3;
 /// The reserve above the quota is this fraction of it, and at least [`RESERVE_BYTES_MIN`].
 const QUOTA_PER_RESERVE: u64 = 16;
 const RESERVE_BYTES_MIN: u64 = 64 << 10;
@@ -126,30 +122,5 @@ impl QuotaCheck<'_> {
         Err(format!(
             "{QUOTA_DETAIL} of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}"
         ))
-    }
-}
-
-impl Machine {
-    /// The usage, and the quotas that this node knows of.
-    pub fn quota(&self) -> QuotaView {
-        let own = (self.own_quota_bytes(), self.settings.node);
-        let voters = self.replica.membership().voters().iter();
-        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
-        QuotaView {
-            usage: self.state.usage(),
-            own: self.settings.quota.bytes,
-            lowest: reported.fold(own, Ord::min),
-            is_enforced: self.state.version() >= VERSION_WITH_QUOTA,
-        }
-    }
-
-    /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
-    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
-        let view = self.quota();
-        match (view.is_enforced, self.settings.quota.is_explicit) {
-            (true, _) => view.lowest,
-            (false, true) => (unmarked(view.own), self.settings.node),
-            (false, false) => (Quota::NONE.bytes, self.settings.node),
-        }
     }
 }

@@ -7,7 +7,6 @@
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
 use super::clients::refuse;
-use super::machine::Machine;
 use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::REPLIES_BYTES_MAX;
@@ -83,6 +82,25 @@ impl ReplyRoom {
     pub(super) fn share_bytes<B>(self, command: &Command<B>, bytes: u64) -> u64 {
         self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes
     }
+
+    /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
+    pub(super) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
+        ReplyRoom { carried_bytes: former_bytes.saturating_sub(self.bytes).min(kept_bytes), ..self }
+    }
+
+    /// The room and the replies that it carries over from a larger one.
+    pub(super) fn total_bytes(self) -> u64 {
+        self.bytes + self.carried_bytes
+    }
+
+    /// Whether replies of `kept_bytes` fill more than a quarter of one member's part. Small amounts never do, so `room` is
+    /// rarely computed.
+    pub(super) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
+        kept_bytes > ROOM_PER_MEMBER_BYTES_MIN / 4 && {
+            let room = room();
+            kept_bytes > room.bytes / room.members / 4
+        }
+    }
 }
 
 /// How much of the room may be in use after this reply: by all users, and by one.
@@ -131,28 +149,4 @@ fn check(
          their clients move on or expire, and a higher --quota gives them more"
     );
     Err(refuse(Code::Busy, detail))
-}
-
-impl Machine {
-    pub(super) fn reply_room(&self) -> ReplyRoom {
-        let members = self.replica.membership();
-        let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
-        let lost_bytes = self.reply_bytes_max.saturating_sub(room.bytes);
-        ReplyRoom { carried_bytes: lost_bytes.min(self.state.kept_reply_bytes()), ..room }
-    }
-
-    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
-    pub(super) fn note_reply_room(&mut self) {
-        let room = self.reply_room();
-        self.reply_bytes_max = room.bytes + room.carried_bytes;
-    }
-
-    /// Whether so many replies are kept that clients should release even moderate ones at once.
-    pub fn are_replies_crowded(&self) -> bool {
-        let kept = self.state.kept_reply_bytes();
-        kept > ROOM_PER_MEMBER_BYTES_MIN / 4 && {
-            let room = self.reply_room();
-            kept > room.bytes / room.members / 4
-        }
-    }
 }

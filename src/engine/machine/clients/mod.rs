@@ -10,6 +10,7 @@
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
 
+mod attempt;
 mod elements;
 mod large_replies;
 mod programs;
@@ -38,10 +39,12 @@ use super::agreement::Agreement;
 use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
 use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
+use crate::limits::SWEEP;
+use attempt::{Attempt, Connection};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
-use slow_queue::{Attempt, Connection, Kind, no_turn};
+use slow_queue::{Kind, no_turn};
 use std::time::Duration;
 use synod_paxos::message::Confirmation;
 use synod_paxos::time::{Time, earliest};
@@ -51,8 +54,6 @@ use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use write_queue::{QueuedWrite, request_bytes};
 use writes::Writes;
 
-/// How often waiting requests are checked for passed deadlines. (Each write is checked again before it is proposed.)
-const SWEEP: Duration = Duration::from_millis(20);
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.

@@ -12,9 +12,9 @@
 
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
+use super::attempt::Attempt;
 use super::reply::refuse;
 use super::runner::{Call, End, Runner};
-use super::slow_queue::Attempt;
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{

@@ -9,8 +9,8 @@
 //! All reads that arrive in one turn share one round. No read waits for a write that arrived with it or later. Any
 //! other node takes the prefix from the leader (`read_index`). A stale read waits at most for a given slot.
 
+use super::attempt::Attempt;
 use super::reply::Requester;
-use super::slow_queue::Attempt;
 use crate::kv::Query;
 use bytes::Bytes;
 use std::collections::VecDeque;

@@ -5,12 +5,13 @@
 //! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
 //! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
 
+use super::attempt::{Attempt, Connection};
 use super::elements::Exports;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
 use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue, ReadyProgram};
 use super::reply::{Requester, WRONG_TYPE, not_done, refuse, reply, wrong_type};
 use super::runner::{Call, End, Runner};
-use super::slow_queue::{Attempt, Connection, Job, Kind};
+use super::slow_queue::{Job, Kind};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms, TxnAnswer};

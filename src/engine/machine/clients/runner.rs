@@ -3,8 +3,9 @@
 //! `programs-cannot-stop-nodes`: A panic of the executor undoes the unit and fails the request. No start or replay runs
 //! a program.
 
+use super::attempt::{Attempt, Connection};
 use super::reply::{not_supported, refuse};
-use super::slow_queue::{Attempt, Connection, FAST_STEPS, Job, Kind, SlowQueue};
+use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitTimes};
 use crate::machine::io::Settings;

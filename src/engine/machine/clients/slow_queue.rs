@@ -18,16 +18,16 @@
 //!
 //! Not here: the queues of first attempts (`writes`, `reads`), and running a program (`runner`).
 
-use super::SWEEP;
+use super::attempt::{Attempt, Connection};
 use super::read_queue::ReadyProgram;
 use super::reply::Requester;
 use super::rotation::Rotation;
 use super::write_queue::QueuedWrite;
+use crate::limits::SWEEP;
 use crate::machine::io::Settings;
 use crate::program::{Origin, STEP_NANOS_MAX};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Code, Outcome};
 
@@ -45,30 +45,11 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 /// How long the node of a refused program waits before it repeats it, milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
 
-/// Which attempt of a program's first unit is next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Attempt {
-    First,
-    Second,
-    Full,
-}
-
 /// Whether a program may write. The two kinds run at different points of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Write,
     Read,
-}
-
-/// The connection of a request, as far as this node can tell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Connection {
-    /// One of this node's own.
-    Local(u64),
-    /// A peer's connection, by the client id of its writes.
-    Writer(u128),
-    /// All reads that a peer forwards.
-    Peer(NodeId),
 }
 
 /// A program with its request.

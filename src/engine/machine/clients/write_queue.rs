@@ -1,7 +1,7 @@
 //! Writes that wait to be proposed.
 
+use super::attempt::{Attempt, Connection};
 use super::reply::Requester;
-use super::slow_queue::{Attempt, Connection};
 use crate::kv::elements::elements_bytes;
 use crate::kv::{Command, Expect, LeaseQuery, Op, Query};
 use bytes::Bytes;

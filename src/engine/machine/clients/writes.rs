@@ -4,11 +4,12 @@
 //! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
+use super::attempt::Attempt;
 use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
 use super::programs::{NextEntry, Prepared, Programs};
 use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
 use super::runner::{Call, Runner};
-use super::slow_queue::{Attempt, Job, Kind};
+use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Op, OpenLength, OpenValues, State};
 use crate::machine::agreement::Agreement;

@@ -23,8 +23,7 @@ mod state_loss;
 #[cfg(test)]
 mod tests;
 
-pub(super) use join::InitRefusal;
-pub use join::{Answer, Probe, Survey};
+pub(super) use join::{ID_IN_USE, InitRefusal};
 pub use members::DialList;
 pub use origin::Origin;
 pub(super) use protection::Weakness;

@@ -4,24 +4,22 @@
 //! Everything that a change still has to do is in the configuration, as target roles. So any leader continues it, and
 //! nothing depends on the client that asked for it.
 //!
-//! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it. `leadership`: transfers.
+//! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it.
 //! * `addresses`: where the members are.
 //!
-//! Not here: what every node does when the configuration changes (`reconfiguration`).
+//! Not here: what every node does when the configuration changes (`reconfiguration`), and the state of a transfer
+//! (`leadership`).
 
 mod addresses;
 mod fitness;
-mod leadership;
 mod plan;
-
-pub(super) use leadership::Leadership;
 
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, not_supported, refuse, reply};
 use super::io::Effect;
+use super::leadership::{Cause, Transfer};
 use super::machine::Machine;
 use fitness::Fitness;
-use leadership::{Cause, Transfer};
 use plan::Refusal;
 use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;

@@ -2,7 +2,7 @@
 //!
 //! Preference and slow disks only cause transfers. They never affect elections, so failover stays fast.
 
-use crate::machine::clients::Requester;
+use super::clients::Requester;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
@@ -15,7 +15,7 @@ const ATTEMPTS_FORGOTTEN_AFTER: Duration = Duration::from_secs(3_600);
 const SLOW_DISK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(in crate::machine) struct Leadership {
+pub(super) struct Leadership {
     pub(super) transfer: Option<Transfer>,
     pub(super) for_preference: Attempts,
     pub(super) for_slow_disk: Attempts,
@@ -50,7 +50,7 @@ pub(super) struct Transfer {
 }
 
 impl Leadership {
-    pub(in crate::machine) fn new(prefer_after: Duration) -> Leadership {
+    pub(super) fn new(prefer_after: Duration) -> Leadership {
         Leadership {
             transfer: None,
             for_preference: Attempts::new(prefer_after),
@@ -58,11 +58,11 @@ impl Leadership {
         }
     }
 
-    pub(in crate::machine) fn holds_writes(&self) -> bool {
+    pub(super) fn holds_writes(&self) -> bool {
         self.transfer.is_some()
     }
 
-    pub(in crate::machine) fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         self.transfer.map(|transfer| transfer.until)
     }
 }

@@ -1,0 +1,75 @@
+//! Which quota counts at this node, given its memory and its peers' reports, and the room for replies that follows from it.
+//!
+//! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
+
+use super::io::{Effect, Note};
+use super::machine::Machine;
+use super::memory::{Memory, unmarked};
+use super::quota::{Quota, QuotaView};
+use super::reply_room::ReplyRoom;
+use synod_paxos::NodeId;
+
+/// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
+/// refuses nothing that worked.
+const VERSION_WITH_QUOTA: u16 = 3;
+
+impl Machine {
+    /// The usage, and the quotas that this node knows of.
+    pub fn quota(&self) -> QuotaView {
+        let own = (self.own_quota_bytes(), self.settings.node);
+        let voters = self.replica.membership().voters().iter();
+        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
+        QuotaView {
+            usage: self.state.usage(),
+            own: self.settings.quota.bytes,
+            lowest: reported.fold(own, Ord::min),
+            is_enforced: self.state.version() >= VERSION_WITH_QUOTA,
+        }
+    }
+
+    /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
+    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
+        let view = self.quota();
+        match (view.is_enforced, self.settings.quota.is_explicit) {
+            (true, _) => view.lowest,
+            (false, true) => (unmarked(view.own), self.settings.node),
+            (false, false) => (Quota::NONE.bytes, self.settings.node),
+        }
+    }
+
+    /// The last measurement of this node's memory.
+    pub fn memory(&self) -> Option<Memory> {
+        self.memory.last()
+    }
+
+    /// The quota that this node applies and reports.
+    pub(super) fn own_quota_bytes(&self) -> u64 {
+        self.memory.quota_bytes(self.settings.quota.bytes)
+    }
+
+    pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {
+        let usage = self.state.usage();
+        let change = self.memory.measure(memory, usage, self.settings.quota.bytes);
+        self.note_reply_room();
+        effects.extend(change.map(|is_short| match is_short {
+            true => Effect::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),
+            false => Effect::Note(Note::MemoryAvailable),
+        }));
+    }
+
+    pub(super) fn reply_room(&self) -> ReplyRoom {
+        let members = self.replica.membership();
+        let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
+        room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
+    }
+
+    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
+    pub(super) fn note_reply_room(&mut self) {
+        self.reply_bytes_max = self.reply_room().total_bytes();
+    }
+
+    /// Whether so many replies are kept that clients should release even moderate ones at once.
+    pub fn are_replies_crowded(&self) -> bool {
+        ReplyRoom::is_crowded(self.state.kept_reply_bytes(), || self.reply_room())
+    }
+}
