@@ -57,7 +57,7 @@ impl<'a> Agreement<'a> {
 
     /// The leader, if it is another node and this node can send to it.
     pub(super) fn reachable_leader(&self) -> Option<NodeId> {
-        self.leader.filter(|leader| self.identity.connected().contains(leader))
+        self.leader.filter(|leader| self.identity.links.connected().contains(leader))
     }
 
     /// Why [`Agreement::reachable_leader`] is `None`: with links to less than a quorum this node cannot learn of a

@@ -159,7 +159,7 @@ impl Machine {
         // Clients that have waited for the start get their HELLO before the first turn reads the clock.
         self.identity.note_log(self.state.version(), self.state.log_time());
         self.identity.synced(0);
-        for (node, peer) in self.identity.known_peers() {
+        for (node, peer) in self.identity.peers.known_peers() {
             self.replica.know(node, peer.incarnation);
         }
         self.replica.set_read_lease_length(self.identity.read_lease_length());
@@ -208,10 +208,10 @@ impl Machine {
                 self.on_frame(from, true, effects);
                 self.on_progress(now, from, progress);
             }
-            Input::Reached { peer, address } => self.identity.on_reached(peer, &address),
+            Input::Reached { peer, address } => self.identity.members.on_reached(peer, &address),
             Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
             Input::LinkDown { peer } => {
-                self.identity.on_link_down(peer);
+                self.identity.links.on_link_down(peer);
                 self.reports.on_link_down(peer);
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 self.clients.on_link_down(peer, &agreement, effects);
@@ -256,7 +256,7 @@ impl Machine {
             self.next_batch_at(),
             self.watches.deadline(),
             self.reports.deadline(),
-            self.identity.deadline(),
+            self.identity.members.deadline(),
             self.leadership.deadline(),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
         ])
@@ -267,7 +267,7 @@ impl Machine {
     /// A frame of a peer, on the connection that the peer dialled or on the other one (`dialled`). With the first frame
     /// after a HELLO there, the identity in that HELLO is remembered.
     fn on_frame(&mut self, from: NodeId, dialled: bool, effects: &mut Vec<Effect>) {
-        if let Some((record, peer)) = self.identity.on_frame(from, dialled, self.out.written()) {
+        if let Some((record, peer)) = self.identity.peers.hear(from, dialled, self.out.written()) {
             self.replica.expect(from, peer.incarnation.generation);
             self.append(vec![record], effects);
         }
@@ -290,7 +290,7 @@ impl Machine {
             Message::ReadPosition { ask, confirmation } => self.on_read_index_request(from, ask, confirmation),
             Message::Recover { incarnation, nonce, attempt, from_slot, .. } => {
                 // Another incarnation than that of the last HELLO: the message is from an earlier connection.
-                if is_of_configuration && self.identity.goes_by(from, incarnation) {
+                if is_of_configuration && self.identity.peers.goes_by(from, incarnation) {
                     let peers = self.identity.known_members();
                     self.replica.on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
                 }
@@ -309,7 +309,8 @@ impl Machine {
                     && self.replica.recovery().is_some()
                 {
                     // Recorded first: the identities in the answer are true, whether or not its votes count in the end.
-                    for (record, peer, node) in self.identity.learn_identities(&answer.lives, self.out.written()) {
+                    let (own, written) = (self.settings.node, self.out.written());
+                    for (record, peer, node) in self.identity.peers.learn_identities(own, &answer.lives, written) {
                         self.replica.expect(node, peer.incarnation.generation);
                         self.append(vec![record], effects);
                     }
@@ -341,7 +342,7 @@ impl Machine {
     }
 
     fn on_link_up(&mut self, now: Time, peer: NodeId, effects: &mut Vec<Effect>) {
-        self.identity.on_link_up(peer);
+        self.identity.links.on_link_up(peer);
         // The roster in the HELLO may be older than the one on disk by now.
         if !self.identity.is_silent() {
             self.send_roster([peer], effects);
@@ -686,11 +687,11 @@ impl Machine {
         self.out.note_synced(up_to);
         let has_news = self.identity.synced(up_to);
         self.begin_incarnation(now, effects);
-        for (node, incarnation) in self.identity.newly_known(up_to) {
+        for (node, incarnation) in self.identity.peers.newly_durable(up_to) {
             self.replica.know(node, incarnation);
         }
         if has_news {
-            self.send_roster(self.identity.connected().iter().copied(), effects);
+            self.send_roster(self.identity.links.connected().iter().copied(), effects);
         }
     }
 
@@ -868,9 +869,9 @@ impl Machine {
         let records = self.identity.on_own_generation(generation, self.out.written());
         self.append(records, effects);
         if self.replica.recovery().is_some() {
-            self.identity.confirm_incarnation(); // it votes only once peers have answered this incarnation
+            self.identity.state_loss.confirm(); // it votes only once peers have answered this incarnation
         }
-        if let Some(reason) = self.identity.take_new_loss() {
+        if let Some(reason) = self.identity.state_loss.take_new_loss() {
             self.drain(effects);
             effects.push(Effect::Note(Note::LostMemory { reason }));
             self.replica.on_state_lost(now, &mut self.out);
@@ -886,7 +887,7 @@ impl Machine {
             return;
         };
         self.replica.begin_incarnation(incarnation);
-        self.identity.confirm_incarnation();
+        self.identity.state_loss.confirm();
         self.recover_if_needed(now);
         effects.extend(self.identity.dial_list().keys().map(|peer| Effect::Refuse {
             peer: *peer,

@@ -20,8 +20,8 @@ impl Machine {
                 Some(_) => NodeRole::Follower,
             },
             advertise: self.identity.address_of(node).to_string(),
-            debug: self.identity.debug_address_of(node).to_owned(),
-            redis: self.identity.redis_addresses_of(node).store.clone(),
+            debug: self.identity.links.debug_address_of(node).to_owned(),
+            redis: self.identity.links.redis_addresses_of(node).store.clone(),
         });
         NodeList {
             version: self.state.version(),
@@ -35,8 +35,8 @@ impl Machine {
     pub fn redis_addresses(&self) -> impl Iterator<Item = (NodeId, &RedisAddresses, bool)> {
         let members = self.replica.membership().voters().iter();
         members.map(|&node| {
-            let is_connected = node == self.settings.node || self.identity.connected().contains(&node);
-            (node, self.identity.redis_addresses_of(node), is_connected)
+            let is_connected = node == self.settings.node || self.identity.links.connected().contains(&node);
+            (node, self.identity.links.redis_addresses_of(node), is_connected)
         })
     }
 

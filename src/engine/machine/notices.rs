@@ -45,7 +45,7 @@ impl Notices {
             effects.push(Effect::Note(Note::DiskHangs));
         }
         if !std::mem::replace(&mut self.is_removed, !identity.is_member()) && self.is_removed {
-            let config = identity.newest_config().number;
+            let config = identity.members.newest().number;
             effects.push(Effect::Note(Note::Removed { config }));
         }
     }
@@ -77,7 +77,7 @@ impl Notices {
     }
 
     fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
-        let is_newest = replica.membership().number >= identity.newest_config().number;
+        let is_newest = replica.membership().number >= identity.members.newest().number;
         let peers = match (identity.witnesses(), replica.recovery()) {
             (Some((met, _)), _) => met.len(),
             (None, Some(view)) if view.stage == Stage::Asking && is_newest => view.answered.len(),

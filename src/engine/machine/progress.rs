@@ -41,7 +41,7 @@ impl Machine {
     /// Reports to all peers that read reports, and schedules the next report.
     pub(super) fn send_progress(&mut self, now: Time, effects: &mut Vec<Effect>) {
         let identity = &self.identity;
-        let connected = identity.connected().iter().copied();
+        let connected = identity.links.connected().iter().copied();
         let readers = connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS));
         let readers: Vec<NodeId> = readers.collect();
         self.reports.set_deadline((!readers.is_empty()).then(|| now + self.settings.progress_every));
@@ -54,7 +54,7 @@ impl Machine {
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {
         let members = self.replica.membership();
-        let connected = self.identity.connected().iter().copied();
+        let connected = self.identity.links.connected().iter().copied();
         Progress {
             applied: self.state.applied(),
             free_bytes: self.replica.free_bytes(),

@@ -22,7 +22,7 @@ impl Machine {
         let current = configurations.current().expect("configuration 1 needs no switch");
         for (peer, named) in self.identity.switch(current) {
             self.replica.know(peer, named);
-            if self.identity.has_greeted_before(peer, named) {
+            if self.identity.peers.has_greeted_before(peer, named) {
                 let detail = format!("configuration {} names incarnation {named} of {peer}", current.number);
                 let code = ErrorCode::WrongIncarnation;
                 effects.push(Effect::Refuse { peer, code, detail });
@@ -42,7 +42,7 @@ impl Machine {
             let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
             effects.extend(weaker.map(|(peer, detail)| Effect::Refuse { peer, code, detail }));
         }
-        for (peer, detail) in self.identity.take_unwanted_peers(now) {
+        for (peer, detail) in self.identity.members.update(now) {
             let code = ErrorCode::UnknownNode;
             effects.push(Effect::Refuse { peer, code, detail });
         }
@@ -66,20 +66,20 @@ impl Machine {
     /// A voter whose incarnation the configuration does not name asks its peers what an earlier one may have promised.
     pub(super) fn recover_if_needed(&mut self, now: Time) {
         if self.replica.must_recover() && self.identity.lost_state().is_none() {
-            self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
+            self.replica.begin_recovery(now, self.identity.state_loss.nonce(), &mut self.out);
         }
     }
 
     /// A peer reports its configuration.
     pub(super) fn on_announcement(&mut self, now: Time, from: NodeId, config: &Announcement) {
-        let is_new = self.identity.on_announcement(from, config);
+        let is_new = self.identity.members.on_announcement(from, config);
         self.fetch_from(now, from, is_new);
     }
 
     /// Lets the replica fetch from a peer if that is ahead. `is_new`: the peer has just switched.
     pub(super) fn fetch_from(&mut self, now: Time, peer: NodeId, is_new: bool) {
-        let is_usable = self.identity.is_founded() && self.identity.connected().contains(&peer);
-        if let Some(config) = self.identity.config_at(peer).filter(|_| is_usable) {
+        let is_usable = self.identity.is_founded() && self.identity.links.connected().contains(&peer);
+        if let Some(config) = self.identity.members.config_at(peer).filter(|_| is_usable) {
             self.replica.on_announcement(now, peer, config, is_new, &mut self.out);
         }
     }
@@ -92,14 +92,14 @@ impl Machine {
     /// Notes when this node has first applied everything that a leader has reported as chosen.
     pub(super) fn note_caught_up(&mut self) {
         if !self.has_caught_up && self.replica.leader().is_some() {
-            let is_newest = self.replica.membership().number == self.identity.newest_config().number;
+            let is_newest = self.replica.membership().number == self.identity.members.newest().number;
             self.has_caught_up = is_newest && self.state.applied() >= self.replica.learner().observed_upto();
         }
     }
 
     /// Why a rolling restart must not stop the next node yet, even if this one can serve clients.
     pub fn join_obstacle(&self, now: Time) -> Option<String> {
-        let is_voter = self.identity.newest_config().voters.contains(&self.settings.node);
+        let is_voter = self.identity.members.newest().voters.contains(&self.settings.node);
         if !self.is_founded() || !self.is_member() || is_voter && !self.is_confirmed_voter() {
             return Some(self.voter_reason());
         }

@@ -158,7 +158,7 @@ impl Machine {
             version_max: self.settings.version,
             upgrade_obstacle: self.upgrade_obstacle(),
             upgrade_proposed: self.has_open_upgrade(),
-            peers_up: self.identity.connected().iter().copied().collect(),
+            peers_up: self.identity.links.connected().iter().copied().collect(),
             founded: self.identity.is_founded(),
             cluster_id: self.identity.cluster_id(),
             waits_for: self.identity.waits_for(),
@@ -250,7 +250,7 @@ impl Machine {
     }
 
     pub(super) fn voter_reason(&self) -> String {
-        let (own, newest) = (self.replica.membership(), self.identity.newest_config().number);
+        let (own, newest) = (self.replica.membership(), self.identity.members.newest().number);
         if !self.is_member() {
             format!("it is not a member in configuration {newest}")
         } else if self.identity.lost_state().is_some() {

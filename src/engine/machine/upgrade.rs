@@ -26,7 +26,7 @@ use synod_proto::wire::{Code, Outcome, Request, Served, body};
 impl Machine {
     /// The highest version that is known to be in force. A node that is catching up has it from its peers.
     pub fn cluster_version(&self) -> u16 {
-        self.state.version().max(self.identity.reported_version())
+        self.state.version().max(self.identity.links.reported_version())
     }
 
     /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that

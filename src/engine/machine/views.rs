@@ -118,7 +118,7 @@ impl Machine {
         timers.extend(self.next_batch_at().map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers.extend(self.reports.deadline().map(|due| ("progress", due)));
-        timers.extend(self.identity.deadline().map(|due| ("close_links", due)));
+        timers.extend(self.identity.members.deadline().map(|due| ("close_links", due)));
         timers.extend(self.leadership.deadline().map(|due| ("transfer", due)));
         timers
     }

@@ -320,7 +320,7 @@ impl Clients {
             }
         }
         // The leader would close the connection, and all requests on it would be lost.
-        if agreement.identity.version_of(to).unwrap_or(1) < request.version() {
+        if agreement.identity.links.version_of(to).unwrap_or(1) < request.version() {
             let words = format!("the leader, {to}, runs an older build, which does not know this request");
             return Err(not_supported(words));
         }

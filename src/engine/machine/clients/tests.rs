@@ -43,7 +43,7 @@ impl Node {
         }
         let hello = Identity::new(&peer).hello_to(Some(OWN));
         identity.on_hello(PEER, &hello, true, 0);
-        identity.on_link_up(PEER);
+        identity.links.on_link_up(PEER);
         Node {
             clients: Clients::new(&settings(OWN)),
             identity,

@@ -141,6 +141,26 @@ impl Founding {
     pub(super) fn found(&mut self, record: u64) {
         self.founded_record = Some(record);
     }
+
+    /// Checks that `--cluster` lists every node of a roster that is not founded yet. The error names both lists.
+    pub(super) fn check_listed(&self) -> Result<(), String> {
+        let founders: Vec<NodeId> = self.roster().iter().map(|entry| entry.node).collect();
+        if self.has_founded() || founders.iter().all(|node| self.listed().contains(node)) {
+            return Ok(());
+        }
+        let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
+        Err(format!(
+            "this data directory has begun to found a cluster of nodes {}, and --cluster lists {}: start the node with the \
+             first list, or move the directory aside",
+            names(&ids(&founders)),
+            names(&ids(self.listed()))
+        ))
+    }
+}
+
+/// The numbers of nodes, as `--cluster` spells them.
+pub(super) fn ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<u16> {
+    nodes.into_iter().map(|node| node.0).collect()
 }
 
 #[cfg(test)]

@@ -2,17 +2,27 @@
 //!
 //! Reads the identity, and changes nothing.
 
+use super::Identity;
+use super::founding::ids;
 use super::members::config_of;
-use super::{Identity, NodeInfo, Origin, ids};
+use super::origin::Origin;
 use std::collections::BTreeSet;
 use synod_paxos::NodeId;
 use synod_proto::wire::Hello;
 use synod_proto::wire::hello::{Base, HelloKind, NodeHello};
 use synod_proto::wire::message::ErrorCode;
 
-/// # Errors
-/// The code and text with which the connection is refused.
-pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+impl Identity {
+    /// Checks the node id, the cluster and the durable state in the HELLO of a peer.
+    ///
+    /// # Errors
+    /// The code and text with which the connection is refused.
+    pub(crate) fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+        check(self, hello)
+    }
+}
+
+fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> {
     let refuse = |code, words: String| Err((code, words));
     let HelloKind::Node(peer) = &hello.kind else {
         return Ok(());
@@ -41,7 +51,7 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
     }
     if is_founded {
         check_founded(identity, hello, peer)?;
-        version(&identity.info, node, hello.version_max)
+        identity.info.check_version(node, hello.version_max)
     } else {
         check_unfounded(identity, peer)
     }
@@ -53,25 +63,9 @@ fn meant_receiver(identity: &Identity, peer: &NodeHello) -> Option<NodeId> {
     peer.receiver.or_else(|| {
         let (remembered, _) = peer.remembered.filter(|(remembered, _)| *remembered != identity.info.incarnation)?;
         let founders = peer.roster.iter().map(|entry| (entry.node, entry.incarnation));
-        let met = identity.known_peers().into_iter().map(|(node, known)| (node, known.incarnation));
+        let met = identity.peers.known_peers().into_iter().map(|(node, known)| (node, known.incarnation));
         founders.chain(met).find_map(|(node, known)| (known == remembered).then_some(node))
     })
-}
-
-/// Whether a build that knows versions up to `known` can be a member: it can apply no entry of a later version.
-///
-/// # Errors
-/// As [`check`].
-pub(super) fn version(own: &NodeInfo, peer: NodeId, known: u16) -> Result<(), (ErrorCode, String)> {
-    if known >= own.version {
-        return Ok(());
-    }
-    let words = format!(
-        "the cluster has changed to protocol version {}, and the build of {peer} knows {known}: start a newer build there, \
-         with the same data directory",
-        own.version
-    );
-    Err((ErrorCode::BadVersion, words))
 }
 
 fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {

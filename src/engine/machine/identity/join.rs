@@ -57,7 +57,7 @@ impl Identity {
     /// needs one at once.
     pub fn survey_demand(&self) -> Option<u64> {
         let join = self.join.as_ref()?;
-        let has_peers = || self.dial_list().keys().all(|peer| self.connected.contains(peer));
+        let has_peers = || self.dial_list().keys().all(|peer| self.links.connected().contains(peer));
         let is_settled = self.founding.has_founded() && self.is_member() && has_peers();
         (!is_settled || join.requested.is_some()).then_some(join.demand)
     }
@@ -81,7 +81,7 @@ impl Identity {
 
     /// Whether this node can send to `peer`.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
-        self.connected.contains(&peer)
+        self.links.connected().contains(&peer)
     }
 
     /// The ids that HELLO lists: the cluster that this node is about to found, or would found with an empty directory.
@@ -290,6 +290,32 @@ impl Identity {
                  `synod init`{silent}"
             ),
         })
+    }
+
+    /// A message for the operator: why this node is not founded.
+    pub(in crate::machine) fn why_unfounded(&self) -> String {
+        if let Some(words) = self.why_waiting() {
+            return words;
+        }
+        match self.origin {
+            Origin::Backup(base) => format!(
+                "it holds a backup of slot {}, which begins a new cluster once all listed nodes are restored from it",
+                base.slot
+            ),
+            Origin::Empty | Origin::Cluster(_) => match self.excluded_by {
+                Some(peer) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
+                None => "it has no cluster yet, and waits for the other listed nodes".into(),
+            },
+        }
+    }
+
+    /// The feature bits that describe a node with `--join`.
+    pub(super) fn join_features(&self) -> u64 {
+        match (&self.join, self.lost_state()) {
+            (None, _) => 0,
+            (Some(_), None) => FEATURE_JOIN,
+            (Some(_), Some(_)) => FEATURE_JOIN | FEATURE_LOST_STATE,
+        }
     }
 }
 

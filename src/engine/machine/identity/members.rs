@@ -30,7 +30,7 @@ const DISCOVERED_MAX: usize = 4;
 pub type DialList = BTreeMap<NodeId, Vec<Arc<str>>>;
 
 #[derive(Debug)]
-pub(super) struct Members {
+pub(in crate::machine) struct Members {
     node: NodeId,
     /// The configuration that this node has applied.
     own: Announcement,
@@ -110,7 +110,8 @@ impl Members {
         &self.own
     }
 
-    pub(super) fn newest(&self) -> &Announcement {
+    /// The newest configuration that this node has heard of.
+    pub(in crate::machine) fn newest(&self) -> &Announcement {
         &self.newest
     }
 
@@ -186,19 +187,23 @@ impl Members {
         self.dial_list.iter().filter_map(best).take(MEMBERS_MAX)
     }
 
-    pub(super) fn on_reached(&mut self, peer: NodeId, address: &str) {
+    /// A dial to `address` has reached `peer`.
+    pub(in crate::machine) fn on_reached(&mut self, peer: NodeId, address: &str) {
         self.reached.insert(peer, address.into());
     }
 
-    pub(super) fn reached_at(&self, peer: NodeId) -> Option<&str> {
+    /// The address of this node's last link to a peer.
+    pub(in crate::machine) fn reached_at(&self, peer: NodeId) -> Option<&str> {
         self.reached.get(&peer).map(|address| &**address)
     }
 
-    pub(super) fn listed_address(&self, node: NodeId) -> Option<&str> {
+    /// The address of a node in `--cluster` or in `synod init`.
+    pub(in crate::machine) fn listed_address(&self, node: NodeId) -> Option<&str> {
         self.listed.get(&node).map(|address| &**address)
     }
 
-    pub(super) fn discovered_addresses(&self, node: NodeId) -> &[Arc<str>] {
+    /// The addresses that surveys have found for a node. For this node, they are where its peers dial it.
+    pub(in crate::machine) fn discovered_addresses(&self, node: NodeId) -> &[Arc<str>] {
         self.discovered.get(&node).map_or(&[], Vec::as_slice)
     }
 
@@ -244,7 +249,7 @@ impl Members {
     }
 
     /// A connected peer is in `config`. Returns whether it was in an earlier one.
-    pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
+    pub(in crate::machine) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
         self.hear_of(config);
         let behind = self.peers.get_mut(&from).filter(|peer| peer.config.number < config.number);
         let Some(peer) = behind else { return false };
@@ -253,7 +258,7 @@ impl Members {
     }
 
     /// The configuration that a peer announced last.
-    pub(super) fn config_at(&self, peer: NodeId) -> Option<&Announcement> {
+    pub(in crate::machine) fn config_at(&self, peer: NodeId) -> Option<&Announcement> {
         self.peers.get(&peer).map(|peer| &peer.config)
     }
 
@@ -296,12 +301,12 @@ impl Members {
     }
 
     /// When [`Members::update`] closes the next connection.
-    pub(super) fn deadline(&self) -> Option<Time> {
+    pub(in crate::machine) fn deadline(&self) -> Option<Time> {
         self.closing.values().copied().min()
     }
 
     /// Draws the consequences of everything heard. Returns the peers whose connections must close now, with the reason.
-    pub(super) fn update(&mut self, now: Time) -> Vec<(NodeId, String)> {
+    pub(in crate::machine) fn update(&mut self, now: Time) -> Vec<(NodeId, String)> {
         if !std::mem::take(&mut self.has_changed) && self.deadline().is_none_or(|due| now < due) {
             return Vec::new();
         }

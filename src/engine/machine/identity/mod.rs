@@ -10,11 +10,17 @@
 //! * `send-only-known-features`: A peer is sent only frames that its version knows, by the feature bits of its HELLO.
 //! * `match-data-to-cluster`: The roster of a founded cluster is taken only by a node whose state is part of its log
 //!   (`origin`).
+//!
+//! [`Identity`] decides what involves several of its parts. Questions that one part answers go to that part: `links` (who
+//! is connected), `members` (configurations and addresses), `peer_identities` (the incarnations of peers) and
+//! `state_loss`.
 
 mod founding;
 mod hello_check;
 mod join;
+mod links;
 mod members;
+mod node_info;
 mod origin;
 mod peer_identities;
 mod protection;
@@ -32,45 +38,21 @@ pub use read_lease_length::ReadLeaseView;
 use super::io::Settings;
 use founding::Founding;
 use join::Join;
+use links::Links;
 use members::Members;
+use node_info::NodeInfo;
 use origin::base_of;
 use peer_identities::PeerIdentities;
-use read_lease_length::ReadLeaseLength;
-use state_loss::{StateLoss, Verdict};
-use std::collections::{BTreeMap, BTreeSet};
+use state_loss::StateLoss;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use synod_paxos::time::Time;
 use synod_paxos::{
     Announcement, Ballot, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start,
 };
 use synod_proto::wire::frame::FrameType;
-use synod_proto::wire::hello::{Base, HelloKind, NodeHello, RedisAddresses};
-use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::hello::{HelloKind, NodeHello};
 use synod_proto::wire::{Code, Hello, Record, RosterEntry, hello};
-
-/// The part of HELLO that describes this node.
-#[derive(Clone, Debug)]
-struct NodeInfo {
-    node: NodeId,
-    cluster_name: String,
-    incarnation: Incarnation,
-    start: Start,
-    past_starts: BTreeSet<Start>,
-    /// The start of the log. It comes from the roster or, before there is one, from the restored backup.
-    base: Base,
-    advertise: Arc<str>,
-    debug: String,
-    redis: RedisAddresses,
-    /// Feature bits, without leases.
-    features: u64,
-    /// Highest version of the protocol that this build knows.
-    version_max: u16,
-    lease: ReadLeaseLength,
-    /// The version in force, and log time, when the last turn began.
-    version: u16,
-    log_time: LogTime,
-}
 
 /// The identity of this node, the founding of its cluster, and what it knows of its peers.
 #[derive(Debug)]
@@ -79,9 +61,9 @@ pub struct Identity {
     founding: Founding,
     /// `None`: the node has `--cluster`.
     join: Option<Join>,
-    members: Members,
-    peers: PeerIdentities,
-    state_loss: StateLoss,
+    pub(super) members: Members,
+    pub(super) peers: PeerIdentities,
+    pub(super) state_loss: StateLoss,
     /// Where the state on the disk comes from.
     origin: Origin,
     /// `match-data-to-cluster`. Only a lesson turns this check off.
@@ -89,26 +71,9 @@ pub struct Identity {
     /// The last roster of a founded peer that arrived before this node was founded. The node takes it together with a
     /// new incarnation.
     foreign_roster: Vec<RosterEntry>,
-    /// Peers whose last HELLO was refused because they belong to another cluster.
-    strangers: BTreeSet<NodeId>,
-    /// Feature bits of each peer, from its last HELLO. Removed when the connection to the peer closes.
-    features: BTreeMap<NodeId, u64>,
-    /// The highest version of the protocol that each connected peer knows.
-    versions: BTreeMap<NodeId, u16>,
-    /// The highest version that a peer's HELLO has reported to be in force.
-    reported_version: u16,
+    pub(super) links: Links,
     /// A founded peer that has refused this unfounded node, because it is no member.
     excluded_by: Option<NodeId>,
-    /// The addresses of the debug ports of this node and of all peers that it met; empty if off.
-    debug_addresses: BTreeMap<NodeId, String>,
-    /// The addresses of their ports for clients of Redis.
-    redis_addresses: BTreeMap<NodeId, RedisAddresses>,
-    /// Peers to which this node can send.
-    connected: BTreeSet<NodeId>,
-    /// `recover-before-votes`: the record of lost durable state, until this node takes a new incarnation.
-    mark_of_loss: Option<Record>,
-    /// The last incarnation that this node took after a loss. The record may not be durable yet.
-    life: Option<Incarnation>,
     synced: u64,
 }
 
@@ -118,22 +83,7 @@ pub(super) type Records = Vec<Record>;
 impl Identity {
     /// An identity before any record is recovered.
     pub(super) fn new(settings: &Settings) -> Identity {
-        let info = NodeInfo {
-            node: settings.node,
-            cluster_name: settings.cluster_name.clone(),
-            incarnation: settings.incarnation,
-            start: settings.start,
-            past_starts: settings.past_starts.iter().copied().collect(),
-            base: settings.base,
-            advertise: settings.advertise.as_str().into(),
-            debug: settings.debug.clone(),
-            redis: settings.redis.clone(),
-            features: settings.features,
-            version_max: settings.version,
-            lease: ReadLeaseLength::asked(settings.read_lease),
-            version: 1,
-            log_time: LogTime(0),
-        };
+        let info = NodeInfo::new(settings);
         let listed = settings.nodes.iter().copied().collect();
         let members = Members::new(info.node, &listed, &settings.addresses);
         let founding = Founding::new(info.node, info.cluster_name.clone(), listed);
@@ -149,16 +99,8 @@ impl Identity {
             origin: Origin::Empty,
             checks_origin: true,
             foreign_roster: Vec::new(),
-            strangers: BTreeSet::new(),
-            features: BTreeMap::new(),
-            versions: BTreeMap::new(),
-            reported_version: 1,
+            links: Links::new(settings),
             excluded_by: None,
-            debug_addresses: [(settings.node, settings.debug.clone())].into(),
-            redis_addresses: [(settings.node, settings.redis.clone())].into(),
-            connected: BTreeSet::new(),
-            mark_of_loss: None,
-            life: None,
             synced: 0,
         }
     }
@@ -173,19 +115,11 @@ impl Identity {
                 self.founding.replace_roster(roster, 0);
             }
             Record::Founded => self.founding.found(0),
-            Record::Peer { node, start, .. } if node == self.info.node => {
-                self.mark_of_loss = Some(record);
-                let reason = match start.counter {
-                    0 => "its log was damaged, and is set aside",
-                    _ => "an earlier start of it found out that this data directory is not the one that voted",
-                };
-                self.state_loss.lose(reason.into(), 0);
-            }
+            Record::Peer { node, start, .. } if node == self.info.node => self.state_loss.recover_mark(record, start),
             Record::Peer { node, incarnation, start } => self.peers.recover(node, PeerIdentity { incarnation, start }),
             Record::Life(incarnation) => {
                 self.info.incarnation = incarnation;
-                self.state_loss.recover_incarnation();
-                (self.life, self.mark_of_loss) = (Some(incarnation), None);
+                self.state_loss.recover_incarnation(incarnation);
             }
             _ => {}
         }
@@ -217,8 +151,8 @@ impl Identity {
     /// configuration in which the present incarnation has recovered.
     pub(super) fn carried(&self, recovered_in: Option<u64>) -> Records {
         let mut records = Records::new();
-        records.extend(self.life.map(Record::Life));
-        if self.life.is_none_or(|life| life == self.info.incarnation) {
+        records.extend(self.state_loss.taken().map(Record::Life));
+        if self.state_loss.taken().is_none_or(|life| life == self.info.incarnation) {
             records.extend(recovered_in.map(|config| Record::Recovered { config }));
         }
         // A node that lost its state may have no roster yet. The length must come before the roster that it writes
@@ -237,7 +171,7 @@ impl Identity {
             start: life.start,
         }));
         // The mark must come after `Record::Life`, whose recovery clears it.
-        records.extend(self.mark_of_loss.clone());
+        records.extend(self.state_loss.mark_of_loss().cloned());
         records
     }
 
@@ -280,17 +214,6 @@ impl Identity {
         named.filter(|(node, named)| self.peers.name(*node, *named)).collect()
     }
 
-    /// Whether a peer has connected with an incarnation that `named` supersedes. Only a new HELLO tells it so.
-    pub(super) fn has_greeted_before(&self, peer: NodeId, named: Incarnation) -> bool {
-        let is_older = |greeted: Incarnation| greeted != named && greeted.generation <= named.generation;
-        self.peers.last_greeted(peer).is_some_and(is_older)
-    }
-
-    /// A connected peer is in `config`. Returns whether it was in an earlier one.
-    pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
-        self.members.on_announcement(from, config)
-    }
-
     /// A peer that connected with an empty directory has taken the roster. Its advertised address may be dialled now.
     fn note_founded(&mut self, from: NodeId, roster: &[RosterEntry]) {
         if self.members.own().number > 1 && roster == self.founding.roster() {
@@ -299,19 +222,9 @@ impl Identity {
         }
     }
 
-    /// The configuration that a peer announced last.
-    pub(super) fn config_at(&self, peer: NodeId) -> Option<&Announcement> {
-        self.members.config_at(peer)
-    }
-
     /// What this node tells its peers; `None` in configuration 1.
     pub(super) fn announcement(&self) -> Option<Announcement> {
         self.members.announcement().filter(|_| self.is_founded())
-    }
-
-    /// The newest configuration that this node has heard of.
-    pub(super) fn newest_config(&self) -> &Announcement {
-        self.members.newest()
     }
 
     /// Whether that configuration lists this node.
@@ -347,19 +260,9 @@ impl Identity {
         self.members.dial_list()
     }
 
-    /// When [`Identity::take_unwanted_peers`] has the next one.
-    pub(super) fn deadline(&self) -> Option<Time> {
-        self.members.deadline()
-    }
-
-    /// Takes the peers whose connections must close because of a switch, with the reason.
-    pub(super) fn take_unwanted_peers(&mut self, now: Time) -> Vec<(NodeId, String)> {
-        self.members.update(now)
-    }
-
     /// The number of voters that this node can send to, itself included.
     pub(super) fn reachable_voters(&self) -> usize {
-        let is_reachable = |node: &&NodeId| **node == self.info.node || self.connected.contains(node);
+        let is_reachable = |node: &&NodeId| **node == self.info.node || self.links.connected().contains(node);
         self.members.own().voters.iter().filter(is_reachable).count()
     }
 
@@ -378,20 +281,10 @@ impl Identity {
         self.state_loss.lost()
     }
 
-    /// Like [`Identity::lost_state`], but returns each loss once.
-    pub(super) fn take_new_loss(&mut self) -> Option<String> {
-        self.state_loss.take_new_loss()
-    }
-
     /// The peers that have reported which incarnation of this node they remember, and how many are needed. `None`
     /// unless this node waits to take a new incarnation.
     pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
         self.state_loss.may_take_incarnation().then(|| self.state_loss.witnesses(self.members.newest(), self.info.node))
-    }
-
-    /// Notes that peers know the present incarnation of this node.
-    pub(super) fn confirm_incarnation(&mut self) {
-        self.state_loss.confirm();
     }
 
     /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
@@ -418,11 +311,6 @@ impl Identity {
         self.state_loss.is_silent(self.synced)
     }
 
-    /// A new random number for each recovery.
-    pub(super) fn nonce(&mut self) -> u64 {
-        self.state_loss.nonce()
-    }
-
     /// Whether a message may be sent to a peer. A peer closes the connection if it does not know the message. See also
     /// [`StateLoss::is_silent`].
     pub(super) fn may_send(&self, peer: NodeId, message: &Message) -> bool {
@@ -431,26 +319,7 @@ impl Identity {
 
     /// Whether this node and a peer both have the feature bits `needed`.
     pub(super) fn both_know(&self, peer: NodeId, needed: u64) -> bool {
-        let of_peer = self.features.get(&peer).copied().unwrap_or_default();
-        self.own_features() & of_peer & needed == needed
-    }
-
-    /// The connection to `peer` is up: this node can send to it from now on.
-    pub(super) fn on_link_up(&mut self, peer: NodeId) {
-        self.connected.insert(peer);
-    }
-
-    /// The connection to `peer` closed. The next process there may be an older build, so its features are unknown until
-    /// its own HELLO.
-    pub(super) fn on_link_down(&mut self, peer: NodeId) {
-        self.connected.remove(&peer);
-        self.features.remove(&peer);
-        self.versions.remove(&peer);
-    }
-
-    /// The highest version of the protocol that a connected peer knows.
-    pub(super) fn version_of(&self, peer: NodeId) -> Option<u16> {
-        self.versions.get(&peer).copied().filter(|_| self.connected.contains(&peer))
+        self.info.own_features() & self.links.features_of(peer) & needed == needed
     }
 
     /// What prevents a version of the protocol from being used: the members that are not connected, and those that do
@@ -460,17 +329,8 @@ impl Identity {
         version: u16,
         is_optional: impl Fn(NodeId) -> bool,
     ) -> (Vec<NodeId>, Vec<NodeId>) {
-        let (mut absent, mut older) = (Vec::new(), Vec::new());
-        let members = self.members.own().members();
-        for member in members.filter(|member| *member != self.info.node) {
-            match self.version_of(member) {
-                None if is_optional(member) => {}
-                None => absent.push(member),
-                Some(known) if known < version => older.push(member),
-                Some(_) => {}
-            }
-        }
-        (absent, older)
+        let others = self.members.own().members().filter(|member| *member != self.info.node);
+        self.links.version_obstacles(version, others, is_optional)
     }
 
     /// Sets what HELLO reports about the log. Returns whether the version in force has changed.
@@ -480,83 +340,12 @@ impl Identity {
         before != version
     }
 
-    /// Takes the peers whose builds do not know the version in force, with the reason to refuse them.
-    pub(super) fn take_outdated_peers(&mut self) -> Vec<(NodeId, String)> {
-        let info = &self.info;
-        let refusal = |peer: NodeId, known| hello_check::version(info, peer, known).err();
-        let peers = self.versions.iter();
-        let outdated: Vec<(NodeId, String)> =
-            peers.filter_map(|(peer, known)| Some((*peer, refusal(*peer, *known)?.1))).collect();
-        for (peer, _) in &outdated {
-            self.versions.remove(peer);
-        }
-        outdated
-    }
-
-    /// The peers to which this node can send.
-    pub(super) fn connected(&self) -> &BTreeSet<NodeId> {
-        &self.connected
-    }
-
     /// The address that a node advertises, or else the one that this node has for it; empty if there is none.
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
         match node == self.info.node {
             true => Arc::clone(&self.info.advertise),
             false => self.members.address_of(node),
         }
-    }
-
-    /// A dial to `address` has reached `peer`.
-    pub(super) fn on_reached(&mut self, peer: NodeId, address: &str) {
-        self.members.on_reached(peer, address);
-    }
-
-    /// The address of this node's last link to a peer.
-    pub(super) fn reached_at(&self, peer: NodeId) -> Option<&str> {
-        self.members.reached_at(peer)
-    }
-
-    /// The address of a node in `--cluster` or in `synod init`.
-    pub(super) fn listed_address(&self, node: NodeId) -> Option<&str> {
-        self.members.listed_address(node)
-    }
-
-    /// The addresses that surveys have found for a node. For this node, they are where its peers dial it.
-    pub(super) fn discovered_addresses(&self, node: NodeId) -> &[Arc<str>] {
-        self.members.discovered_addresses(node)
-    }
-
-    /// The address of a node's debug port; empty if it is off, or if this node never met it.
-    pub(super) fn debug_address_of(&self, node: NodeId) -> &str {
-        self.debug_addresses.get(&node).map_or("", String::as_str)
-    }
-
-    /// The addresses of a node for clients of Redis; empty if it has none, or if this node never met it.
-    pub(super) fn redis_addresses_of(&self, node: NodeId) -> &RedisAddresses {
-        const NONE: &RedisAddresses = &RedisAddresses { store: String::new(), sentinel: String::new() };
-        self.redis_addresses.get(&node).unwrap_or(NONE)
-    }
-
-    /// The features of this build, and leases if the cluster has them.
-    fn own_features(&self) -> u64 {
-        match self.info.lease.ms() {
-            0 => self.info.features,
-            _ => self.info.features | hello::FEATURE_LEASES,
-        }
-    }
-
-    /// The feature bits that describe a node with `--join`.
-    fn join_features(&self) -> u64 {
-        match (&self.join, self.lost_state()) {
-            (None, _) => 0,
-            (Some(_), None) => hello::FEATURE_JOIN,
-            (Some(_), Some(_)) => hello::FEATURE_JOIN | hello::FEATURE_LOST_STATE,
-        }
-    }
-
-    /// A version that is in force, although this node may not have applied its entry yet.
-    pub(super) fn reported_version(&self) -> u16 {
-        self.reported_version
     }
 
     /// The id of the cluster; 0 without a roster.
@@ -569,6 +358,11 @@ impl Identity {
     pub(super) fn durable_roster(&self) -> Option<(bool, Vec<RosterEntry>)> {
         let may_confirm = self.founding.may_confirm(self.synced);
         may_confirm.then(|| (self.is_founded(), self.founding.roster().to_vec()))
+    }
+
+    /// Takes the peers whose builds do not know the version in force, with the reason to refuse them.
+    pub(super) fn take_outdated_peers(&mut self) -> Vec<(NodeId, String)> {
+        self.links.take_outdated(&self.info)
     }
 
     /// Checks that the state of this node belongs to its cluster, as far as the node knows. Otherwise clients must not
@@ -589,9 +383,6 @@ impl Identity {
     }
 
     /// Checks that the options agree with the data directory. Called once, after all records are recovered.
-    ///
-    /// # Errors
-    /// A message that names the difference.
     pub(crate) fn check_options(&self) -> Result<(), String> {
         self.info.lease.check_asked()
     }
@@ -599,38 +390,8 @@ impl Identity {
     /// Checks that `--cluster` founds no second cluster from this directory. Peers may have founded the cluster of a
     /// roster that this node has confirmed, so a later roster must include all of them. Once the node is founded, the
     /// list only supplies addresses. Called once, after all records are recovered.
-    ///
-    /// # Errors
-    /// A message for the operator that names both lists.
     pub(crate) fn check_members(&self) -> Result<(), String> {
-        let founders: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
-        if self.founding.has_founded() || founders.iter().all(|node| self.founding.listed().contains(node)) {
-            return Ok(());
-        }
-        let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
-        Err(format!(
-            "this data directory has begun to found a cluster of nodes {}, and --cluster lists {}: start the node with the \
-             first list, or move the directory aside",
-            names(&ids(&founders)),
-            names(&ids(self.founding.listed()))
-        ))
-    }
-
-    /// A message for the operator: why this node is not founded.
-    pub(super) fn why_unfounded(&self) -> String {
-        if let Some(words) = self.why_waiting() {
-            return words;
-        }
-        match self.origin {
-            Origin::Backup(base) => format!(
-                "it holds a backup of slot {}, which begins a new cluster once all listed nodes are restored from it",
-                base.slot
-            ),
-            Origin::Empty | Origin::Cluster(_) => match self.excluded_by {
-                Some(peer) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
-                None => "it has no cluster yet, and waits for the other listed nodes".into(),
-            },
-        }
+        self.founding.check_listed()
     }
 
     /// Peers that have not confirmed the roster yet; empty once this node is founded.
@@ -645,16 +406,6 @@ impl Identity {
         let before = roster_state(self);
         self.synced = up_to;
         roster_state(self) != before
-    }
-
-    /// Peers whose incarnation became durable here by record `up_to`. Returns each once.
-    pub(super) fn newly_known(&mut self, up_to: u64) -> Vec<(NodeId, Incarnation)> {
-        self.peers.newly_durable(up_to)
-    }
-
-    /// The identities of all peers that this node remembers, removed ones included.
-    pub(super) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
-        self.peers.known_peers()
     }
 
     /// Those of the members.
@@ -679,7 +430,7 @@ impl Identity {
         Hello {
             version_min: hello::PROTOCOL_VERSION_MIN,
             version_max: self.info.version_max,
-            features: self.own_features() | self.join_features(),
+            features: self.info.own_features() | self.join_features(),
             cluster_name: self.info.cluster_name.clone(),
             cluster_id: if roster.is_empty() { 0 } else { self.cluster_id() },
             kind: HelloKind::Node(Box::new(NodeHello {
@@ -703,14 +454,6 @@ impl Identity {
         }
     }
 
-    /// Checks the node id, the cluster and the durable state in the HELLO of a peer.
-    ///
-    /// # Errors
-    /// The code and text with which the connection is refused.
-    pub(crate) fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
-        hello_check::check(self, hello)
-    }
-
     /// Whether a peer belongs to another cluster: it has another name, or both are founded and the ids differ.
     fn is_stranger(&self, hello: &Hello, peer: &NodeHello) -> bool {
         let are_founded = self.founding.has_founded() && peer.founded;
@@ -720,10 +463,7 @@ impl Identity {
     /// The peers that belong to another cluster, if this node can have no quorum without them. In that case, the data
     /// directory of this node is probably the wrong one.
     pub(super) fn surrounded_by(&self) -> Option<Vec<NodeId>> {
-        let voters = &self.members.own().voters;
-        let own = voters.iter().filter(|node| !self.strangers.contains(node));
-        let is_quorum = self.strangers.is_empty() || own.count() > voters.len() / 2;
-        (!is_quorum).then(|| self.strangers.iter().copied().collect())
+        self.links.surrounded_by(&self.members.own().voters)
     }
 
     /// Processes a HELLO that [`Identity::check_hello`] accepted. `dialled`: whether the peer opened the connection.
@@ -734,18 +474,11 @@ impl Identity {
             return Records::new();
         };
         if self.is_stranger(hello, peer) {
-            self.strangers.insert(from);
+            self.links.on_stranger(from);
             return Records::new();
         }
         self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
-        self.debug_addresses.insert(from, peer.debug.clone());
-        self.redis_addresses.insert(from, peer.redis.clone());
-        self.strangers.remove(&from);
-        self.features.insert(from, hello.features);
-        self.versions.insert(from, hello.version_max);
-        if peer.founded {
-            self.reported_version = self.reported_version.max(peer.version);
-        }
+        self.links.on_hello(from, hello, peer);
         let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
         let (incarnation, start) = (peer.incarnation, peer.start);
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
@@ -776,32 +509,6 @@ impl Identity {
         }
     }
 
-    /// A peer sent a frame after its HELLO on the same connection. From now on, this node remembers the identity in the
-    /// HELLO.
-    pub(super) fn on_frame(&mut self, from: NodeId, dialled: bool, written: u64) -> Option<(Record, PeerIdentity)> {
-        self.peers.hear(from, dialled, written)
-    }
-
-    /// Takes the identities that a peer with complete durable state remembers. Returns those that are new, with their
-    /// records.
-    pub(super) fn learn_identities(
-        &mut self,
-        lives: &[(NodeId, PeerIdentity)],
-        written: u64,
-    ) -> Vec<(Record, PeerIdentity, NodeId)> {
-        let mut learned = Vec::new();
-        for (node, life) in lives.iter().filter(|(node, _)| *node != self.info.node) {
-            let record = self.peers.remember(*node, *life, written + learned.len() as u64);
-            learned.extend(record.map(|record| (record, *life, *node)));
-        }
-        learned
-    }
-
-    /// Whether this node remembers `node` with this `incarnation`.
-    pub(super) fn goes_by(&self, node: NodeId, incarnation: Incarnation) -> bool {
-        self.peers.of(node).is_some_and(|life| life.incarnation == incarnation)
-    }
-
     /// Checks that the data directory contains the incarnation and start that a peer remembers
     /// (`recover-before-votes`). If only the start is missing, a record keeps that fact, because the peer will remember
     /// the present start from now on.
@@ -827,40 +534,7 @@ impl Identity {
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
         }
-        let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
-        match self.state_loss.hear(from, told, is_own_start, own, self.members.newest()) {
-            Verdict::Fine => None,
-            Verdict::Superseded => {
-                self.state_loss.supersede(format!(
-                    "{from} knows a newer life of this node, {told}: another process runs under this id; stop one of the two"
-                ));
-                None
-            }
-            Verdict::Lost if told != own => {
-                self.state_loss.lose(
-                    format!(
-                        "{from} remembers this node with incarnation {told}, not {own}: the data directory was lost or replaced"
-                    ),
-                    0,
-                );
-                None
-            }
-            Verdict::Lost => {
-                let start = start.unwrap_or_default();
-                let reason = format!(
-                    "{from} remembers start {start} of this node, which is not in its data directory: this is an old copy, \
-                     or two processes run on copies of one"
-                );
-                self.state_loss.lose(reason, written + 1);
-                Some(self.mark_loss(start))
-            }
-        }
-    }
-
-    fn mark_loss(&mut self, start: Start) -> Record {
-        let mark = Record::Peer { node: self.info.node, incarnation: self.info.incarnation, start };
-        self.mark_of_loss = Some(mark.clone());
-        mark
+        self.state_loss.check_remembered(from, (told, start), info, self.members.newest(), written)
     }
 
     /// A leader reports a vote of this node that the data directory does not contain.
@@ -877,7 +551,7 @@ impl Identity {
         let reason =
             format!("{from} saw it vote for slot {slot} at ballot {ballot}, which its data directory does not show");
         self.state_loss.lose(reason, written + 1);
-        let mut records = vec![self.mark_loss(self.info.start)];
+        let mut records = vec![self.state_loss.mark_loss(&self.info, self.info.start)];
         records.extend(self.take_incarnation(written + 1));
         records
     }
@@ -888,15 +562,8 @@ impl Identity {
         if generation <= own.generation {
             return Records::new();
         }
-        let reason =
-            format!("votes of others name generation {generation} of this node, its own is {}", own.generation);
-        match self.state_loss.hear_generation(generation, own, self.members.newest()) {
-            Verdict::Fine => return Records::new(),
-            Verdict::Lost => self.state_loss.lose(reason, 0),
-            Verdict::Superseded => {
-                let advice = "another process runs under this id; stop one of the two";
-                self.state_loss.supersede(format!("{reason}: {advice}"));
-            }
+        if !self.state_loss.check_generation(generation, own, self.members.newest()) {
+            return Records::new();
         }
         self.take_incarnation(written)
     }
@@ -915,7 +582,6 @@ impl Identity {
             records = self.adopt_roster(self.foreign_roster.clone(), written);
         }
         records.push(Record::Life(life));
-        (self.life, self.mark_of_loss) = (Some(life), None);
         self.state_loss.take(life, written + records.len() as u64);
         records
     }
@@ -1019,8 +685,4 @@ impl Identity {
         self.state_loss.confirm();
         vec![Record::Founded]
     }
-}
-
-fn ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<u16> {
-    nodes.into_iter().map(|node| node.0).collect()
 }

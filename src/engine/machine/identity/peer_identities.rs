@@ -15,7 +15,7 @@ use synod_proto::wire::Record;
 
 /// The peers that this node met, in this process or before.
 #[derive(Debug, Default)]
-pub(super) struct PeerIdentities {
+pub(in crate::machine) struct PeerIdentities {
     peers: BTreeMap<NodeId, Known>,
     /// `remember-after-first-frame`: identities from a HELLO without a further frame yet. `true` in the key: the peer
     /// dialled that connection.
@@ -53,7 +53,12 @@ impl PeerIdentities {
 
     /// A frame of `node` after its HELLO on the same connection. Returns the record to write, if the identity in the
     /// HELLO is new. `written` is the number of the last record.
-    pub(super) fn hear(&mut self, node: NodeId, dialled: bool, written: u64) -> Option<(Record, PeerIdentity)> {
+    pub(in crate::machine) fn hear(
+        &mut self,
+        node: NodeId,
+        dialled: bool,
+        written: u64,
+    ) -> Option<(Record, PeerIdentity)> {
         let life = self.greeted.remove(&(node, dialled))?;
         self.remember(node, life, written).map(|record| (record, life))
     }
@@ -106,7 +111,7 @@ impl PeerIdentities {
     }
 
     /// Peers whose identity became durable by record `up_to`. Returns each once.
-    pub(super) fn newly_durable(&mut self, up_to: u64) -> Vec<(NodeId, Incarnation)> {
+    pub(in crate::machine) fn newly_durable(&mut self, up_to: u64) -> Vec<(NodeId, Incarnation)> {
         let mut durable = Vec::new();
         for (node, known) in &mut self.peers {
             if known.record != 0 && known.record <= up_to {
@@ -118,8 +123,35 @@ impl PeerIdentities {
     }
 
     /// All identities, in the order of the nodes.
-    pub(super) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
+    pub(in crate::machine) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
         self.peers.iter().map(|(node, known)| (*node, known.life)).collect()
+    }
+
+    /// Whether a peer has connected with an incarnation that `named` supersedes. Only a new HELLO tells it so.
+    pub(in crate::machine) fn has_greeted_before(&self, peer: NodeId, named: Incarnation) -> bool {
+        let is_older = |greeted: Incarnation| greeted != named && greeted.generation <= named.generation;
+        self.last_greeted(peer).is_some_and(is_older)
+    }
+
+    /// Whether this node remembers `node` with this `incarnation`.
+    pub(in crate::machine) fn goes_by(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.of(node).is_some_and(|life| life.incarnation == incarnation)
+    }
+
+    /// Takes the identities that a peer with complete durable state remembers. Returns those that are new, with their
+    /// records. `own` is this node, which is skipped.
+    pub(in crate::machine) fn learn_identities(
+        &mut self,
+        own: NodeId,
+        lives: &[(NodeId, PeerIdentity)],
+        written: u64,
+    ) -> Vec<(Record, PeerIdentity, NodeId)> {
+        let mut learned = Vec::new();
+        for (node, life) in lives.iter().filter(|(node, _)| *node != own) {
+            let record = self.remember(*node, *life, written + learned.len() as u64);
+            learned.extend(record.map(|record| (record, *life, *node)));
+        }
+        learned
     }
 }
 

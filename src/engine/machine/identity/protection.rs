@@ -86,7 +86,7 @@ impl Identity {
     /// one was founded.
     pub(in crate::machine) fn weaker_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
         let is_founder = |node| self.founding.roster().iter().any(|entry| entry.node == node);
-        self.features.iter().filter_map(move |(node, features)| {
+        self.links.features().iter().filter_map(move |(node, features)| {
             let weakness = Weakness::of(*features, self.info.features).filter(|_| !is_founder(*node))?;
             Some((*node, format!("{node} {}", weakness.problem())))
         })

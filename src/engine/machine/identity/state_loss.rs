@@ -10,17 +10,18 @@
 //! * `confirmed-node-keeps-incarnation`: A node that enough peers confirmed takes no new incarnation when it learns of
 //!   a newer one. Another process runs under its id, and one of the two must stop.
 
+use super::node_info::NodeInfo;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use synod_paxos::{Announcement, Incarnation, NodeId};
-use synod_proto::wire::RosterEntry;
+use synod_paxos::{Announcement, Incarnation, NodeId, Start};
+use synod_proto::wire::{Record, RosterEntry};
 
 /// Separates tokens and nonces from other random numbers that come from the same seed.
 const STREAM: u64 = 0x6d65_6d6f_7279_0001;
 
 /// Whether this node has lost durable state, as far as it knows.
 #[derive(Debug)]
-pub(super) struct StateLoss {
+pub(in crate::machine) struct StateLoss {
     state: State,
     /// The newest incarnation of this node that each founded peer remembers, from its HELLO to this process.
     told: BTreeMap<NodeId, Incarnation>,
@@ -35,6 +36,10 @@ pub(super) struct StateLoss {
     rng: Rng,
     /// Whether the state was lost at the last call of [`StateLoss::take_new_loss`].
     was_lost: bool,
+    /// `recover-before-votes`: the record of lost durable state, until this node takes a new incarnation.
+    mark_of_loss: Option<Record>,
+    /// The last incarnation that this node took after a loss. The record may not be durable yet.
+    taken: Option<Incarnation>,
 }
 
 #[derive(Debug)]
@@ -52,7 +57,7 @@ enum State {
 
 /// The conclusion from what a peer remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+enum Verdict {
     /// Nothing new.
     Fine,
     /// The data directory is not the one that promised and voted.
@@ -77,6 +82,8 @@ impl StateLoss {
             reported: BTreeSet::new(),
             rng: Rng::with_seed(seed ^ STREAM),
             was_lost: false,
+            mark_of_loss: None,
+            taken: None,
         }
     }
 
@@ -89,7 +96,7 @@ impl StateLoss {
     }
 
     /// Like [`StateLoss::lost`], but returns each loss once.
-    pub(super) fn take_new_loss(&mut self) -> Option<String> {
+    pub(in crate::machine) fn take_new_loss(&mut self) -> Option<String> {
         let reason = self.lost().map(str::to_string);
         let was_lost = std::mem::replace(&mut self.was_lost, reason.is_some());
         reason.filter(|_| !was_lost)
@@ -127,7 +134,7 @@ impl StateLoss {
 
     /// A founded peer remembers the incarnation `told`. `own`: the present incarnation. `is_own_start`: whether the
     /// data directory contains the start that the peer remembers. `config`: the newest that this node has heard of.
-    pub(super) fn hear(
+    fn hear(
         &mut self,
         from: NodeId,
         told: Incarnation,
@@ -148,7 +155,7 @@ impl StateLoss {
     }
 
     /// The present incarnation was founded, or recovers, in this process.
-    pub(super) fn confirm(&mut self) {
+    pub(in crate::machine) fn confirm(&mut self) {
         self.is_known = true;
     }
 
@@ -163,7 +170,7 @@ impl StateLoss {
     }
 
     /// A vote of another node names this `generation` of this node.
-    pub(super) fn hear_generation(&mut self, generation: u32, own: Incarnation, config: &Announcement) -> Verdict {
+    fn hear_generation(&mut self, generation: u32, own: Incarnation, config: &Announcement) -> Verdict {
         self.heard = self.heard.max(generation);
         self.judge(own, config)
     }
@@ -204,7 +211,7 @@ impl StateLoss {
     }
 
     /// `confirmed-node-keeps-incarnation`.
-    pub(super) fn supersede(&mut self, reason: String) {
+    fn supersede(&mut self, reason: String) {
         if matches!(self.state, State::Whole) {
             self.state = State::Superseded { reason };
         }
@@ -230,6 +237,7 @@ impl StateLoss {
 
     /// Takes a new incarnation, which the record with the number `record` keeps.
     pub(super) fn take(&mut self, incarnation: Incarnation, record: u64) {
+        (self.taken, self.mark_of_loss) = (Some(incarnation), None);
         if let State::Lost { reason, .. } = &mut self.state {
             let reason = std::mem::take(reason);
             self.state = State::Takes { reason, incarnation, record };
@@ -249,13 +257,96 @@ impl StateLoss {
     }
 
     /// A record shows that the node took a new incarnation after the loss.
-    pub(super) fn recover_incarnation(&mut self) {
+    pub(super) fn recover_incarnation(&mut self, incarnation: Incarnation) {
+        (self.taken, self.mark_of_loss) = (Some(incarnation), None);
         self.state = State::Whole;
     }
 
     /// A new random number for each recovery.
-    pub(super) fn nonce(&mut self) -> u64 {
+    pub(in crate::machine) fn nonce(&mut self) -> u64 {
         self.rng.u64(..)
+    }
+
+    /// Compares the incarnation and start that a peer remembers with the data directory. Returns the record to write if
+    /// only the start is missing. `written`: the number of the last record.
+    pub(super) fn check_remembered(
+        &mut self,
+        from: NodeId,
+        (told, start): (Incarnation, Option<Start>),
+        info: &NodeInfo,
+        config: &Announcement,
+        written: u64,
+    ) -> Option<Record> {
+        let own = info.incarnation;
+        let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
+        match self.hear(from, told, is_own_start, own, config) {
+            Verdict::Fine => None,
+            Verdict::Superseded => {
+                self.supersede(format!(
+                    "{from} knows a newer life of this node, {told}: another process runs under this id; stop one of the two"
+                ));
+                None
+            }
+            Verdict::Lost if told != own => {
+                self.lose(
+                    format!(
+                        "{from} remembers this node with incarnation {told}, not {own}: the data directory was lost or replaced"
+                    ),
+                    0,
+                );
+                None
+            }
+            Verdict::Lost => {
+                let start = start.unwrap_or_default();
+                let reason = format!(
+                    "{from} remembers start {start} of this node, which is not in its data directory: this is an old copy, \
+                     or two processes run on copies of one"
+                );
+                self.lose(reason, written + 1);
+                Some(self.mark_loss(info, start))
+            }
+        }
+    }
+
+    /// Votes of other nodes name a `generation` above `own`. Returns whether this node is lost or superseded because of that.
+    pub(super) fn check_generation(&mut self, generation: u32, own: Incarnation, config: &Announcement) -> bool {
+        let reason =
+            format!("votes of others name generation {generation} of this node, its own is {}", own.generation);
+        match self.hear_generation(generation, own, config) {
+            Verdict::Fine => return false,
+            Verdict::Lost => self.lose(reason, 0),
+            Verdict::Superseded => {
+                let advice = "another process runs under this id; stop one of the two";
+                self.supersede(format!("{reason}: {advice}"));
+            }
+        }
+        true
+    }
+
+    /// The record that keeps a loss across restarts: a peer record about this node itself, with the missing `start`.
+    pub(super) fn mark_loss(&mut self, info: &NodeInfo, start: Start) -> Record {
+        let mark = Record::Peer { node: info.node, incarnation: info.incarnation, start };
+        self.mark_of_loss = Some(mark.clone());
+        mark
+    }
+
+    /// Recovers such a record. A start with the counter 0 stands for a damaged log.
+    pub(super) fn recover_mark(&mut self, record: Record, start: Start) {
+        self.mark_of_loss = Some(record);
+        let reason = match start.counter {
+            0 => "its log was damaged, and is set aside",
+            _ => "an earlier start of it found out that this data directory is not the one that voted",
+        };
+        self.lose(reason.into(), 0);
+    }
+
+    pub(super) fn mark_of_loss(&self) -> Option<&Record> {
+        self.mark_of_loss.as_ref()
+    }
+
+    /// The last incarnation that this node took after a loss.
+    pub(super) fn taken(&self) -> Option<Incarnation> {
+        self.taken
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests of one identity with hand-made records and HELLOs.
 
 use super::*;
+use synod_proto::wire::hello::Base;
+use synod_proto::wire::message::ErrorCode;
 
 const LENGTH: Duration = Duration::from_millis(646);
 const OWN: NodeId = NodeId(1);

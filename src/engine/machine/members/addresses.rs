@@ -23,8 +23,8 @@ impl Machine {
     pub(super) fn advertised_by(&self, node: NodeId) -> Option<Arc<str>> {
         // Founders that have met before the founding announce no configuration until it changes.
         let is_founded = self.state.configurations().number() == 1
-            || self.identity.config_at(node).is_some_and(|config| config.number > 0);
-        let is_present = node == self.settings.node || is_founded && self.identity.connected().contains(&node);
+            || self.identity.members.config_at(node).is_some_and(|config| config.number > 0);
+        let is_present = node == self.settings.node || is_founded && self.identity.links.connected().contains(&node);
         Some(self.identity.address_of(node))
             .filter(|address| is_present && split_port(address).is_some() && !is_wildcard(address))
     }
@@ -35,7 +35,7 @@ impl Machine {
         let advertised = self.advertised_by(member.node).filter(|at| **at != member.address)?;
         let works = match member.node == self.settings.node {
             true => self.is_dialled_by_lists_at(&advertised),
-            false => self.identity.reached_at(member.node) == Some(&advertised),
+            false => self.identity.members.reached_at(member.node) == Some(&advertised),
         };
         (works && (!is_loopback(&advertised) || is_loopback(&member.address))).then_some(advertised)
     }
@@ -45,16 +45,17 @@ impl Machine {
     fn is_dialled_by_lists_at(&self, address: &str) -> bool {
         let own = self.settings.node;
         let lists_it = |member| (self.identity.listed_by(member)).is_some_and(|listed| listed.contains(&own));
-        self.identity.listed_address(own) == Some(address) && self.identity.newest_config().members().all(lists_it)
+        self.identity.members.listed_address(own) == Some(address)
+            && self.identity.members.newest().members().all(lists_it)
     }
 
     /// The address that this node has for a founder; empty if none. The roster has no addresses. What an operator has
     /// named comes first, and an address that nobody has tried comes last.
     pub(super) fn founder_address(&self, node: NodeId) -> String {
         let named = self.settings.addresses.get(&node).map(String::as_str);
-        let tried = [self.identity.listed_address(node), named, self.identity.reached_at(node)];
+        let tried = [self.identity.members.listed_address(node), named, self.identity.members.reached_at(node)];
         let heard = self.identity.address_of(node);
-        let untried = self.identity.discovered_addresses(node).iter().chain([&heard]);
+        let untried = self.identity.members.discovered_addresses(node).iter().chain([&heard]);
         let mut known = tried.into_iter().flatten().chain(untried.map(|address| &**address));
         let found = known.find(|address| !address.is_empty() && !is_wildcard(address));
         found.unwrap_or_default().into()

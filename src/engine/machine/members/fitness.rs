@@ -31,7 +31,7 @@ impl Fitness<'_> {
             return Some(machine.own_progress(now));
         }
         let report = machine.reports.recent(node, now, machine.report_age_max());
-        report.filter(|_| machine.identity.connected().contains(&node)).cloned()
+        report.filter(|_| machine.identity.links.connected().contains(&node)).cloned()
     }
 
     /// Chosen slots that `node` had not applied at its last report.
@@ -45,7 +45,7 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let is_older = self.machine.identity.version_of(node).is_some_and(|known| known < VERSION_WITH_CONFIG);
+        let is_older = self.machine.identity.links.version_of(node).is_some_and(|known| known < VERSION_WITH_CONFIG);
         let report = self.report(node).ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
             Some(weakness) => weakness.problem(),
             None if is_older => "runs an older build".into(),

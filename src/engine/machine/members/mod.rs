@@ -88,7 +88,7 @@ impl Machine {
     /// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
     /// needs them most. A leader of an older build does not know the request.
     pub(super) fn answers_members(&self, request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
-        let leader_version = agreement.reachable_leader().and_then(|leader| self.identity.version_of(leader));
+        let leader_version = agreement.reachable_leader().and_then(|leader| self.identity.links.version_of(leader));
         agreement.role.keeps_clients()
             || request.op == MembersOp::List && leader_version.is_none_or(|version| version < VERSION_WITH_CONFIG)
     }
@@ -177,7 +177,7 @@ impl Machine {
             return Ok(());
         };
         let listed = self.settings.addresses.get(node).map_or("", String::as_str);
-        let place = self.identity.reached_at(*node).unwrap_or(&member.address);
+        let place = self.identity.members.reached_at(*node).unwrap_or(&member.address);
         let known = [&*advertised, &member.address, listed, place];
         if known.iter().any(|known| known.eq_ignore_ascii_case(address)) {
             return Ok(());

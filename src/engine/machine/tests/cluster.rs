@@ -401,7 +401,7 @@ impl Cluster {
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, input: Input) {
         let is_linked = |at: &NodeId, peer: &NodeId| {
             let node = self.nodes.get(at);
-            node.is_some_and(|node| node.machine.identity().connected().contains(peer))
+            node.is_some_and(|node| node.machine.identity().links.connected().contains(peer))
         };
         let is_cut_off = self.cut_off.contains(&from) || self.cut_off.contains(&to);
         if is_cut_off || !is_linked(&from, &to) || !self.nodes.contains_key(&to) {
