@@ -6,18 +6,19 @@
 //! * `sync-before-promise`: Every record has a number in the one log, and nothing that claims a record leaves before
 //!   the record is synced.
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
+//!
+//! Not here: the path of a client's request (`requests`).
 
 use super::agreement::Agreement;
-use super::batch_wait::{BatchWait, Disk};
-use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
+use super::batch_wait::BatchWait;
+use super::clients::{Clients, Requester, not_done, not_member};
 use super::identity::{Identity, Origin, Records, Weakness};
-use super::io::{Effect, Input, Note, RequestId, Settings};
+use super::io::{Effect, Input, Note, Settings};
 use super::lag::Lag;
 use super::leadership::Leadership;
-use super::log_time::{Demand, Stamps, Timekeeper};
+use super::log_time::{Demand, Timekeeper};
 use super::memory::RealMemory;
 use super::notices::Notices;
-use super::quota::QuotaCheck;
 use super::reports::Reports;
 use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
@@ -25,12 +26,11 @@ use super::watches::Watches;
 use super::{apply_guard, translate};
 use crate::kv::{Applied, EntryContent, State};
 use crate::program::Executor;
-use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Hello, InitRequest, Outcome, Record, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Hello, InitRequest, Record};
 
 /// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
 /// of many keys would be busy for seconds otherwise.
@@ -49,10 +49,10 @@ pub struct Machine {
     pub(super) time: Timekeeper,
     pub(super) reports: Reports,
     pub(super) memory: RealMemory,
-    /// The room for kept replies and what it carried, at the last news of a quota.
+    /// The room for kept replies, with the bytes carried over from a larger one, when a quota was last reported or measured.
     pub(super) reply_bytes_max: u64,
     pub(super) leadership: Leadership,
-    batch_wait: BatchWait,
+    pub(super) batch_wait: BatchWait,
     pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
@@ -71,12 +71,12 @@ pub struct Machine {
     /// So many keys have expired in this turn that the next entries are left to the next one.
     is_pausing: bool,
     /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
-    room_at_quorum: u64,
+    pub(super) room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
     /// The slot of the snapshot that this process started from; 0: none.
     pub(super) restored: Slot,
-    /// The slot up to which the log that was read back proves that it holds, or need not hold, every entry.
+    /// Up to this slot, the recovered log proves that each entry is either in it or no longer needed.
     pub(super) log_proves: Slot,
 }
 
@@ -123,7 +123,7 @@ impl Machine {
         self.clients.runner.set_executor(executor);
     }
 
-    /// Takes one record of the disk back: all of them, in log order, before [`Machine::start`].
+    /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].
     ///
     /// # Errors
     /// An entry that is chosen and cannot be applied: which, and why. The node must not start.
@@ -144,7 +144,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Once the log was read back: where the state of the snapshot comes from that the log goes on from.
+    /// Sets the origin of the snapshot that the log continues. Called once, after the log is recovered.
     ///
     /// # Errors
     /// The state is no part of the cluster whose roster is in the log. The node must not start.
@@ -180,7 +180,7 @@ impl Machine {
             return;
         }
         match input {
-            // It only joins what waits: nothing else follows from it before the turn's `Gathered`.
+            // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
                 return self.on_request(now, Requester::Client(id), request, effects);
             }
@@ -220,7 +220,7 @@ impl Machine {
             Input::Gathered => self.on_gathered(now, effects),
             Input::Synced { up_to } => self.on_synced(now, up_to, effects),
             Input::Deadline => self.on_deadline(now, effects),
-            // What follows from it, follows the turn's `Gathered`.
+            // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, effects),
             Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
             Input::Memory(memory) => return self.on_memory(memory, effects),
@@ -273,7 +273,7 @@ impl Machine {
         }
     }
 
-    /// A message of agreement. Some concern clients, or the identity of a node, before or instead of the replica.
+    /// A Paxos message. Some concern clients, or the identity of a node, before or instead of the replica.
     fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
         self.on_frame(from, dialled, effects);
         if self.replica.drops_for_backlog(&message) {
@@ -318,18 +318,6 @@ impl Machine {
                 self.replica.on_message(now, from, message, &mut self.out);
             }
         }
-    }
-
-    /// A leader that serves clients keeps the request. It needs no round if the sender's confirmation completes a quorum.
-    fn on_read_index_request(&mut self, from: NodeId, ask: ReadPositionId, confirmation: Option<Confirmation>) {
-        let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
-        if !is_served || !self.replica.membership().is_member(from) {
-            return;
-        }
-        let is_confirmed = self.may_serve_reads()
-            && confirmation.is_some_and(|confirmation| self.replica.is_confirmed_by(from, &confirmation));
-        let index = is_confirmed.then(|| self.read_index());
-        self.clients.reads.on_read_index_request(from, ask, index);
     }
 
     fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, effects: &mut Vec<Effect>) {
@@ -377,200 +365,6 @@ impl Machine {
         }
     }
 
-    // Clients.
-
-    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up.
-    fn on_forward(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        request: Request,
-        heartbeat: Option<HeartbeatId>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
-        if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
-            let agreement = Agreement::of(&self.replica, &self.identity);
-            return reply(requester, delayed_forward(), &agreement, effects);
-        }
-        self.on_request(now, requester, request, effects);
-    }
-
-    fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
-        let mut agreement = Agreement::of(&self.replica, &self.identity);
-        if let RequestOp::Nodes = request.op {
-            let list = Outcome::Done(Served::Nodes(self.node_list(now)));
-            return reply(requester, list, &agreement, effects);
-        }
-        if let RequestOp::ReplyPart { offset } = request.op {
-            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, effects);
-        }
-        if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
-            return self.on_watch(now, requester, request, effects);
-        }
-        if let RequestOp::Init(_) = request.op {
-            return self.on_init(now, requester, request, effects);
-        }
-        if let Err(refusal) = self.check_request(&request) {
-            return reply(requester, refusal, &agreement, effects);
-        }
-        if matches!(request.op, RequestOp::FinishUpgrade) && agreement.role.keeps_clients() {
-            let deadline = now + self.clients.time_for(&request);
-            return self.finish_upgrade(now, requester, deadline, effects);
-        }
-        if let RequestOp::Members(asked) = &request.op
-            && self.answers_members(asked, &agreement)
-        {
-            let deadline = now + self.clients.time_for(&request);
-            self.on_members(now, requester, asked, deadline, effects);
-            return self.after_step(now, effects);
-        }
-        if let Requester::Client(id) = requester
-            && let Some(user) = self.clients.shares.take_user(id)
-        {
-            let room = self.reply_room();
-            if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
-                return reply(requester, refusal, &agreement, effects);
-            }
-        }
-        if let Some(bytes) = self.clients.disk_space_needed(&request)
-            && bytes > self.room_at_quorum
-        {
-            // Asking for twice as much answers the question for the other writes of this turn, too.
-            if self.replica.has_room_at_quorum(2 * bytes) {
-                self.room_at_quorum = 2 * bytes;
-            }
-            agreement.has_disk_space = bytes <= self.room_at_quorum || self.replica.has_room_at_quorum(bytes);
-        }
-        agreement.heartbeat = self.time.last_heartbeat();
-        let is_stale = request.op.is_stale_read();
-        self.clients.on_request(now, requester, request, &agreement, &self.state, effects);
-        if is_stale {
-            self.answer_stale_reads(now, effects);
-        }
-    }
-
-    /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
-    /// sound.
-    fn check_request(&self, request: &Request) -> Result<(), Outcome> {
-        check(request)?;
-        let is_sound = self.replica.digests().health() == Health::Sound;
-        let refusal = match request.op.is_stale_read() {
-            true => (!is_sound).then_some(Code::Diverged),
-            false => self.refusal(),
-        };
-        match refusal {
-            None if request.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
-            None => Ok(()),
-            Some(Code::NotFounded) => Err(not_founded(&self.identity)),
-            Some(Code::ShuttingDown) if !self.is_member() => Err(not_member()),
-            Some(code) => Err(not_done(code)),
-        }
-    }
-
-    /// Why this node serves no linearizable request at present, whatever its role.
-    fn refusal(&self) -> Option<Code> {
-        if self.shutdown.is_some() || !self.is_member() {
-            Some(Code::ShuttingDown)
-        } else if self.replica.digests().health() != Health::Sound {
-            Some(Code::Diverged)
-        } else if !self.identity.is_founded() {
-            Some(Code::NotFounded)
-        } else {
-            None
-        }
-    }
-
-    /// As [`Machine::refusal`], or because too many requests wait.
-    pub(super) fn write_refusal(&self) -> Option<Code> {
-        self.refusal().or(self.clients.is_full(0).then_some(Code::Busy))
-    }
-
-    fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let waiting = self.clients.waiting();
-        if waiting.reads + waiting.read_index_requests == 0 {
-            return;
-        }
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        let (time, state) = (&self.time, &self.state);
-        let clocks = || (time.read_clock(state), time.estimate(now, state));
-        let Clients { reads, runner, .. } = &mut self.clients;
-        reads.answer(&agreement, (state, runner), clocks, &mut self.out, effects);
-        self.answer_stale_reads(now, effects);
-    }
-
-    fn answer_stale_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if !self.clients.reads.has_stale() {
-            return;
-        }
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        match self.check_own_data() {
-            Ok(()) => {
-                let log_time = self.log_time(now);
-                let age = || self.replica.age(now);
-                self.clients.reads.answer_stale(age, log_time, &agreement, &self.state, effects);
-            }
-            Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, effects),
-        }
-    }
-
-    /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
-    /// backup until the first leader has raised it.
-    fn check_own_data(&self) -> Result<(), Outcome> {
-        match self.identity.check_belongs() {
-            Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
-            Ok(()) => Ok(()),
-            Err(Code::NotFounded) => Err(not_founded(&self.identity)),
-            Err(Code::ShuttingDown) => Err(not_member()),
-            Err(code) => Err(not_done(code)),
-        }
-    }
-
-    // Watches.
-
-    fn on_watch(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
-        let checked = self.check_watch(&request);
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        match (requester, request.op) {
-            (Requester::Client(id), RequestOp::Watch { range, after }) => {
-                // The lesson breaks only watches that go on.
-                let begins_there = self.settings.rules.watch_without_gaps || after == 0;
-                let after = if begins_there { after } else { self.state.revision() };
-                let begun = checked.and_then(|()| self.watches.begin(now, id, (range, after), &self.state));
-                // Otherwise the first changes follow in this turn.
-                if let Err(outcome) = begun {
-                    let leader = agreement.leader_hint();
-                    let reply = Reply { outcome, leader };
-                    effects.push(Effect::WatchReply { id, reply });
-                }
-            }
-            (Requester::Client(RequestId { connection, .. }), RequestOp::Unwatch { request_id: request }) => {
-                self.watches.end(RequestId { connection, request });
-                reply(requester, Outcome::Done(Served::Unwatched), &agreement, effects);
-            }
-            _ => reply(requester, not_done(Code::BadRequest), &agreement, effects), // nodes forward no watch
-        }
-    }
-
-    /// Whether a request for a watch is valid, and this node's state is that of its cluster.
-    fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
-        check(request)?;
-        if self.shutdown.is_some() {
-            return Err(not_done(Code::ShuttingDown));
-        }
-        if self.replica.digests().health() != Health::Sound {
-            return Err(not_done(Code::Diverged));
-        }
-        self.check_own_data()
-    }
-
-    /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
-    /// output.
-    pub fn report_changes(&mut self, now: Time, has_room: &mut dyn FnMut(u64) -> bool, effects: &mut Vec<Effect>) {
-        let age = self.replica.age(now);
-        self.watches.report(now, &self.state, age, has_room, effects);
-    }
-
     // The turn.
 
     /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
@@ -588,99 +382,6 @@ impl Machine {
             self.replica.begin_round(now, &mut self.out);
         }
         self.replica.on_gathered(&mut self.out);
-    }
-
-    /// A leader takes the reads and writes that wait, as far as its barrier allows.
-    fn serve(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        // The round begins first, so that votes for the batches count as answers to it.
-        self.begin_round(now);
-        self.upgrade_empty(now);
-        self.propose_writes(now, effects);
-    }
-
-    /// Reads that arrived in this turn are confirmed by the lease if it holds now, after their arrival; otherwise by a
-    /// round that begins now.
-    fn begin_round(&mut self, now: Time) {
-        if !self.may_serve_reads() || !self.clients.reads.needs_round() {
-            return;
-        }
-        let by_lease = self.replica.lease_left().is_some();
-        let round = if by_lease {
-            Some(self.replica.confirmed_round())
-        } else {
-            self.replica.begin_read_round(now, &mut self.out)
-        };
-        let Some(round) = round else { return };
-        self.clients.reads.begin_round(round, self.read_index(), by_lease);
-    }
-
-    /// `recover-before-reads`: at a new leader, reads wait for its barrier. In a new cluster, they also wait for its version.
-    fn may_serve_reads(&self) -> bool {
-        (self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads) && !self.awaits_first_version()
-    }
-
-    /// The slot that reads must include which this leader takes now.
-    fn read_index(&self) -> Slot {
-        self.replica.learner().chosen_upto().max(self.time.last_old_write())
-    }
-
-    /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
-    pub(super) fn next_batch_at(&self) -> Option<Time> {
-        self.batch_wait.until().filter(|_| self.clients.writes.has_partial_batch())
-    }
-
-    fn update_batch_wait(&mut self, now: Time) {
-        let chosen_upto = self.replica.learner().chosen_upto();
-        self.batch_wait.update(now, chosen_upto, self.clients.waiting().writes);
-    }
-
-    /// The stamps for the next batch, if writes wait and one can be proposed now.
-    pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
-        let waiting = self.clients.waiting();
-        if waiting.writes + waiting.slow_writes == 0 {
-            return None;
-        }
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
-        if !self.clients.writes.can_propose(&self.clients.runner, &agreement) || is_held {
-            return None;
-        }
-        self.time.next_stamps(&self.state)
-    }
-
-    /// One batch for each slot, as long as writes wait and the window has room.
-    fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        self.update_batch_wait(now);
-        while let Some(stamps) = self.stamps_for_batch() {
-            let agreement = Agreement::of(&self.replica, &self.identity);
-            let (state, limit) = (&self.state, self.quota_limit());
-            let times = self.time.unit_times(stamps);
-            let next = NextEntry {
-                slot: self.replica.first_open(),
-                stamps,
-                times: &times,
-                quota: QuotaCheck { state, limit },
-                reply_room: self.reply_room(),
-                has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
-            };
-            let Clients { writes, runner, .. } = &mut self.clients;
-            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, effects) else {
-                return;
-            };
-            self.time.on_times_used(&times);
-            let disk = Disk {
-                sync_median: self.sync_times.median(),
-                is_fast: self.is_disk_fast(),
-                is_syncing: !self.is_synced(self.last_record()),
-            };
-            let slot = self
-                .replica
-                .propose(now, batch.entry.clone(), &mut self.out)
-                .expect("this node leads: only then can writes be proposed");
-            self.time.on_write_proposed(now, slot, &self.state);
-            self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
-            self.clients.writes.on_proposed(slot, batch);
-        }
     }
 
     fn on_synced(&mut self, now: Time, up_to: u64, effects: &mut Vec<Effect>) {

@@ -17,6 +17,7 @@
 
 mod agreement;
 mod apply_guard;
+mod availability;
 mod batch_wait;
 mod bounds;
 mod capacity;
@@ -41,6 +42,7 @@ mod reconfiguration;
 mod reply_room;
 mod reply_shares;
 mod reports;
+mod requests;
 mod shutdown;
 mod snapshot;
 mod status;

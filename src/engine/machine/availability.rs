@@ -1,0 +1,74 @@
+//! Whether this node serves a request at all, whatever its role: it may be unfounded, removed, diverged or shutting down.
+//!
+//! Not here: queue limits (`clients`), quotas (`quota`), and protocol versions (`upgrade`).
+
+use super::clients::{check, not_done, not_founded, not_member};
+use super::identity::Identity;
+use crate::kv::State;
+use synod_paxos::{Health, Replica};
+use synod_proto::wire::{Code, Outcome, Request};
+
+/// The parts of a node that decide whether it serves clients.
+pub(super) struct Availability<'a> {
+    pub(super) identity: &'a Identity,
+    pub(super) replica: &'a Replica,
+    pub(super) state: &'a State,
+    /// Whether a shutdown has begun.
+    pub(super) is_ending: bool,
+}
+
+impl Availability<'_> {
+    /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
+    /// sound.
+    pub(super) fn check_request(&self, request: &Request) -> Result<(), Outcome> {
+        check(request)?;
+        let is_sound = self.replica.digests().health() == Health::Sound;
+        let refusal = match request.op.is_stale_read() {
+            true => (!is_sound).then_some(Code::Diverged),
+            false => self.refusal(),
+        };
+        match refusal {
+            None => Ok(()),
+            Some(Code::NotFounded) => Err(not_founded(self.identity)),
+            Some(Code::ShuttingDown) if !self.identity.is_member() => Err(not_member()),
+            Some(code) => Err(not_done(code)),
+        }
+    }
+
+    /// Why this node serves no linearizable request at present, whatever its role.
+    pub(super) fn refusal(&self) -> Option<Code> {
+        if self.is_ending || !self.identity.is_member() {
+            Some(Code::ShuttingDown)
+        } else if self.replica.digests().health() != Health::Sound {
+            Some(Code::Diverged)
+        } else if !self.identity.is_founded() {
+            Some(Code::NotFounded)
+        } else {
+            None
+        }
+    }
+
+    /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
+    /// backup until the first leader has raised it.
+    pub(super) fn check_own_data(&self) -> Result<(), Outcome> {
+        match self.identity.check_belongs() {
+            Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
+            Ok(()) => Ok(()),
+            Err(Code::NotFounded) => Err(not_founded(self.identity)),
+            Err(Code::ShuttingDown) => Err(not_member()),
+            Err(code) => Err(not_done(code)),
+        }
+    }
+
+    /// Whether a request for a watch is valid, and this node's state is that of its cluster.
+    pub(super) fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
+        check(request)?;
+        if self.is_ending {
+            return Err(not_done(Code::ShuttingDown));
+        }
+        if self.replica.digests().health() != Health::Sound {
+            return Err(not_done(Code::Diverged));
+        }
+        self.check_own_data()
+    }
+}

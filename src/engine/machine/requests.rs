@@ -1,0 +1,283 @@
+//! The path of a client's request through the machine: which part takes it, and when a leader begins a read round or
+//! proposes a batch for the requests that wait.
+//!
+//! Not here: the queues and the replies (`clients`), and whether this node serves at all (`availability`).
+
+use super::agreement::Agreement;
+use super::availability::Availability;
+use super::batch_wait::Disk;
+use super::clients::{Clients, NextEntry, Requester, delayed_forward, not_done, reply};
+use super::io::{Effect, RequestId};
+use super::log_time::Stamps;
+use super::machine::Machine;
+use super::quota::QuotaCheck;
+use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+
+impl Machine {
+    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up.
+    pub(super) fn on_forward(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        heartbeat: Option<HeartbeatId>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
+        if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            return reply(requester, delayed_forward(), &agreement, effects);
+        }
+        self.on_request(now, requester, request, effects);
+    }
+
+    pub(super) fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+        let mut agreement = Agreement::of(&self.replica, &self.identity);
+        if let RequestOp::Nodes = request.op {
+            let list = Outcome::Done(Served::Nodes(self.node_list(now)));
+            return reply(requester, list, &agreement, effects);
+        }
+        if let RequestOp::ReplyPart { offset } = request.op {
+            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, effects);
+        }
+        if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
+            return self.on_watch(now, requester, request, effects);
+        }
+        if let RequestOp::Init(_) = request.op {
+            return self.on_init(now, requester, request, effects);
+        }
+        if let Err(refusal) = self.check_request(&request) {
+            return reply(requester, refusal, &agreement, effects);
+        }
+        if matches!(request.op, RequestOp::FinishUpgrade) && agreement.role.keeps_clients() {
+            let deadline = now + self.clients.time_for(&request);
+            return self.finish_upgrade(now, requester, deadline, effects);
+        }
+        if let RequestOp::Members(asked) = &request.op
+            && self.answers_members(asked, &agreement)
+        {
+            let deadline = now + self.clients.time_for(&request);
+            self.on_members(now, requester, asked, deadline, effects);
+            return self.after_step(now, effects);
+        }
+        if let Requester::Client(id) = requester
+            && let Some(user) = self.clients.shares.take_user(id)
+        {
+            let room = self.reply_room();
+            if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
+                return reply(requester, refusal, &agreement, effects);
+            }
+        }
+        if let Some(bytes) = self.clients.disk_space_needed(&request)
+            && bytes > self.room_at_quorum
+        {
+            // Asking for twice as much answers the question for the other writes of this turn, too.
+            if self.replica.has_room_at_quorum(2 * bytes) {
+                self.room_at_quorum = 2 * bytes;
+            }
+            agreement.has_disk_space = bytes <= self.room_at_quorum || self.replica.has_room_at_quorum(bytes);
+        }
+        agreement.heartbeat = self.time.last_heartbeat();
+        let is_stale = request.op.is_stale_read();
+        self.clients.on_request(now, requester, request, &agreement, &self.state, effects);
+        if is_stale {
+            self.answer_stale_reads(now, effects);
+        }
+    }
+
+    fn availability(&self) -> Availability<'_> {
+        let Machine { identity, replica, state, .. } = self;
+        Availability { identity, replica, state, is_ending: self.shutdown.is_some() }
+    }
+
+    /// Whether a request is valid, this node serves it, and the cluster's protocol version has it.
+    fn check_request(&self, request: &Request) -> Result<(), Outcome> {
+        self.availability().check_request(request)?;
+        match request.version() > 1 {
+            true => self.version_refusal(request).map_or(Ok(()), Err),
+            false => Ok(()),
+        }
+    }
+
+    /// As [`Availability::refusal`], or because too many requests wait.
+    pub(super) fn write_refusal(&self) -> Option<Code> {
+        self.availability().refusal().or(self.clients.is_full(0).then_some(Code::Busy))
+    }
+
+    pub(super) fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let waiting = self.clients.waiting();
+        if waiting.reads + waiting.read_index_requests == 0 {
+            return;
+        }
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        let (time, state) = (&self.time, &self.state);
+        let clocks = || (time.read_clock(state), time.estimate(now, state));
+        let Clients { reads, runner, .. } = &mut self.clients;
+        reads.answer(&agreement, (state, runner), clocks, &mut self.out, effects);
+        self.answer_stale_reads(now, effects);
+    }
+
+    fn answer_stale_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if !self.clients.reads.has_stale() {
+            return;
+        }
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        match self.availability().check_own_data() {
+            Ok(()) => {
+                let log_time = self.log_time(now);
+                let age = || self.replica.age(now);
+                self.clients.reads.answer_stale(age, log_time, &agreement, &self.state, effects);
+            }
+            Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, effects),
+        }
+    }
+
+    // Watches.
+
+    fn on_watch(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+        let checked = self.availability().check_watch(&request);
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        match (requester, request.op) {
+            (Requester::Client(id), RequestOp::Watch { range, after }) => {
+                // The lesson that turns this rule off breaks only resumed watches.
+                let begins_there = self.settings.rules.watch_without_gaps || after == 0;
+                let after = if begins_there { after } else { self.state.revision() };
+                let begun = checked.and_then(|()| self.watches.begin(now, id, (range, after), &self.state));
+                // A watch that has begun gets its first reply from `report_changes`, in this turn.
+                if let Err(outcome) = begun {
+                    let leader = agreement.leader_hint();
+                    let reply = Reply { outcome, leader };
+                    effects.push(Effect::WatchReply { id, reply });
+                }
+            }
+            (Requester::Client(RequestId { connection, .. }), RequestOp::Unwatch { request_id: request }) => {
+                self.watches.end(RequestId { connection, request });
+                reply(requester, Outcome::Done(Served::Unwatched), &agreement, effects);
+            }
+            _ => reply(requester, not_done(Code::BadRequest), &agreement, effects), // nodes forward no watch
+        }
+    }
+
+    /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
+    /// output.
+    pub fn report_changes(&mut self, now: Time, has_room: &mut dyn FnMut(u64) -> bool, effects: &mut Vec<Effect>) {
+        let age = self.replica.age(now);
+        self.watches.report(now, &self.state, age, has_room, effects);
+    }
+
+    // Rounds and batches.
+
+    /// A leader confirms waiting reads and proposes waiting writes, once it has applied what earlier leaders left.
+    pub(super) fn serve(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        // The round begins first, so that votes for the batches count as answers to it.
+        self.begin_round(now);
+        self.upgrade_empty(now);
+        self.propose_writes(now, effects);
+    }
+
+    /// A peer asks for a read index. Only a leader that serves clients answers.
+    /// It needs no round if the sender's confirmation completes a quorum.
+    pub(super) fn on_read_index_request(
+        &mut self,
+        from: NodeId,
+        ask: ReadPositionId,
+        confirmation: Option<Confirmation>,
+    ) {
+        let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
+        if !is_served || !self.replica.membership().is_member(from) {
+            return;
+        }
+        let is_confirmed = self.may_serve_reads()
+            && confirmation.is_some_and(|confirmation| self.replica.is_confirmed_by(from, &confirmation));
+        let index = is_confirmed.then(|| self.read_index());
+        self.clients.reads.on_read_index_request(from, ask, index);
+    }
+
+    /// Reads that arrived in this turn are confirmed by the lease if it holds now, after their arrival; otherwise by a
+    /// round that begins now.
+    fn begin_round(&mut self, now: Time) {
+        if !self.may_serve_reads() || !self.clients.reads.needs_round() {
+            return;
+        }
+        let by_lease = self.replica.lease_left().is_some();
+        let round = if by_lease {
+            Some(self.replica.confirmed_round())
+        } else {
+            self.replica.begin_read_round(now, &mut self.out)
+        };
+        let Some(round) = round else { return };
+        self.clients.reads.begin_round(round, self.read_index(), by_lease);
+    }
+
+    /// `recover-before-reads`: at a new leader, reads wait for its barrier. In a new cluster, they also wait for its version.
+    fn may_serve_reads(&self) -> bool {
+        (self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads) && !self.awaits_first_version()
+    }
+
+    /// The read index for reads that arrive now: the slot that must be applied before they are answered.
+    fn read_index(&self) -> Slot {
+        self.replica.learner().chosen_upto().max(self.time.last_old_write())
+    }
+
+    /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
+    pub(super) fn next_batch_at(&self) -> Option<Time> {
+        self.batch_wait.until().filter(|_| self.clients.writes.has_partial_batch())
+    }
+
+    pub(super) fn update_batch_wait(&mut self, now: Time) {
+        let chosen_upto = self.replica.learner().chosen_upto();
+        self.batch_wait.update(now, chosen_upto, self.clients.waiting().writes);
+    }
+
+    /// The stamps for the next batch, if writes wait and one can be proposed now.
+    pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
+        let waiting = self.clients.waiting();
+        if waiting.writes + waiting.slow_writes == 0 {
+            return None;
+        }
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
+        if !self.clients.writes.can_propose(&self.clients.runner, &agreement) || is_held {
+            return None;
+        }
+        self.time.next_stamps(&self.state)
+    }
+
+    /// One batch for each slot, as long as writes wait and the window has room.
+    fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.update_batch_wait(now);
+        while let Some(stamps) = self.stamps_for_batch() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            let (state, limit) = (&self.state, self.quota_limit());
+            let times = self.time.unit_times(stamps);
+            let next = NextEntry {
+                slot: self.replica.first_open(),
+                stamps,
+                times: &times,
+                quota: QuotaCheck { state, limit },
+                reply_room: self.reply_room(),
+                has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
+            };
+            let Clients { writes, runner, .. } = &mut self.clients;
+            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, effects) else {
+                return;
+            };
+            self.time.on_times_used(&times);
+            let disk = Disk {
+                sync_median: self.sync_times.median(),
+                is_fast: self.is_disk_fast(),
+                is_syncing: !self.is_synced(self.last_record()),
+            };
+            let slot = self
+                .replica
+                .propose(now, batch.entry.clone(), &mut self.out)
+                .expect("this node leads: only then can writes be proposed");
+            self.time.on_write_proposed(now, slot, &self.state);
+            self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
+            self.clients.writes.on_proposed(slot, batch);
+        }
+    }
+}
