@@ -1,6 +1,6 @@
 //! The errors of a data directory: one variant for each cause, with the file, the offset, and the safe next step.
 
-use super::identity::IDENTITY_NAME;
+use super::file_names::IDENTITY_NAME;
 use std::{fmt, io};
 use synod_paxos::{NodeId, Slot};
 

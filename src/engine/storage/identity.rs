@@ -8,16 +8,17 @@
 //! Not here: the roster, whether the cluster is founded, and what this node knows about other nodes. Those are records
 //! of the log.
 
+pub use super::file_names::IDENTITY_NAME;
+
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
+use super::format::DISK_FORMAT;
+use super::replacement;
 use super::unreadable::{self, Retry};
-use super::{DISK_FORMAT, replacement};
 use std::io::{self, IoSlice};
 use synod_paxos::{Incarnation, NodeId, Start};
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 
-/// Name of the file.
-pub const IDENTITY_NAME: &str = "IDENTITY";
 /// The name of the file while it is written.
 const TEMPORARY_NAME: &str = "IDENTITY.tmp";
 /// First bytes of the file.

@@ -191,7 +191,7 @@ impl<'a, F: File> Window<'a, F> {
             return Ok(&self.slice[begin..begin + count]);
         }
         let left = self.length.saturating_sub(at) as usize;
-        super::resize(&mut self.slice, count.max(SLICE_BYTES).min(left));
+        super::buffer::resize(&mut self.slice, count.max(SLICE_BYTES).min(left));
         let range = at - at % BLOCK_BYTES..at + self.slice.len() as u64;
         let is_known = self.unreadable.range(range).next().is_some();
         let retry = if is_known { Retry::NoWait } else { Retry::Wait };

@@ -15,6 +15,7 @@
 //! [`Wal::prepare_ahead`] and `Wal::remove_next`.
 //!
 //! * [`files`]: the interface, and the real disk. [`sim`]: a simulated disk that loses, tears and fails.
+//! * `file_names`, `format`: the names of the files, and the format versions. `directory`, `buffer`: small helpers.
 //! * `unreadable`: tells a block that the disk has lost from a read error that passes.
 //! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
 //! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
@@ -25,8 +26,12 @@
 //! * [`inspect`]: shows any of these files, damaged or not. `read_only`: the log of a directory that must not change.
 
 pub mod backup;
+mod buffer;
+mod directory;
 mod error;
+mod file_names;
 pub mod files;
+mod format;
 pub mod identity;
 mod index;
 pub mod inspect;
@@ -50,27 +55,18 @@ pub(crate) mod unreadable;
 mod wal;
 
 pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
+pub use file_names::DAMAGED_SUFFIX;
 pub use files::{Disk, File, Files};
+pub use format::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, DISK_FORMAT_OF_VERSION_2};
 pub use identity::Identity;
 pub use snapshot::Restart;
 pub use wal::Wal;
 
+use directory::{names, take_directory};
 use fastrand::Rng;
-use files::LockError;
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
 use synod_proto::wire::Record;
 use unreadable::Retry;
-
-/// The newest format of a data directory that this build knows. A newer one is refused by name; see the versioning rules
-/// of `protocol.md`. 1: a log from its first segment on. 2: snapshots, and the records that truncation needs. 3: the
-/// bytes after the last unit of a segment need not be zeros. 4: entries and snapshots of version 2 of the protocol. 5:
-/// those of version 3.
-pub const DISK_FORMAT: u32 = 5;
-/// The format of a directory until version 2 of the protocol is in force ([`Storage::raise_format`]). Builds that do not
-/// know that version can open it.
-pub const DISK_FORMAT_OF_VERSION_1: u32 = 3;
-/// The format of a directory while version 2 is in force.
-pub const DISK_FORMAT_OF_VERSION_2: u32 = 4;
 
 /// How to open a data directory.
 #[derive(Clone, Debug)]
@@ -209,12 +205,9 @@ impl<Fs: Files> Storage<Fs> {
     }
 }
 
-/// The suffix of damaged files that were set aside for a later examination.
-pub const DAMAGED_SUFFIX: &str = ".damaged";
-
 /// Whether a node or a restore writes files with this name.
 pub fn is_own_name(name: &str) -> bool {
-    let suffixes = [segment::TEMPORARY_SUFFIX, DAMAGED_SUFFIX];
+    let suffixes = [file_names::TEMPORARY_SUFFIX, DAMAGED_SUFFIX];
     let base = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
     let base = base.unwrap_or(name);
     [files::LOCK_NAME, restore::MARKER_NAME].contains(&name)
@@ -262,18 +255,6 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     Wal::create(files, &identity, options.segment_bytes, &[mark])
 }
 
-fn take_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenError> {
-    let directory = files.directory();
-    if let Err(source) = files.create_directory() {
-        return Err(OpenError::CannotWrite { directory, source });
-    }
-    match files.lock() {
-        Ok(lock) => Ok(lock),
-        Err(LockError::Held(pid)) => Err(OpenError::Locked { directory, pid }),
-        Err(LockError::Io(source)) => Err(OpenError::CannotWrite { directory, source }),
-    }
-}
-
 fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) -> Result<(), OpenError> {
     let directory = files.directory();
     if identity.cluster_name != options.cluster_name {
@@ -291,7 +272,7 @@ fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) ->
 fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
     let mut has_removed = false;
     for name in names(files)? {
-        let Some(base) = name.strip_suffix(segment::TEMPORARY_SUFFIX) else {
+        let Some(base) = name.strip_suffix(file_names::TEMPORARY_SUFFIX) else {
             continue;
         };
         let is_ours = base == identity::IDENTITY_NAME
@@ -349,18 +330,4 @@ fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, OpenError> {
         at += count as u64;
     }
     Ok(true)
-}
-
-/// `bytes.resize(length, 0)`, which writes one byte at a time in unoptimized builds.
-fn resize(bytes: &mut Vec<u8>, length: usize) {
-    bytes.truncate(length);
-    bytes.reserve(length - bytes.len());
-    while bytes.len() < length {
-        static ZEROS: [u8; 4096] = [0; 4096];
-        bytes.extend_from_slice(&ZEROS[..ZEROS.len().min(length - bytes.len())]);
-    }
-}
-
-fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
-    files.list().map_err(|source| Failure::new("list", files.directory(), source))
 }

@@ -4,6 +4,8 @@
 //! [`fingerprint`] shows afterwards whether a node has written meanwhile. An outage of the disk is a failed read, and
 //! never damage (`passing-error-costs-no-file`).
 
+use super::buffer::resize;
+use super::directory::names;
 use super::error::{Failure, OpenError};
 use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
@@ -11,7 +13,6 @@ use super::reader::SLICE_BYTES;
 use super::segment::segment_of;
 use super::unreadable::{self, Retry, confirm, confirmed, read_around};
 use super::wal::{SEGMENT_BYTES, Scan, Wal};
-use super::{names, resize};
 use synod_paxos::{Entry, Slot};
 use synod_proto::wire::Record;
 

@@ -139,7 +139,7 @@ impl<Fs: Files> LogReader<Fs> {
         };
         let offset = u64::from(at.offset);
         let left = file.length().map_err(failed)?.saturating_sub(offset) as usize;
-        super::resize(&mut slice, wanted.min(left));
+        super::buffer::resize(&mut slice, wanted.min(left));
         let count = unreadable::read_prefix(&file, &mut slice, offset, Retry::NoWait).map_err(failed)?;
         slice.truncate(count.max(needed));
         if count < slice.len() {
@@ -291,7 +291,7 @@ impl<F: File> LogBytes for ReadAround<F> {
     type Error = Failure;
 
     fn bytes_at(&mut self, at: Position, count: usize) -> Result<&[u8], Failure> {
-        super::resize(&mut self.slice, count.min(self.size.saturating_sub(at.offset) as usize));
+        super::buffer::resize(&mut self.slice, count.min(self.size.saturating_sub(at.offset) as usize));
         let retry = if self.skipped.is_none() { Retry::Wait } else { Retry::NoWait };
         let skipped = unreadable::read_around(&self.file, &mut self.slice, at.offset.into(), retry);
         if let Some(&block) = skipped.map_err(|source| Failure::new("read", &self.path, source))?.first() {

@@ -10,12 +10,12 @@
 //! Not here: the snapshot that is written ([`backup`]).
 
 use super::backup::{self, Proven};
+use super::directory::{names, take_directory};
 use super::error::{Failure, OpenError};
+use super::file_names::{TEMPORARY_SUFFIX, segment_of};
 use super::files::{File, Files, LOCK_NAME};
 use super::identity::IDENTITY_NAME;
-use super::segment::{TEMPORARY_SUFFIX, segment_of};
 use super::snapshot::snapshot_of;
-use super::{names, take_directory};
 use std::{fmt, io};
 
 /// The empty file that marks an unfinished restore.

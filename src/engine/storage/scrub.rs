@@ -13,11 +13,13 @@
 //!
 //! Not here: when a step runs, and the reaction to damage (`node::snapshots`).
 
+pub use super::file_names::Place;
+
 use super::error::{Damage, DamageKind, Failure, StorageError};
 use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
-use super::segment::{beginning_of, check_header, segment_name, segment_of};
-use super::snapshot::{SnapshotReader, snapshot_name, snapshot_of};
+use super::segment::{beginning_of, check_header, segment_name};
+use super::snapshot::{SnapshotReader, snapshot_name};
 use super::unit::{Fault, Position, RECORD_PREFIX_BYTES, UNIT_HEADER_BYTES};
 use super::unit_reader::{BadPart, LogBytes, UnitReader, header_at};
 use super::unreadable::{self, Retry};
@@ -53,17 +55,6 @@ impl Default for Pace {
     }
 }
 
-/// The file that is damaged, as the node refers to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// A segment of the log.
-    Segment(u32),
-    /// A snapshot.
-    Snapshot(Slot),
-    /// `IDENTITY`.
-    Identity,
-}
-
 /// Damage and the file that it is in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
@@ -71,17 +62,6 @@ pub struct Finding {
     pub place: Place,
     /// The file's path, the offset and a description.
     pub damage: Damage,
-}
-
-impl Place {
-    /// The file with this name; `None` if the scrub does not read it.
-    pub(super) fn of(name: &str) -> Option<Place> {
-        match (segment_of(name), snapshot_of(name)) {
-            (Some(segment), _) => Some(Place::Segment(segment)),
-            (_, Some(slot)) => Some(Place::Snapshot(slot)),
-            _ => (name == IDENTITY_NAME).then_some(Place::Identity),
-        }
-    }
 }
 
 impl Finding {
@@ -213,7 +193,7 @@ impl<Fs: Files> Storage<Fs> {
             Stage::Log(walk) => match self.wal.extent() {
                 Some(extent) => {
                     let most = SLICE_BYTES.min(self.wal.slice_bytes()).max(HEAD_BYTES_MAX * 2);
-                    super::resize(&mut scrub.slice, bytes_max.clamp(HEAD_BYTES_MAX * 2, most));
+                    super::buffer::resize(&mut scrub.slice, bytes_max.clamp(HEAD_BYTES_MAX * 2, most));
                     let step = walk.step(&self.files, &extent, &mut scrub.slice)?;
                     if step.is_done {
                         scrub.slice = Vec::new();

@@ -11,9 +11,12 @@
 //!
 //! Not here: the content of a segment (unit.rs).
 
-use super::DISK_FORMAT;
+pub use super::file_names::{segment_name, segment_of};
+
 use super::error::{Damage, DamageKind, Failure, OpenError};
+use super::file_names::TEMPORARY_SUFFIX;
 use super::files::{File, Files};
+use super::format::DISK_FORMAT;
 use super::unit::{Position, UnitBuffer};
 use super::unreadable::{self, Retry};
 use std::io::IoSlice;
@@ -25,23 +28,10 @@ pub(crate) const SEGMENT_MAGIC: &[u8; 8] = b"SYNODWAL";
 pub const SEGMENT_HEADER_BYTES: usize = 36;
 /// Position of the first unit. The header has a page of its own, so that writing a unit never touches it.
 pub const UNITS_BEGIN: u32 = 4096;
-/// The suffix of unfinished files. The next start removes them.
-pub(super) const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The position of the first unit of a segment.
 pub(super) fn beginning_of(segment: u32) -> Position {
     Position { segment, offset: UNITS_BEGIN }
-}
-
-/// The name of a segment's file.
-pub fn segment_name(segment: u32) -> String {
-    format!("wal-{segment:010}.log")
-}
-
-/// The number of the segment with this file name.
-pub fn segment_of(name: &str) -> Option<u32> {
-    let number = name.strip_prefix("wal-")?.strip_suffix(".log")?.parse().ok()?;
-    (segment_name(number) == name).then_some(number)
 }
 
 /// Reads and checks the header of a segment, and returns the size of the segment.

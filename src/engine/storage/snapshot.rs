@@ -19,6 +19,7 @@ mod reader;
 pub(super) mod tests;
 mod writer;
 
+pub use super::file_names::{snapshot_name, snapshot_of, temporary_name};
 pub use layout::{
     BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_HEAD_BYTES, Header, SNAPSHOT_FORMAT, SNAPSHOT_MAGIC, TRAILER_BYTES,
 };
@@ -30,27 +31,10 @@ pub use writer::SnapshotWriter;
 
 use super::error::Failure;
 use super::files::Files;
-use super::segment::TEMPORARY_SUFFIX;
 use synod_paxos::Slot;
 
 /// Default growth of the log between two snapshots, bytes.
 pub(crate) const SNAPSHOT_BYTES: u64 = 64 << 20;
-
-/// The name of the snapshot up to `slot`.
-pub fn snapshot_name(slot: Slot) -> String {
-    format!("snap-{:020}.snap", slot.0)
-}
-
-/// The slot of the snapshot with this file name.
-pub fn snapshot_of(name: &str) -> Option<Slot> {
-    let slot = Slot(name.strip_prefix("snap-")?.strip_suffix(".snap")?.parse().ok()?);
-    (snapshot_name(slot) == name).then_some(slot)
-}
-
-/// The name of a snapshot that is being written, fetched or removed.
-pub fn temporary_name(slot: Slot) -> String {
-    format!("{}{TEMPORARY_SUFFIX}", snapshot_name(slot))
-}
 
 /// Gives a synced snapshot its final name (`named-snapshot-is-whole`). The name is durable afterwards.
 ///

@@ -12,8 +12,8 @@
 //! Not here: the consequences of the damage (recovery.rs, `snapshots::repair`).
 
 use super::error::{Damage, DamageKind, Failure, OpenError, is_unreadable};
+use super::file_names::Place;
 use super::files::{BLOCK_BYTES, File, Files};
-use super::scrub::Place;
 use std::io;
 use std::time::Duration;
 

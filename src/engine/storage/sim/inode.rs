@@ -2,8 +2,8 @@
 //!
 //! Not here: names, faults, power ([`super`]).
 
+use crate::storage::buffer::resize;
 use crate::storage::files::BLOCK_BYTES;
-use crate::storage::resize;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

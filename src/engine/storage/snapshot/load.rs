@@ -2,7 +2,8 @@
 
 use super::super::error::OpenError;
 use super::super::files::{File, Files};
-use super::{Header, SnapshotReader};
+use super::layout::Header;
+use super::reader::SnapshotReader;
 use crate::kv::State;
 use crate::kv::snapshot::Loader;
 use crate::storage::state_codec::KEY_ITEM_BYTES_MIN;

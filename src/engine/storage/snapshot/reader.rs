@@ -7,7 +7,7 @@ use super::layout::{
     check_header, check_prefix, damage_of,
 };
 use crate::kv::item::Item;
-use crate::storage::resize;
+use crate::storage::buffer::resize;
 use crate::storage::state_codec::take_item;
 use crate::storage::unreadable::{self, Retry};
 use crc32fast::Hasher;

@@ -3,8 +3,8 @@
 use super::super::error::Failure;
 use super::super::files::{File, Files};
 use super::layout::{BLOCK_BYTES, BLOCK_HEAD_BYTES, BlockHead, Header, TRAILER_BYTES, TRAILER_MAGIC};
-use super::temporary_name;
 use crate::kv::item::ItemRef;
+use crate::storage::file_names::temporary_name;
 use crate::storage::state_codec::put_item;
 use crc32fast::Hasher;
 use std::io::IoSlice;
