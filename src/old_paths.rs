@@ -20,12 +20,20 @@ pub(crate) mod wire {
 /// Further modules of `synod`.
 pub(crate) mod modules {
     pub use synod_command::{self as command, text};
-    pub use synod_engine::{machine, salvage, storage, version};
+    pub use synod_engine::{salvage, storage, version};
     pub use synod_gateway::{access, redis};
     pub use synod_lab::{cluster, playground, sim, stage};
     pub use synod_node::{certs, console, environment};
     pub use synod_platform::process;
     pub use synod_proto::units;
+
+    pub mod machine {
+        pub use synod_engine::machine::{Directive as Effect, *};
+
+        pub mod io {
+            pub use synod_engine::machine::io::{Directive as Effect, *};
+        }
+    }
 
     pub mod node {
         pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};

@@ -8,7 +8,7 @@
 //! ```text
 //! Environment ◀──▶ Turn ◀──▶ Storage ◀──▶ Files
 //!                  │  ▲      (log, snapshots)
-//!            Input ▼  │ Effect
+//!            Input ▼  │ Directive
 //!                 Machine ─┬─ Replica     which entry is in which slot
 //!                          ├─ kv::State   what the entries did
 //!                          └─ waiting clients, watches, identity, log time
@@ -17,7 +17,7 @@
 //! # The machine
 //!
 //! [`machine::Machine`] makes the decisions and does no I/O. It takes one input at a time, such as a request, a peer's
-//! message, a deadline or a completed sync. It returns effects, such as "append this record" or "send this reply".
+//! message, a deadline or a completed sync. It returns directives, such as "append this record" or "send this reply".
 //!
 //! A write that reaches a follower is forwarded to the leader, which proposes the writes that arrived together as one
 //! entry. When the entry is chosen, every node applies it to its [`kv`] state, and the client gets its reply. A
@@ -53,7 +53,7 @@
 //! # Reading order
 //!
 //! 1. [`kv`]: the map, and what each command does to it.
-//! 2. [`machine`]: its inputs and effects in `io`, then `machine`, then `clients`.
+//! 2. [`machine`]: its inputs and directives in `io`, then `machine`, then `clients`.
 //! 3. [`mod@env`] and [`turn`]: the loop.
 //! 4. [`storage`] and [`recover`]: the files, and startup. `snapshots` and `scrub`: the background work.
 //! 5. [`connections`]: handshakes and the dialling of peers, also without sockets.

@@ -46,7 +46,7 @@ use super::fatal::Fatal;
 use super::limits::{FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
 use crate::kv::State;
 use crate::kv::item::Summary;
-use crate::machine::{Effect, Machine, Note};
+use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{Header, SnapshotWriter, publish};
 use crate::storage::unit::Position;
 use crate::storage::{Failure, Files, Storage, StorageError};
@@ -102,14 +102,14 @@ pub(super) struct TurnContext<'a, Fs: Files> {
     pub(super) now: Time,
     pub(super) storage: &'a mut Storage<Fs>,
     pub(super) machine: &'a mut Machine,
-    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) directives: &'a mut Vec<Directive>,
     /// Messages about snapshots, to be sent in order.
     pub(super) outgoing: &'a mut Vec<(Remote, Transfer)>,
 }
 
 impl<Fs: Files> TurnContext<'_, Fs> {
     fn note(&mut self, note: Note) {
-        self.effects.push(Effect::Note(note));
+        self.directives.push(Directive::Note(note));
     }
 
     fn transfer(&mut self) -> TransferContext<'_, Fs> {
@@ -117,7 +117,7 @@ impl<Fs: Files> TurnContext<'_, Fs> {
             now: self.now,
             files: self.storage.files(),
             machine: self.machine,
-            effects: self.effects,
+            effects: self.directives,
             outgoing: self.outgoing,
         }
     }
@@ -284,7 +284,7 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.make_room(context, expected_bytes);
         }
         let since = context.storage.wal().end().unwrap_or(self.since);
-        let summary = context.machine.begin_snapshot(context.effects);
+        let summary = context.machine.begin_snapshot(context.directives);
         let membership = context.machine.replica().membership();
         let header = Header {
             cluster_id: context.machine.cluster_id(),
@@ -456,7 +456,7 @@ impl<Fs: Files> Snapshots<Fs> {
         let segment = wal.first_to_keep(slot, wanted.min(slot), self.snapshot_bytes);
         let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
         let is_truncated =
-            segment <= wal.first_segment() || context.machine.write_checkpoint(segment, slot, context.effects);
+            segment <= wal.first_segment() || context.machine.write_checkpoint(segment, slot, context.directives);
         if is_kept_for_peer || !is_truncated {
             self.truncate_at = Some(context.now + PEER_LOG_CHECK_EVERY);
         }

@@ -32,7 +32,7 @@ use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
 use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
-use crate::machine::{DamageFinding, Effect, Input, Machine};
+use crate::machine::{DamageFinding, Directive, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
 use arrivals::is_pipelined;
@@ -56,8 +56,8 @@ pub struct Turn<F: Files> {
     machine: Machine,
     storage: Storage<F>,
     inputs: Vec<TurnInput>,
-    effects: Vec<Effect>,
-    /// Messages about snapshots, sent after the effects.
+    directives: Vec<Directive>,
+    /// Messages about snapshots, sent after the directives.
     outgoing: Vec<(Remote, Transfer)>,
     records: UnsyncedRecords,
     /// The unit whose sync runs in the background.
@@ -128,7 +128,7 @@ impl<F: Files> Turn<F> {
             machine,
             storage,
             inputs: Vec::new(),
-            effects: Vec::new(),
+            directives: Vec::new(),
             outgoing: Vec::new(),
             records: UnsyncedRecords::default(),
             syncing: None,
@@ -199,7 +199,7 @@ impl<F: Files> Turn<F> {
         self.raise_format()?;
         self.ended = now;
         self.scrub.start(now);
-        self.machine.start(now, &mut self.effects);
+        self.machine.start(now, &mut self.directives);
         self.carry_out(now, env)
     }
 
@@ -306,7 +306,7 @@ impl<F: Files> Turn<F> {
                 self.snapshots.stop_loading();
             }
         } else if !self.snapshots.has_replaced() {
-            self.machine.step(now, Input::Memory(memory), &mut self.effects);
+            self.machine.step(now, Input::Memory(memory), &mut self.directives);
         }
     }
 
@@ -347,7 +347,7 @@ impl<F: Files> Turn<F> {
     fn step_inputs(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         self.drop_entries_without_room()?;
         let (clock, unix_ms) = (env.boottime(), env.unix_ms());
-        self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.effects);
+        self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.directives);
         let mut inputs = std::mem::take(&mut self.inputs);
         for input in inputs.drain(..) {
             match input {
@@ -364,7 +364,7 @@ impl<F: Files> Turn<F> {
     /// Steps the machine with an input that was not gathered.
     fn step_now(&mut self, input: Input, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = env.now();
-        self.machine.step(now, input, &mut self.effects);
+        self.machine.step(now, input, &mut self.directives);
         self.carry_out(now, env)
     }
 
@@ -372,16 +372,16 @@ impl<F: Files> Turn<F> {
     fn step_machine(&mut self, now: Time, input: Input) {
         match input {
             Input::LinkUp { peer } => {
-                self.machine.step(now, input, &mut self.effects);
+                self.machine.step(now, input, &mut self.directives);
                 let (snapshots, mut context) = self.snapshots_at(now);
                 snapshots.on_link_up(peer, &mut context);
             }
             Input::Died { peer } => {
-                self.machine.step(now, input, &mut self.effects);
+                self.machine.step(now, input, &mut self.directives);
                 let (snapshots, mut context) = self.snapshots_at(now);
                 snapshots.on_peer_died(peer, &mut context);
             }
-            _ => self.machine.step(now, input, &mut self.effects),
+            _ => self.machine.step(now, input, &mut self.directives),
         }
     }
 
@@ -399,9 +399,9 @@ impl<F: Files> Turn<F> {
     /// batch.
     fn decide(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         if self.machine.deadline().is_some_and(|deadline| deadline <= now) {
-            self.machine.step(now, Input::Deadline, &mut self.effects);
+            self.machine.step(now, Input::Deadline, &mut self.directives);
         }
-        self.machine.step(now, Input::Gathered, &mut self.effects);
+        self.machine.step(now, Input::Gathered, &mut self.directives);
         self.carry_out(now, env)
     }
 
@@ -411,7 +411,7 @@ impl<F: Files> Turn<F> {
             return Ok(());
         }
         let now = env.now();
-        self.machine.apply(now, &mut self.effects);
+        self.machine.apply(now, &mut self.directives);
         self.carry_out(now, env)?;
         env.flush();
         Ok(())
@@ -420,8 +420,8 @@ impl<F: Files> Turn<F> {
     /// Reports what was applied to the clients that watch it. After all other output, which it must not delay.
     fn report_changes(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = env.now();
-        self.machine.report_changes(now, &mut |connection| env.has_room(connection), &mut self.effects);
-        if self.effects.is_empty() {
+        self.machine.report_changes(now, &mut |connection| env.has_room(connection), &mut self.directives);
+        if self.directives.is_empty() {
             return Ok(());
         }
         self.carry_out(now, env)?;
@@ -435,56 +435,56 @@ impl<F: Files> Turn<F> {
             now,
             storage: &mut self.storage,
             machine: &mut self.machine,
-            effects: &mut self.effects,
+            directives: &mut self.directives,
             outgoing: &mut self.outgoing,
         };
         (&mut self.snapshots, context)
     }
 
-    /// Carries out effects in order. Records wait for the next unit, and reads for the sync of the records before them.
+    /// Carries out directives in order. Records wait for the next unit, and reads for the sync of the records before them.
     fn carry_out(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let steps = self.machine.program_steps();
         env.worked(steps - std::mem::replace(&mut self.reported_steps, steps));
         let learner = self.machine.replica().learner();
         env.progress(now, learner.chosen_upto(), learner.applied());
-        if self.effects.is_empty() && self.outgoing.is_empty() {
+        if self.directives.is_empty() && self.outgoing.is_empty() {
             return Ok(());
         }
-        let mut effects = std::mem::take(&mut self.effects);
-        for effect in effects.drain(..) {
-            match effect {
-                Effect::Append(record) => {
+        let mut directives = std::mem::take(&mut self.directives);
+        for directive in directives.drain(..) {
+            match directive {
+                Directive::Append(record) => {
                     env.requested(&record);
                     self.records.push(record);
                 }
-                Effect::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
-                Effect::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
-                Effect::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
-                Effect::Forward { id, to, relay, request, heartbeat } => {
+                Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
+                Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
+                Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
+                Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
                     let principal = Vec::new();
                     env.send(to, relay, Frame::Forward { principal, request, heartbeat });
                 }
-                Effect::ForwardReply { to, relay, reply } => {
+                Directive::ForwardReply { to, relay, reply } => {
                     self.answered += 1;
                     env.send(to, relay, Frame::ForwardReply(reply));
                 }
-                Effect::Reply { id, reply } => {
+                Directive::Reply { id, reply } => {
                     self.answered += 1;
                     env.reply(id, reply);
                 }
-                Effect::WatchReply { id, reply } => env.reply_to_watch(id, reply),
-                Effect::ReadChosen { to, first, last, bytes_max } => {
+                Directive::WatchReply { id, reply } => env.reply_to_watch(id, reply),
+                Directive::ReadChosen { to, first, last, bytes_max } => {
                     self.reads.push(self.records.last(), Read::Chosen { to, first, last, bytes_max })
                 }
-                Effect::Reread { restart } => self.reads.push(self.records.last(), Read::Reread { restart }),
-                Effect::Refuse { peer, code, detail } => env.refuse(peer, code, &detail),
-                Effect::Note(note) => env.event(now, Event::Note(note)),
-                Effect::Halt { reason } => return Err(Fatal::Halt(reason)),
-                Effect::Finished => self.finished = true,
+                Directive::Reread { restart } => self.reads.push(self.records.last(), Read::Reread { restart }),
+                Directive::Refuse { peer, code, detail } => env.refuse(peer, code, &detail),
+                Directive::Note(note) => env.event(now, Event::Note(note)),
+                Directive::Halt { reason } => return Err(Fatal::Halt(reason)),
+                Directive::Finished => self.finished = true,
             }
         }
-        self.effects = effects; // empty; keeps its allocation
+        self.directives = directives; // empty; keeps its allocation
         for (to, transfer) in self.outgoing.drain(..) {
             match to {
                 Remote::Peer(to) => env.send(to, 0, Frame::Transfer(transfer)),

@@ -2,7 +2,7 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use super::io::{Effect, Note};
+use super::io::{Directive, Note};
 use super::machine::Machine;
 use super::memory::{Memory, unmarked};
 use super::quota::{Quota, QuotaView};
@@ -47,13 +47,13 @@ impl Machine {
         self.memory.quota_bytes(self.settings.quota.bytes)
     }
 
-    pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {
+    pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
         let change = self.memory.measure(memory, usage, self.settings.quota.bytes);
         self.note_reply_room();
-        effects.extend(change.map(|is_short| match is_short {
-            true => Effect::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),
-            false => Effect::Note(Note::MemoryAvailable),
+        directives.extend(change.map(|is_short| match is_short {
+            true => Directive::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),
+            false => Directive::Note(Note::MemoryAvailable),
         }));
     }
 

@@ -4,7 +4,7 @@
 //!
 //! Not here: finding damage (`storage::scrub`), the loss of durable state with a damaged log (`identity::state_loss`).
 
-use super::io::Effect;
+use super::io::Directive;
 use super::machine::Machine;
 use super::translate;
 use synod_paxos::Slot;
@@ -26,7 +26,7 @@ impl Machine {
     }
 
     /// Writes the entries of these slots to the log again, from memory, up to about `bytes_max`.
-    pub(crate) fn write_again(&mut self, slots: &[Slot], bytes_max: usize, effects: &mut Vec<Effect>) {
+    pub(crate) fn write_again(&mut self, slots: &[Slot], bytes_max: usize, directives: &mut Vec<Directive>) {
         let mut written = Vec::new();
         let mut bytes = 0;
         for record in slots.iter().filter_map(|slot| self.replica.record_of(*slot)).map(translate::record) {
@@ -36,6 +36,6 @@ impl Machine {
             }
             written.push(record);
         }
-        self.append(written, effects);
+        self.append(written, directives);
     }
 }

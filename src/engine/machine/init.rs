@@ -5,14 +5,20 @@
 use super::agreement::Agreement;
 use super::clients::{Requester, check, not_done, refuse, reply};
 use super::identity::InitRefusal;
-use super::io::Effect;
+use super::io::Directive;
 use super::machine::Machine;
 use super::survey::Survey;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 impl Machine {
-    pub(super) fn on_init(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+    pub(super) fn on_init(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        directives: &mut Vec<Directive>,
+    ) {
         let outcome = match (check(&request), requester, request.op) {
             (Err(invalid), ..) => invalid,
             _ if self.shutdown.is_some() => not_done(Code::ShuttingDown),
@@ -23,21 +29,21 @@ impl Machine {
             _ => not_done(Code::BadRequest), // nodes do not forward it
         };
         let agreement = Agreement::of(&self.replica, &self.identity);
-        reply(requester, outcome, &agreement, effects);
+        reply(requester, outcome, &agreement, directives);
     }
 
     /// Every survey ends within the timeouts of its probes, so the waiting request needs no deadline.
-    pub(super) fn on_survey(&mut self, now: Time, survey: &Survey, effects: &mut Vec<Effect>) {
+    pub(super) fn on_survey(&mut self, now: Time, survey: &Survey, directives: &mut Vec<Directive>) {
         self.identity.on_survey(survey);
         let is_awaited = self.identity.is_survey_for_init(survey);
         let Some((requester, init)) = self.waiting_init.take_if(|_| is_awaited) else {
             return;
         };
         let decided = self.identity.end_init(&init, survey, self.out.written());
-        let decided = decided.map(|records| self.append(records, effects));
+        let decided = decided.map(|records| self.append(records, directives));
         let outcome = self.init_outcome(now, decided);
         let agreement = Agreement::of(&self.replica, &self.identity);
-        reply(requester, outcome, &agreement, effects);
+        reply(requester, outcome, &agreement, directives);
     }
 
     /// Success promises nothing durable: the client asks again until it sees the node founded.

@@ -1,4 +1,4 @@
-//! The inputs, effects and settings of the machine.
+//! The inputs, directives and settings of the machine.
 
 use super::memory::Memory;
 use super::quota::Quota;
@@ -102,14 +102,14 @@ pub enum Input {
     ForbidWatches { watches: Vec<RequestId> },
     /// All inputs of this turn were stepped: close the batch, and begin a round of confirmation for waiting reads.
     Gathered,
-    /// All records up to this one are durable. [`Effect::Append`] numbers them from 1 in each process.
+    /// All records up to this one are durable. [`Directive::Append`] numbers them from 1 in each process.
     Synced { up_to: u64 },
     /// The machine's deadline has passed.
     Deadline,
-    /// Entries that [`Effect::ReadChosen`] requested: those in the log from `first` on, without a gap. They may be
+    /// Entries that [`Directive::ReadChosen`] requested: those in the log from `first` on, without a gap. They may be
     /// fewer. If there is none, and the peer was offered a snapshot instead, this input is left out.
     ChosenRead { to: NodeId, first: Slot, entries: Vec<Entry> },
-    /// A part of the records that [`Effect::Reread`] requested.
+    /// A part of the records that [`Directive::Reread`] requested.
     Reread {
         /// In log order.
         records: Vec<Record>,
@@ -139,10 +139,11 @@ pub enum Input {
     Shutdown,
 }
 
-/// Something to do, in order. The machine never waits for it.
+/// What the machine asks its loop to do, such as sending a message or appending a record. The loop carries directives out
+/// in order, and the machine never waits for one.
 #[expect(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum Directive {
     /// Append a record to the log, and sync it in this turn.
     Append(Record),
     /// Send a message to a peer. It is dropped if there is no connection.

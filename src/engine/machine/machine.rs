@@ -13,7 +13,7 @@ use super::agreement::Agreement;
 use super::batch_wait::BatchWait;
 use super::clients::{Clients, Requester, not_done, not_member};
 use super::identity::{Identity, Origin, Records, Weakness};
-use super::io::{Effect, Input, Note, Settings};
+use super::io::{Directive, Input, Note, Settings};
 use super::lag::Lag;
 use super::leadership::Leadership;
 use super::log_time::{Demand, Timekeeper};
@@ -154,7 +154,7 @@ impl Machine {
     }
 
     /// Begins to take part; call once, after the last record.
-    pub fn start(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.started = now;
         // Clients that have waited for the start get their HELLO before the first turn reads the clock.
         self.identity.note_log(self.state.version(), self.state.log_time());
@@ -163,67 +163,67 @@ impl Machine {
             self.replica.know(node, peer.incarnation);
         }
         self.replica.set_read_lease_length(self.identity.read_lease_length());
-        self.update_peers(now, effects);
-        self.follow_configuration(now, effects);
+        self.update_peers(now, directives);
+        self.follow_configuration(now, directives);
         self.replica.start(now);
         self.replica.note_digest(self.state.applied(), self.state.digest());
         self.recover_if_needed(now);
         let records = self.identity.start(self.out.written());
-        self.append(records, effects);
-        self.note_start(effects);
-        self.after_step(now, effects);
+        self.append(records, directives);
+        self.note_start(directives);
+        self.after_step(now, directives);
     }
 
-    /// Applies one input and adds what must follow. Never blocks, never fails; same seed and inputs, same effects.
-    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+    /// Applies one input and adds what must follow. Never blocks, never fails; same seed and inputs, same directives.
+    pub fn step(&mut self, now: Time, input: Input, directives: &mut Vec<Directive>) {
         if self.is_halted {
             return;
         }
         match input {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
-                return self.on_request(now, Requester::Client(id), request, effects);
+                return self.on_request(now, Requester::Client(id), request, directives);
             }
             Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
             Input::Forward { from, relay, request, heartbeat } => {
-                self.on_frame(from, true, effects);
-                self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, effects);
+                self.on_frame(from, true, directives);
+                self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, directives);
             }
             Input::ForwardReply { from, relay, reply } => {
-                self.on_frame(from, true, effects);
-                self.clients.on_forward_reply(from, relay, reply, effects);
+                self.on_frame(from, true, directives);
+                self.clients.on_forward_reply(from, relay, reply, directives);
             }
-            Input::Paxos { from, message } => self.on_message(now, from, true, message, effects),
-            Input::Answer { from, message } => self.on_message(now, from, false, message, effects),
-            Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, effects),
+            Input::Paxos { from, message } => self.on_message(now, from, true, message, directives),
+            Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
+            Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, directives),
             Input::Excluded { hello } => self.on_excluded(now, &hello),
             Input::NoTls { peer } => self.note_weakness(now, peer, Weakness::NoTls),
-            Input::Survey(survey) => self.on_survey(now, &survey, effects),
+            Input::Survey(survey) => self.on_survey(now, &survey, directives),
             Input::Roster { from, founded, roster } => {
-                self.on_frame(from, true, effects);
+                self.on_frame(from, true, directives);
                 let records = self.identity.on_roster(from, founded, &roster, self.out.written());
-                self.append(records, effects);
+                self.append(records, directives);
             }
             Input::Progress { from, progress } => {
-                self.on_frame(from, true, effects);
+                self.on_frame(from, true, directives);
                 self.on_progress(now, from, progress);
             }
             Input::Reached { peer, address } => self.identity.members.on_reached(peer, &address),
-            Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
+            Input::LinkUp { peer } => self.on_link_up(now, peer, directives),
             Input::LinkDown { peer } => {
                 self.identity.links.on_link_down(peer);
                 self.reports.on_link_down(peer);
                 let agreement = Agreement::of(&self.replica, &self.identity);
-                self.clients.on_link_down(peer, &agreement, effects);
+                self.clients.on_link_down(peer, &agreement, directives);
             }
             Input::Died { peer } => self.replica.on_died(now, peer, &mut self.out),
-            Input::Gathered => self.on_gathered(now, effects),
-            Input::Synced { up_to } => self.on_synced(now, up_to, effects),
-            Input::Deadline => self.on_deadline(now, effects),
+            Input::Gathered => self.on_gathered(now, directives),
+            Input::Synced { up_to } => self.on_synced(now, up_to, directives),
+            Input::Deadline => self.on_deadline(now, directives),
             // Here too, `after_step` can wait for the turn's `Gathered`.
-            Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, effects),
+            Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
             Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
-            Input::Memory(memory) => return self.on_memory(memory, effects),
+            Input::Memory(memory) => return self.on_memory(memory, directives),
             Input::ChosenRead { to, first, entries } => self.replica.send_chosen(to, first, entries, &mut self.out),
             Input::Reread { records, more } => {
                 let parts = records.into_iter().flat_map(translate::parts);
@@ -237,15 +237,15 @@ impl Machine {
             Input::ClientGone { connection } => return self.watches.end_connection(connection),
             Input::PinWatch { id } => return self.watches.pin(id),
             Input::ForbidWatches { watches } if self.settings.rules.permit_by_present_file => {
-                return self.watches.refuse(watches, &not_done(Code::Forbidden), effects);
+                return self.watches.refuse(watches, &not_done(Code::Forbidden), directives);
             }
             Input::ForbidWatches { .. } => return,
             Input::Shutdown => {
                 self.shutdown.get_or_insert_with(|| Shutdown::begin(now));
-                self.watches.shut_down(effects);
+                self.watches.shut_down(directives);
             }
         }
-        self.after_step(now, effects);
+        self.after_step(now, directives);
     }
 
     /// When [`Input::Deadline`] is due, if nothing comes before.
@@ -266,16 +266,23 @@ impl Machine {
 
     /// A frame of a peer, on the connection that the peer dialled or on the other one (`dialled`). With the first frame
     /// after a HELLO there, the identity in that HELLO is remembered.
-    fn on_frame(&mut self, from: NodeId, dialled: bool, effects: &mut Vec<Effect>) {
+    fn on_frame(&mut self, from: NodeId, dialled: bool, directives: &mut Vec<Directive>) {
         if let Some((record, peer)) = self.identity.peers.hear(from, dialled, self.out.written()) {
             self.replica.expect(from, peer.incarnation.generation);
-            self.append(vec![record], effects);
+            self.append(vec![record], directives);
         }
     }
 
     /// A Paxos message. Some concern clients, or the identity of a node, before or instead of the replica.
-    fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
-        self.on_frame(from, dialled, effects);
+    fn on_message(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        dialled: bool,
+        message: Message,
+        directives: &mut Vec<Directive>,
+    ) {
+        self.on_frame(from, dialled, directives);
         if self.replica.drops_for_backlog(&message) {
             return;
         }
@@ -298,7 +305,7 @@ impl Machine {
             Message::Forgotten { incarnation, ballot, slot } => {
                 let written = self.out.written();
                 let records = self.identity.on_forgotten(from, incarnation, (ballot, slot), written);
-                self.append(records, effects);
+                self.append(records, directives);
             }
             message => {
                 if let Message::ReadPositionAnswer { ask, chosen_upto, log_time, .. } = &message {
@@ -312,7 +319,7 @@ impl Machine {
                     let (own, written) = (self.settings.node, self.out.written());
                     for (record, peer, node) in self.identity.peers.learn_identities(own, &answer.lives, written) {
                         self.replica.expect(node, peer.incarnation.generation);
-                        self.append(vec![record], effects);
+                        self.append(vec![record], directives);
                     }
                 }
                 self.replica.on_message(now, from, message, &mut self.out);
@@ -320,36 +327,40 @@ impl Machine {
         }
     }
 
-    fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, effects: &mut Vec<Effect>) {
+    fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, directives: &mut Vec<Directive>) {
         if let HelloKind::Node(_) = &hello.kind {
             let records = self.identity.on_hello(from, hello, dialled, self.out.written());
-            self.append(records, effects);
+            self.append(records, directives);
             self.replica.set_read_lease_length(self.identity.read_lease_length());
-            self.refuse_older_builds(effects);
+            self.refuse_older_builds(directives);
         }
     }
 
-    fn on_link_up(&mut self, now: Time, peer: NodeId, effects: &mut Vec<Effect>) {
+    fn on_link_up(&mut self, now: Time, peer: NodeId, directives: &mut Vec<Directive>) {
         self.identity.links.on_link_up(peer);
         // The roster in the HELLO may be older than the one on disk by now.
         if !self.identity.is_silent() {
-            self.send_roster([peer], effects);
+            self.send_roster([peer], directives);
         }
-        self.send_progress(now, effects);
+        self.send_progress(now, directives);
         self.replica.on_link_up(now, peer, &mut self.out);
         self.fetch_from(now, peer, false);
         let agreement = Agreement::of(&self.replica, &self.identity);
         self.clients.on_link_up(now, peer, &agreement);
     }
 
-    fn send_roster(&self, peers: impl IntoIterator<Item = NodeId>, effects: &mut Vec<Effect>) {
+    fn send_roster(&self, peers: impl IntoIterator<Item = NodeId>, directives: &mut Vec<Directive>) {
         if let Some((founded, roster)) = self.identity.durable_roster() {
-            effects.extend(peers.into_iter().map(|to| Effect::SendRoster { to, founded, roster: roster.clone() }));
+            directives.extend(peers.into_iter().map(|to| Directive::SendRoster {
+                to,
+                founded,
+                roster: roster.clone(),
+            }));
         }
     }
 
     /// A turn begins.
-    fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, effects: &mut Vec<Effect>) {
+    fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, directives: &mut Vec<Directive>) {
         self.time.on_turn(now, clock, unix_ms, &self.state);
         if self.replica.tick_clock(now, clock) {
             self.time.on_suspend();
@@ -361,7 +372,7 @@ impl Machine {
         let chosen = self.replica.learner().observed_upto();
         self.lag.on_turn(now, self.state.applied(), chosen, self.has_quorum(now));
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
-            self.refuse_older_builds(effects);
+            self.refuse_older_builds(directives);
         }
     }
 
@@ -369,14 +380,14 @@ impl Machine {
 
     /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
     /// together.
-    fn on_gathered(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn on_gathered(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let role = self.replica.role();
         if let Role::Leader(_) = role {
-            self.serve(now, effects);
+            self.serve(now, directives);
         } else if !role.keeps_clients() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let confirmation = || self.replica.confirmation();
-            self.clients.request_read_index(now, &agreement, confirmation, &mut self.out, effects);
+            self.clients.request_read_index(now, &agreement, confirmation, &mut self.out, directives);
         }
         if self.clients.announce_slow_unit() {
             self.replica.begin_round(now, &mut self.out);
@@ -384,27 +395,27 @@ impl Machine {
         self.replica.on_gathered(&mut self.out);
     }
 
-    fn on_synced(&mut self, now: Time, up_to: u64, effects: &mut Vec<Effect>) {
+    fn on_synced(&mut self, now: Time, up_to: u64, directives: &mut Vec<Directive>) {
         self.out.note_synced(up_to);
         let has_news = self.identity.synced(up_to);
-        self.begin_incarnation(now, effects);
+        self.begin_incarnation(now, directives);
         for (node, incarnation) in self.identity.peers.newly_durable(up_to) {
             self.replica.know(node, incarnation);
         }
         if has_news {
-            self.send_roster(self.identity.links.connected().iter().copied(), effects);
+            self.send_roster(self.identity.links.connected().iter().copied(), directives);
         }
     }
 
-    fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn on_deadline(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if self.replica.deadline().is_some_and(|due| now >= due) {
             self.replica.on_deadline(now, &mut self.out);
             self.hand_over_if_slow(now);
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
-        self.clients.on_deadline(now, &agreement, effects);
+        self.clients.on_deadline(now, &agreement, directives);
         if self.reports.deadline().is_some_and(|due| now >= due) {
-            self.send_progress(now, effects);
+            self.send_progress(now, directives);
             self.pursue_targets(now);
         }
     }
@@ -437,26 +448,26 @@ impl Machine {
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
     /// that messages to other nodes can leave first.
-    pub fn apply(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if self.has_to_apply() && self.apply_or_halt(now, effects) {
-            self.after_step(now, effects);
+    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        if self.has_to_apply() && self.apply_or_halt(now, directives) {
+            self.after_step(now, directives);
         }
     }
 
     /// Returns `false` if an entry cannot be applied: the node stops there.
-    fn apply_or_halt(&mut self, now: Time, effects: &mut Vec<Effect>) -> bool {
+    fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
         if !self.settings.rules.expire_by_log_time {
             self.state.look_at_clock(now);
         }
-        if let Err(reason) = self.apply_chosen(now, effects) {
+        if let Err(reason) = self.apply_chosen(now, directives) {
             self.is_halted = true;
-            effects.push(Effect::Halt { reason });
+            directives.push(Directive::Halt { reason });
         }
         !self.is_halted
     }
 
     /// Pauses after the expiry of [`EXPIRED_KEYS_MAX`] keys.
-    fn apply_chosen(&mut self, now: Time, effects: &mut Vec<Effect>) -> Result<(), String> {
+    fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
         let expired_before = self.state.expired_keys();
         while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX {
             let Some((slot, entry)) = self.replica.next_to_apply() else {
@@ -468,16 +479,16 @@ impl Machine {
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 match applied {
                     Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
-                        batch.answer_all(&self.members_outcome(now), &agreement, effects);
+                        batch.answer_all(&self.members_outcome(now), &agreement, directives);
                     }
                     Some(applied) => {
                         let results = ((&entry, content.commands()), applied);
-                        self.clients.writes.answer(batch, results, &self.state, &agreement, effects);
+                        self.clients.writes.answer(batch, results, &self.state, &agreement, directives);
                     }
-                    None => batch.give_up(&agreement, effects),
+                    None => batch.give_up(&agreement, directives),
                 }
             }
-            self.follow_configuration(now, effects);
+            self.follow_configuration(now, directives);
         }
         self.is_pausing = self.replica.has_to_apply();
         Ok(())
@@ -498,83 +509,83 @@ impl Machine {
     // After each step.
 
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
-    pub(super) fn after_step(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.room_at_quorum = 0;
-        self.update_peers(now, effects);
-        self.check_own_state(now, effects);
+        self.update_peers(now, directives);
+        self.check_own_state(now, directives);
         self.replica.release(now, &mut self.out);
-        self.keep_time(now, effects);
-        self.continue_transfer(now, effects);
+        self.keep_time(now, directives);
+        self.continue_transfer(now, directives);
         self.note_caught_up();
         self.update_batch_wait(now);
-        self.drain(effects);
+        self.drain(directives);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
         // unknown.
-        if self.replica.role() != self.clients.role() && !self.apply_or_halt(now, effects) {
+        if self.replica.role() != self.clients.role() && !self.apply_or_halt(now, directives) {
             return;
         }
         self.replica.check_digests(now, &mut self.out);
-        self.update_clients(now, effects);
-        self.answer_reads(now, effects);
-        self.notices.update(now, &self.replica, &self.identity, effects);
-        self.continue_shutdown(now, effects);
-        self.drain(effects);
+        self.update_clients(now, directives);
+        self.answer_reads(now, directives);
+        self.notices.update(now, &self.replica, &self.identity, directives);
+        self.continue_shutdown(now, directives);
+        self.drain(directives);
         self.replica.check();
     }
 
     /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.
-    fn keep_time(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn keep_time(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let was_serving = self.time.is_serving(&self.state);
         let note = self.time.pass_barrier(now, &mut self.replica, &self.state, &mut self.out);
-        effects.extend(note.map(Effect::Note));
+        directives.extend(note.map(Directive::Note));
         if !self.time.is_serving(&self.state) {
             return;
         }
         if !was_serving {
-            self.serve(now, effects);
+            self.serve(now, directives);
         }
         let demand = Demand { has_writes: self.clients.waiting().writes > 0, is_awaited: self.clients.await_apply() };
         self.time.propose_noops(now, demand, &mut self.replica, &self.state, &mut self.out);
     }
 
     /// Clients learn of a change of leader, and of a state that differs from a quorum's.
-    fn update_clients(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn update_clients(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let (agreement, replica) = (Agreement::of(&self.replica, &self.identity), &self.replica);
         let is_kept = |slot, entry: &_| replica.open_entry(slot) == Some(entry) || replica.learner().knows(slot);
-        self.clients.on_agreement(now, &agreement, is_kept, effects);
+        self.clients.on_agreement(now, &agreement, is_kept, directives);
         if replica.digests().health() != Health::Sound {
-            self.clients.refuse_all(Code::Diverged, &agreement, effects);
-            self.watches.refuse_all(&not_done(Code::Diverged), effects);
+            self.clients.refuse_all(Code::Diverged, &agreement, directives);
+            self.watches.refuse_all(&not_done(Code::Diverged), directives);
         } else if !self.identity.is_member() {
-            self.watches.refuse_all(&not_member(), effects);
+            self.watches.refuse_all(&not_member(), directives);
         }
     }
 
-    fn continue_shutdown(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn continue_shutdown(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let Some(shutdown) = &mut self.shutdown else { return };
         shutdown.go_on(now, self.clients.is_idle(), &mut self.replica, &mut self.out);
         if shutdown.ends_now(now, &self.replica) {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            self.clients.shut_down(&agreement, effects);
+            self.clients.shut_down(&agreement, directives);
             self.replica.record_chosen_upto(&mut self.out);
-            self.drain(effects);
-            effects.push(Effect::Finished);
+            self.drain(directives);
+            directives.push(Directive::Finished);
         }
     }
 
     // Lost durable state.
 
     /// A node whose data directory is not the one that voted before does not vote, from the step on that shows it.
-    fn check_own_state(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn check_own_state(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let generation = self.replica.own_generation_seen();
         let records = self.identity.on_own_generation(generation, self.out.written());
-        self.append(records, effects);
+        self.append(records, directives);
         if self.replica.recovery().is_some() {
             self.identity.state_loss.confirm(); // it votes only once peers have answered this incarnation
         }
         if let Some(reason) = self.identity.state_loss.take_new_loss() {
-            self.drain(effects);
-            effects.push(Effect::Note(Note::LostMemory { reason }));
+            self.drain(directives);
+            directives.push(Directive::Note(Note::LostMemory { reason }));
             self.replica.on_state_lost(now, &mut self.out);
         }
         let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none();
@@ -583,14 +594,14 @@ impl Machine {
 
     /// A new incarnation is durable: this node goes by it from now on, on new connections, and recovers what it may
     /// have promised before.
-    fn begin_incarnation(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn begin_incarnation(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let Some(incarnation) = self.identity.begin_incarnation() else {
             return;
         };
         self.replica.begin_incarnation(incarnation);
         self.identity.state_loss.confirm();
         self.recover_if_needed(now);
-        effects.extend(self.identity.dial_list().keys().map(|peer| Effect::Refuse {
+        directives.extend(self.identity.dial_list().keys().map(|peer| Directive::Refuse {
             peer: *peer,
             code: ErrorCode::Replaced,
             detail: format!("this node begins a new life, incarnation {incarnation}"),
@@ -600,27 +611,27 @@ impl Machine {
     // Records and messages.
 
     /// `sync-before-promise`: records that are not the replica's take their numbers in the same log.
-    pub(super) fn append(&mut self, records: Records, effects: &mut Vec<Effect>) {
+    pub(super) fn append(&mut self, records: Records, directives: &mut Vec<Directive>) {
         if records.is_empty() {
             return;
         }
-        self.drain(effects);
+        self.drain(directives);
         for record in records {
             self.out.count_record(record.body().map_or(0, |body| body.len()));
-            effects.push(Effect::Append(record));
+            directives.push(Directive::Append(record));
         }
     }
 
-    /// Moves what the replica wants done to the effects.
+    /// Moves what the replica wants done to the directives.
     #[inline]
-    pub(super) fn drain(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn drain(&mut self, directives: &mut Vec<Directive>) {
         if !self.out.is_empty() {
             let (identity, bytes_max) = (&self.identity, self.settings.part_bytes);
             for mut output in self.out.drain() {
                 if let Output::Send { message, .. } = &mut output {
                     self.time.on_send(message, &self.state);
                 }
-                effects.extend(translate::effect(output, identity, bytes_max));
+                directives.extend(translate::directive(output, identity, bytes_max));
             }
         }
     }

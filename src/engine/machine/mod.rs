@@ -1,4 +1,4 @@
-//! One node as a pure state machine: inputs in, effects out. No sockets, no files, no clock, no randomness of its own.
+//! One node as a pure state machine: inputs in, directives out. No sockets, no files, no clock, no randomness of its own.
 //!
 //! [`Machine`] routes inputs to parts that own their state: [`synod_paxos`] agrees on entries, [`crate::kv`] applies
 //! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
@@ -9,7 +9,7 @@
 //!
 //! 1. Call `step` once for each input, in the order of arrival, with the time at which the turn began.
 //! 2. End the inputs of a turn with [`Input::Gathered`]: writes that came together become one batch.
-//! 3. Carry out the effects in order. [`Effect::Send`] and [`Effect::Reply`] may leave at once: a message that claims
+//! 3. Carry out the directives in order. [`Directive::Send`] and [`Directive::Reply`] may leave at once: a message that claims
 //!    durability is produced only by [`Input::Synced`].
 //! 4. Append the records in order and sync them. After each sync, step [`Input::Synced`] with the number of the last
 //!    record that it covers. Any number of turns may pass during a sync.
@@ -59,7 +59,7 @@ pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
 pub use identity::{DialList, Identity, Origin, ReadLeaseView};
-pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
+pub use io::{DamageFinding, Directive, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use memory::{Memory, is_quota_lowered};
 pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};

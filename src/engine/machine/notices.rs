@@ -1,7 +1,7 @@
 //! Notices to the operator: each once, when what it reports begins.
 
 use super::identity::{ID_IN_USE, Identity};
-use super::io::{Effect, Note};
+use super::io::{Directive, Note};
 use std::time::Duration;
 use synod_paxos::recovery::Stage;
 use synod_paxos::time::Time;
@@ -38,22 +38,28 @@ struct Progress {
 
 impl Notices {
     /// Called after each step.
-    pub(super) fn update(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
-        self.report_founding(identity, effects);
-        self.report_recovery(now, replica, identity, effects);
+    pub(super) fn update(
+        &mut self,
+        now: Time,
+        replica: &Replica,
+        identity: &Identity,
+        directives: &mut Vec<Directive>,
+    ) {
+        self.report_founding(identity, directives);
+        self.report_recovery(now, replica, identity, directives);
         if !std::mem::replace(&mut self.disk_hangs, replica.is_stalled(now - HANGS_AFTER)) && self.disk_hangs {
-            effects.push(Effect::Note(Note::DiskHangs));
+            directives.push(Directive::Note(Note::DiskHangs));
         }
         if !std::mem::replace(&mut self.is_removed, !identity.is_member()) && self.is_removed {
             let config = identity.members.newest().number;
-            effects.push(Effect::Note(Note::Removed { config }));
+            directives.push(Directive::Note(Note::Removed { config }));
         }
     }
 
-    fn report_founding(&mut self, identity: &Identity, effects: &mut Vec<Effect>) {
+    fn report_founding(&mut self, identity: &Identity, directives: &mut Vec<Directive>) {
         if identity.is_founded() && !std::mem::replace(&mut self.is_founded, true) {
             let cluster_id = identity.cluster_id();
-            effects.push(Effect::Note(Note::Founded { cluster_id }));
+            directives.push(Directive::Note(Note::Founded { cluster_id }));
         }
         if self.is_founded && self.waits_for.is_empty() {
             return; // nothing changes any more
@@ -61,7 +67,7 @@ impl Notices {
         let no_cluster = identity.why_waiting();
         let no_cluster = no_cluster.filter(|_| identity.has_surveyed() && identity.lost_state().is_none());
         if no_cluster != std::mem::replace(&mut self.no_cluster, no_cluster.clone()) {
-            effects.extend(no_cluster.map(|words| Effect::Note(Note::HasNoCluster { words })));
+            directives.extend(no_cluster.map(|words| Directive::Note(Note::HasNoCluster { words })));
         }
         // A node that has lost its state waits for no founding.
         let nodes = match identity.lost_state() {
@@ -71,12 +77,12 @@ impl Notices {
         if nodes != self.waits_for {
             self.waits_for.clone_from(&nodes);
             if !nodes.is_empty() {
-                effects.push(Effect::Note(Note::WaitsFor { nodes }));
+                directives.push(Directive::Note(Note::WaitsFor { nodes }));
             }
         }
     }
 
-    fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
+    fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, directives: &mut Vec<Directive>) {
         let is_newest = replica.membership().number >= identity.members.newest().number;
         let peers = match (identity.witnesses(), replica.recovery()) {
             (Some((met, _)), _) => met.len(),
@@ -95,7 +101,7 @@ impl Notices {
                          for `synod salvage`",
                         durable_state(replica, identity)
                     );
-                    effects.push(Effect::Note(Note::WaitsForMemory { words }));
+                    directives.push(Directive::Note(Note::WaitsForMemory { words }));
                 }
             }
             _ => {

@@ -2,7 +2,7 @@
 //!
 //! Not here: the reports that are kept (`reports`).
 
-use super::io::Effect;
+use super::io::Directive;
 use super::machine::Machine;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -39,7 +39,7 @@ impl Machine {
     }
 
     /// Reports to all peers that read reports, and schedules the next report.
-    pub(super) fn send_progress(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let identity = &self.identity;
         let connected = identity.links.connected().iter().copied();
         let readers = connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS));
@@ -49,7 +49,7 @@ impl Machine {
             return;
         }
         let progress = self.own_progress(now);
-        effects.extend(readers.into_iter().map(|to| Effect::SendProgress { to, progress: progress.clone() }));
+        directives.extend(readers.into_iter().map(|to| Directive::SendProgress { to, progress: progress.clone() }));
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {

@@ -4,7 +4,7 @@
 //! Not here: which changes a leader proposes (`members`).
 
 use super::identity::Weakness;
-use super::io::Effect;
+use super::io::Directive;
 use super::machine::Machine;
 use synod_paxos::time::Time;
 use synod_paxos::{Announcement, NodeId};
@@ -13,7 +13,7 @@ use synod_proto::wire::message::ErrorCode;
 
 impl Machine {
     /// Takes the configuration of the applied state: at startup, after each entry, and after a snapshot was installed.
-    pub(super) fn follow_configuration(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn follow_configuration(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let configurations = self.state.configurations();
         if !self.replica.follow(now, configurations, &mut self.out) {
             return;
@@ -25,26 +25,26 @@ impl Machine {
             if self.identity.peers.has_greeted_before(peer, named) {
                 let detail = format!("configuration {} names incarnation {named} of {peer}", current.number);
                 let code = ErrorCode::WrongIncarnation;
-                effects.push(Effect::Refuse { peer, code, detail });
+                directives.push(Directive::Refuse { peer, code, detail });
             }
         }
         self.reports.keep_only(|node| current.member(node).is_some());
         self.recover_if_needed(now);
         // The last watermark of the old configuration must reach the peers before the announcement.
-        self.drain(effects);
-        self.send_progress(now, effects);
+        self.drain(directives);
+        self.send_progress(now, directives);
     }
 
     /// Takes the voters of configuration 1 from the roster, and closes the connections that are no longer wanted.
-    pub(super) fn update_peers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn update_peers(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
             let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
-            effects.extend(weaker.map(|(peer, detail)| Effect::Refuse { peer, code, detail }));
+            directives.extend(weaker.map(|(peer, detail)| Directive::Refuse { peer, code, detail }));
         }
         for (peer, detail) in self.identity.members.update(now) {
             let code = ErrorCode::UnknownNode;
-            effects.push(Effect::Refuse { peer, code, detail });
+            directives.push(Directive::Refuse { peer, code, detail });
         }
     }
 

@@ -7,7 +7,7 @@ use super::agreement::Agreement;
 use super::availability::Availability;
 use super::batch_wait::Disk;
 use super::clients::{Clients, NextEntry, Requester, delayed_forward, not_done, reply};
-use super::io::{Effect, RequestId};
+use super::io::{Directive, RequestId};
 use super::log_time::Stamps;
 use super::machine::Machine;
 use super::quota::QuotaCheck;
@@ -24,51 +24,57 @@ impl Machine {
         requester: Requester,
         request: Request,
         heartbeat: Option<HeartbeatId>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
         if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            return reply(requester, delayed_forward(), &agreement, effects);
+            return reply(requester, delayed_forward(), &agreement, directives);
         }
-        self.on_request(now, requester, request, effects);
+        self.on_request(now, requester, request, directives);
     }
 
-    pub(super) fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        directives: &mut Vec<Directive>,
+    ) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
         if let RequestOp::Nodes = request.op {
             let list = Outcome::Done(Served::Nodes(self.node_list(now)));
-            return reply(requester, list, &agreement, effects);
+            return reply(requester, list, &agreement, directives);
         }
         if let RequestOp::ReplyPart { offset } = request.op {
-            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, effects);
+            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, directives);
         }
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
-            return self.on_watch(now, requester, request, effects);
+            return self.on_watch(now, requester, request, directives);
         }
         if let RequestOp::Init(_) = request.op {
-            return self.on_init(now, requester, request, effects);
+            return self.on_init(now, requester, request, directives);
         }
         if let Err(refusal) = self.check_request(&request) {
-            return reply(requester, refusal, &agreement, effects);
+            return reply(requester, refusal, &agreement, directives);
         }
         if matches!(request.op, RequestOp::FinishUpgrade) && agreement.role.keeps_clients() {
             let deadline = now + self.clients.time_for(&request);
-            return self.finish_upgrade(now, requester, deadline, effects);
+            return self.finish_upgrade(now, requester, deadline, directives);
         }
         if let RequestOp::Members(asked) = &request.op
             && self.answers_members(asked, &agreement)
         {
             let deadline = now + self.clients.time_for(&request);
-            self.on_members(now, requester, asked, deadline, effects);
-            return self.after_step(now, effects);
+            self.on_members(now, requester, asked, deadline, directives);
+            return self.after_step(now, directives);
         }
         if let Requester::Client(id) = requester
             && let Some(user) = self.clients.shares.take_user(id)
         {
             let room = self.reply_room();
             if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
-                return reply(requester, refusal, &agreement, effects);
+                return reply(requester, refusal, &agreement, directives);
             }
         }
         if let Some(bytes) = self.clients.disk_space_needed(&request)
@@ -82,9 +88,9 @@ impl Machine {
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
-        self.clients.on_request(now, requester, request, &agreement, &self.state, effects);
+        self.clients.on_request(now, requester, request, &agreement, &self.state, directives);
         if is_stale {
-            self.answer_stale_reads(now, effects);
+            self.answer_stale_reads(now, directives);
         }
     }
 
@@ -107,7 +113,7 @@ impl Machine {
         self.availability().refusal().or(self.clients.is_full(0).then_some(Code::Busy))
     }
 
-    pub(super) fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn answer_reads(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let waiting = self.clients.waiting();
         if waiting.reads + waiting.read_index_requests == 0 {
             return;
@@ -116,11 +122,11 @@ impl Machine {
         let (time, state) = (&self.time, &self.state);
         let clocks = || (time.read_clock(state), time.estimate(now, state));
         let Clients { reads, runner, .. } = &mut self.clients;
-        reads.answer(&agreement, (state, runner), clocks, &mut self.out, effects);
-        self.answer_stale_reads(now, effects);
+        reads.answer(&agreement, (state, runner), clocks, &mut self.out, directives);
+        self.answer_stale_reads(now, directives);
     }
 
-    fn answer_stale_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn answer_stale_reads(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if !self.clients.reads.has_stale() {
             return;
         }
@@ -129,15 +135,15 @@ impl Machine {
             Ok(()) => {
                 let log_time = self.log_time(now);
                 let age = || self.replica.age(now);
-                self.clients.reads.answer_stale(age, log_time, &agreement, &self.state, effects);
+                self.clients.reads.answer_stale(age, log_time, &agreement, &self.state, directives);
             }
-            Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, effects),
+            Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, directives),
         }
     }
 
     // Watches.
 
-    fn on_watch(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+    fn on_watch(&mut self, now: Time, requester: Requester, request: Request, directives: &mut Vec<Directive>) {
         let checked = self.availability().check_watch(&request);
         let agreement = Agreement::of(&self.replica, &self.identity);
         match (requester, request.op) {
@@ -150,32 +156,37 @@ impl Machine {
                 if let Err(outcome) = begun {
                     let leader = agreement.leader_hint();
                     let reply = Reply { outcome, leader };
-                    effects.push(Effect::WatchReply { id, reply });
+                    directives.push(Directive::WatchReply { id, reply });
                 }
             }
             (Requester::Client(RequestId { connection, .. }), RequestOp::Unwatch { request_id: request }) => {
                 self.watches.end(RequestId { connection, request });
-                reply(requester, Outcome::Done(Served::Unwatched), &agreement, effects);
+                reply(requester, Outcome::Done(Served::Unwatched), &agreement, directives);
             }
-            _ => reply(requester, not_done(Code::BadRequest), &agreement, effects), // nodes forward no watch
+            _ => reply(requester, not_done(Code::BadRequest), &agreement, directives), // nodes forward no watch
         }
     }
 
     /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
     /// output.
-    pub fn report_changes(&mut self, now: Time, has_room: &mut dyn FnMut(u64) -> bool, effects: &mut Vec<Effect>) {
+    pub fn report_changes(
+        &mut self,
+        now: Time,
+        has_room: &mut dyn FnMut(u64) -> bool,
+        directives: &mut Vec<Directive>,
+    ) {
         let age = self.replica.age(now);
-        self.watches.report(now, &self.state, age, has_room, effects);
+        self.watches.report(now, &self.state, age, has_room, directives);
     }
 
     // Rounds and batches.
 
     /// A leader confirms waiting reads and proposes waiting writes, once it has applied what earlier leaders left.
-    pub(super) fn serve(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn serve(&mut self, now: Time, directives: &mut Vec<Directive>) {
         // The round begins first, so that votes for the batches count as answers to it.
         self.begin_round(now);
         self.upgrade_empty(now);
-        self.propose_writes(now, effects);
+        self.propose_writes(now, directives);
     }
 
     /// A peer asks for a read index. Only a leader that serves clients answers.
@@ -247,7 +258,7 @@ impl Machine {
     }
 
     /// One batch for each slot, as long as writes wait and the window has room.
-    fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn propose_writes(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.update_batch_wait(now);
         while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
@@ -262,7 +273,7 @@ impl Machine {
                 has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
             };
             let Clients { writes, runner, .. } = &mut self.clients;
-            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, effects) else {
+            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {
                 return;
             };
             self.time.on_times_used(&times);

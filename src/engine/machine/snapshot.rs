@@ -9,7 +9,7 @@
 //!
 //! Not here: files (`node::snapshots`), the content of a snapshot (`kv::snapshot`).
 
-use super::io::{Effect, Note};
+use super::io::{Directive, Note};
 use super::machine::Machine;
 use crate::kv::State;
 use crate::kv::item::{ItemRef, Mismatch, Summary};
@@ -50,18 +50,18 @@ impl Machine {
 
     /// `snapshot-covers-prefix`, at the start: the log may lack entries up to the slot of the snapshot, and records
     /// that from now on.
-    pub(super) fn note_start(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn note_start(&mut self, directives: &mut Vec<Directive>) {
         let slot = self.restored;
         if slot > self.log_proves {
-            self.append(vec![Record::Installed { slot }], effects);
+            self.append(vec![Record::Installed { slot }], directives);
         }
     }
 
     /// Begins a snapshot of the present state. The record for `snapshot-covers-prefix` is the last one so far,
     /// and the snapshot may get its name only after that is synced.
-    pub fn begin_snapshot(&mut self, effects: &mut Vec<Effect>) -> Summary {
+    pub fn begin_snapshot(&mut self, directives: &mut Vec<Directive>) -> Summary {
         self.replica.record_chosen_upto(&mut self.out);
-        self.drain(effects);
+        self.drain(directives);
         self.state.begin_snapshot()
     }
 
@@ -84,7 +84,7 @@ impl Machine {
 
     /// Writes a checkpoint (`checkpoint-carries-all`): a snapshot of `slot` is durable, and the log is going to begin
     /// with `segment`. False while the acceptor is failed: then its promises are stored in the log alone.
-    pub fn write_checkpoint(&mut self, segment: u32, slot: Slot, effects: &mut Vec<Effect>) -> bool {
+    pub fn write_checkpoint(&mut self, segment: u32, slot: Slot, directives: &mut Vec<Directive>) -> bool {
         let Some(carried) = self.replica.hard_state() else {
             return false;
         };
@@ -92,7 +92,7 @@ impl Machine {
         let mut records = self.identity.carried(self.replica.recovered_in());
         // The last record of its unit: the others are durable when it is.
         records.push(Record::Checkpoint { segment, slot, promised, used, chosen_upto });
-        self.append(records, effects);
+        self.append(records, directives);
         true
     }
 
@@ -116,7 +116,7 @@ impl Machine {
 
     /// A snapshot is going to be fetched from `from`, in place of entries. Until [`Machine::end_fetch`] or
     /// [`Machine::install`] no entries are requested, and this node neither leads nor campaigns. False if `from` was
-    /// not asked for entries. The effects are those of the next step, which the turn always makes.
+    /// not asked for entries. The directives are those of the next step, which the turn always makes.
     pub(crate) fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
         self.replica.begin_install(now, from, &mut self.out)
     }
@@ -128,7 +128,7 @@ impl Machine {
 
     /// Continues from the state of a snapshot whose file is complete, durable and proven. Returns the replaced state,
     /// to be freed.
-    pub fn install(&mut self, now: Time, state: State, effects: &mut Vec<Effect>) -> State {
+    pub fn install(&mut self, now: Time, state: State, directives: &mut Vec<Directive>) -> State {
         self.replica.end_install(now, None);
         if state.applied() <= self.state.applied() {
             return state; // the entries were learned meanwhile
@@ -139,11 +139,11 @@ impl Machine {
         let old = std::mem::replace(&mut self.state, state);
         self.time.follow(&self.state);
         self.expired_before += old.expired_keys();
-        self.append(vec![Record::Installed { slot }], effects);
-        effects.push(Effect::Note(Note::SnapshotInstalled { slot }));
-        self.follow_configuration(now, effects);
-        self.after_step(now, effects);
-        self.apply(now, effects); // entries after the snapshot that were chosen already
+        self.append(vec![Record::Installed { slot }], directives);
+        directives.push(Directive::Note(Note::SnapshotInstalled { slot }));
+        self.follow_configuration(now, directives);
+        self.after_step(now, directives);
+        self.apply(now, directives); // entries after the snapshot that were chosen already
         old
     }
 

@@ -44,9 +44,9 @@ impl Alone {
         change(&mut settings);
         let mut alone =
             Alone { machine: Machine::new(settings), now: Time::from_millis(1), appended: 0, replies: Vec::new() };
-        let mut effects = Vec::new();
-        alone.machine.start(alone.now, &mut effects);
-        alone.take(effects);
+        let mut directives = Vec::new();
+        alone.machine.start(alone.now, &mut directives);
+        alone.take(directives);
         while alone.machine.status(alone.now).role != "leader" {
             alone.sync();
             alone.wait_for_deadline();
@@ -56,17 +56,17 @@ impl Alone {
     }
 
     fn step(&mut self, input: Input) {
-        let mut effects = Vec::new();
-        self.machine.step(self.now, input, &mut effects);
-        self.machine.apply(self.now, &mut effects);
-        self.take(effects);
+        let mut directives = Vec::new();
+        self.machine.step(self.now, input, &mut directives);
+        self.machine.apply(self.now, &mut directives);
+        self.take(directives);
     }
 
-    fn take(&mut self, effects: Vec<Effect>) {
-        for effect in effects {
-            match effect {
-                Effect::Append(_) => self.appended += 1,
-                Effect::Reply { id, reply } => self.replies.push((id, reply)),
+    fn take(&mut self, directives: Vec<Directive>) {
+        for directive in directives {
+            match directive {
+                Directive::Append(_) => self.appended += 1,
+                Directive::Reply { id, reply } => self.replies.push((id, reply)),
                 _ => {}
             }
         }
@@ -209,11 +209,10 @@ fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_th
             own.start.token ^= 1;
         }
         let mut is_remembered_by = |input| {
-            let mut effects = Vec::new();
-            machine.step(Time::from_millis(1), input, &mut effects);
-            let remembers =
-                |effect: &Effect| matches!(effect, Effect::Append(Record::Peer { node, .. }) if *node == from);
-            effects.iter().any(remembers)
+            let mut directives = Vec::new();
+            machine.step(Time::from_millis(1), input, &mut directives);
+            let remembers = |directive: &Directive| matches!(directive, Directive::Append(Record::Peer { node, .. }) if *node == from);
+            directives.iter().any(remembers)
         };
         assert!(!is_remembered_by(Input::Hello { from, hello, dialled }));
         // An answer arrives on the connection that this node opened. If the peer has opened a new connection since, the

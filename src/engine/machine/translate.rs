@@ -1,7 +1,7 @@
 //! Translation between the replica's types and those of the disk, the wire and the state machine.
 
 use super::identity::Identity;
-use super::io::{Effect, Note};
+use super::io::{Directive, Note};
 use crate::kv::{EntryContent, Stamp};
 use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
 use synod_proto::wire::hello::VERSION_WITH_CONFIG;
@@ -57,20 +57,20 @@ pub(super) fn parts(record: Record) -> impl Iterator<Item = Record> {
 
 /// What the loop has to do for an output of the replica; `None` for a message that its receiver would not understand,
 /// or that must not leave yet. `bytes_max` bounds what is read for a peer at once.
-pub(super) fn effect(output: Output, identity: &Identity, bytes_max: usize) -> Option<Effect> {
+pub(super) fn directive(output: Output, identity: &Identity, bytes_max: usize) -> Option<Directive> {
     Some(match output {
-        Output::Write(write) => Effect::Append(record(write)),
-        Output::Send { to, message } if identity.may_send(to, &message) => Effect::Send {
+        Output::Write(write) => Directive::Append(record(write)),
+        Output::Send { to, message } if identity.may_send(to, &message) => Directive::Send {
             to,
             message: frame::without_unknown_fields(message, |features| identity.both_know(to, features)),
         },
         Output::Send { .. } => return None,
-        Output::ReadChosen { to, first, last } => Effect::ReadChosen { to, first, last, bytes_max },
+        Output::ReadChosen { to, first, last } => Directive::ReadChosen { to, first, last, bytes_max },
         Output::Refuse { peer, fault } => {
-            Effect::Refuse { peer, code: ErrorCode::Contradiction, detail: fault.to_string() }
+            Directive::Refuse { peer, code: ErrorCode::Contradiction, detail: fault.to_string() }
         }
-        Output::Reread { restart } => Effect::Reread { restart },
-        Output::Note(note) => Effect::Note(Note::Paxos(note)),
+        Output::Reread { restart } => Directive::Reread { restart },
+        Output::Note(note) => Directive::Note(Note::Paxos(note)),
     })
 }
 

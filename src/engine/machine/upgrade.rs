@@ -14,7 +14,7 @@
 
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, not_supported, reply};
-use super::io::Effect;
+use super::io::Directive;
 use super::machine::Machine;
 use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
@@ -62,7 +62,7 @@ impl Machine {
         now: Time,
         requester: Requester,
         deadline: Time,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let outcome = match self.begin_upgrade(now) {
             Some(outcome) => outcome,
@@ -70,7 +70,7 @@ impl Machine {
             None => not_done(Code::Busy),
         };
         let agreement = Agreement::of(&self.replica, &self.identity);
-        reply(requester, outcome, &agreement, effects);
+        reply(requester, outcome, &agreement, directives);
     }
 
     /// Proposes the version of this build, unless that was done before. Returns the outcome if it is known at once.
@@ -152,10 +152,10 @@ impl Machine {
     }
 
     /// Closes the connections with nodes that cannot apply entries of the version in force.
-    pub(super) fn refuse_older_builds(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse_older_builds(&mut self, directives: &mut Vec<Directive>) {
         for (peer, detail) in self.identity.take_outdated_peers() {
             let code = ErrorCode::BadVersion;
-            effects.push(Effect::Refuse { peer, code, detail });
+            directives.push(Directive::Refuse { peer, code, detail });
         }
     }
 

@@ -170,7 +170,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.needed = slot;
         self.retire_damaged(slot, context);
         self.since = context.storage.wal().end().unwrap_or(self.since);
-        let replaced = context.machine.install(context.now, state, context.effects);
+        let replaced = context.machine.install(context.now, state, context.directives);
         self.replaced.push(replaced);
         Ok(())
     }

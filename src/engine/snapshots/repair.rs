@@ -190,7 +190,7 @@ impl<Fs: Files> Snapshots<Fs> {
                 self.retire_oldest(context);
             }
             self.needed = newest;
-            self.repair.has_checkpoint = context.machine.write_checkpoint(segment + 1, newest, context.effects);
+            self.repair.has_checkpoint = context.machine.write_checkpoint(segment + 1, newest, context.directives);
         }
     }
 
@@ -217,7 +217,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if slots.is_empty() {
             self.repair.slot = Some(applied);
         } else {
-            context.machine.write_again(&slots, REPAIR_TURN_BYTES, context.effects);
+            context.machine.write_again(&slots, REPAIR_TURN_BYTES, context.directives);
         }
     }
 

@@ -22,7 +22,7 @@ use super::pieces::Pieces;
 use crate::fatal::Fatal;
 use crate::kv::State;
 use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
-use crate::machine::{Effect, Machine, Note};
+use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
 use crate::storage::unreadable::{self, RETRY_AFTER, Retry};
 use crate::storage::{Damage, Failure, File, Files, StorageError};
@@ -75,7 +75,7 @@ pub struct TransferContext<'a, Fs: Files> {
     /// The machine that is behind, or offers its state.
     pub machine: &'a mut Machine,
     /// Takes notes for the log.
-    pub effects: &'a mut Vec<Effect>,
+    pub effects: &'a mut Vec<Directive>,
     /// Takes messages, to be sent in order.
     pub outgoing: &'a mut Vec<(Remote, Transfer)>,
 }
@@ -125,7 +125,7 @@ struct Fetch<F> {
 
 impl<Fs: Files> TransferContext<'_, Fs> {
     fn note(&mut self, note: Note) {
-        self.effects.push(Effect::Note(note));
+        self.effects.push(Directive::Note(note));
     }
 
     fn send(&mut self, to: Remote, transfer: Transfer) {
@@ -582,14 +582,14 @@ mod tests {
         let timeout = machine.election_timeout();
         let mut transfer = SnapshotTransfer::default();
         let offer = Offer { slot: Slot(5), bytes: 10, content: 7 };
-        let (mut effects, mut outgoing) = (Vec::new(), Vec::new());
+        let (mut directives, mut outgoing) = (Vec::new(), Vec::new());
         let now = Time::from_millis(1);
         let file = files.create(&temporary_name(offer.slot)).unwrap();
         let mut context = TransferContext {
             now,
             files: &files,
             machine: &mut machine,
-            effects: &mut effects,
+            effects: &mut directives,
             outgoing: &mut outgoing,
         };
         transfer.begin(source, offer, file, &mut context);

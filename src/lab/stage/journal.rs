@@ -10,7 +10,7 @@ use super::words::{self, value_of};
 use super::{Stage, why};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{self, Effect, Input};
+use synod_engine::machine::{self, Directive as Effect, Input};
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Slot};
 use synod_proto::wire::{Outcome, Record, Reply, Request};
 

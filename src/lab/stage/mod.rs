@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
 use synod_engine::kv::SessionRef;
-use synod_engine::machine::{Effect, Input, Machine, Note, Settings};
+use synod_engine::machine::{Directive as Effect, Input, Machine, Note, Settings};
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;

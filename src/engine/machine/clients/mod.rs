@@ -36,7 +36,7 @@ pub(super) use reply::{
 };
 
 use super::agreement::Agreement;
-use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
+use super::io::{Directive, Input, RESERVE_FOR_VOTES, Settings};
 use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
 use crate::limits::SWEEP;
@@ -154,7 +154,7 @@ impl Clients {
         request: Request,
         agreement: &Agreement<'_>,
         state: &State,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let deadline = now + self.time_for(&request);
         let is_stale = request.op.is_stale_read();
@@ -167,11 +167,11 @@ impl Clients {
         } else if self.is_full(request_bytes(&request)) {
             Err(not_done(Code::Busy))
         } else {
-            self.forward(now, requester, request, deadline, agreement, effects)
+            self.forward(now, requester, request, deadline, agreement, directives)
         };
         match result {
             Ok(()) => self.sweep_soon(now),
-            Err(refusal) => reply(requester, refusal, agreement, effects),
+            Err(refusal) => reply(requester, refusal, agreement, directives),
         }
     }
 
@@ -303,7 +303,7 @@ impl Clients {
         mut request: Request,
         deadline: Time,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) -> Result<(), Outcome> {
         let Requester::Client(id) = requester else {
             return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
@@ -328,15 +328,15 @@ impl Clients {
         request.deadline_ms = left.max(1);
         let relay = self.relays.add(id, to, deadline, &request);
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
-        effects.push(Effect::Forward { id, to, relay, request, heartbeat });
+        directives.push(Directive::Forward { id, to, relay, request, heartbeat });
         Ok(())
     }
 
     /// The leader's reply to a forwarded request.
-    pub(super) fn on_forward_reply(&mut self, from: NodeId, relay: u64, reply: Reply, effects: &mut Vec<Effect>) {
+    pub(super) fn on_forward_reply(&mut self, from: NodeId, relay: u64, reply: Reply, directives: &mut Vec<Directive>) {
         if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome {
             let next = self.relays.add_part(from, relay, *offset, part);
-            effects.extend(next.map(|(id, offset)| Effect::Forward {
+            directives.extend(next.map(|(id, offset)| Directive::Forward {
                 id,
                 to: from,
                 relay,
@@ -345,7 +345,7 @@ impl Clients {
             }));
         } else if let Some(relay) = self.relays.take(from, relay) {
             let (id, reply) = (relay.id, relay.complete(reply));
-            effects.push(Effect::Reply { id, reply });
+            directives.push(Directive::Reply { id, reply });
         }
     }
 
@@ -357,7 +357,7 @@ impl Clients {
         agreement: &Agreement<'_>,
         confirmation: impl FnOnce() -> Option<Confirmation>,
         out: &mut Outbox,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         if self.reads.queue().linearizable() == 0 {
             return;
@@ -365,22 +365,22 @@ impl Clients {
         match agreement.reachable_leader() {
             // Like new reads. Otherwise they would fill the queue of a node that is cut off, and its clients would see
             // `busy` and stay.
-            None => self.reads.refuse_all(agreement.why_no_leader(), agreement, effects),
+            None => self.reads.refuse_all(agreement.why_no_leader(), agreement, directives),
             Some(_) if !self.reads.need_index(now) => {}
             Some(leader) if has_read_index(leader, agreement) => {
                 self.reads.request_index(now, leader, confirmation(), out)
             }
-            Some(_) => self.forward_reads(now, agreement, effects),
+            Some(_) => self.forward_reads(now, agreement, directives),
         }
     }
 
-    fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         for Read { requester, what, deadline } in self.reads.take_without_index() {
             let request = Request::from(what);
             if self.is_full(request_bytes(&request)) {
-                reply(requester, not_done(Code::Busy), agreement, effects);
-            } else if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {
-                reply(requester, refusal, agreement, effects);
+                reply(requester, not_done(Code::Busy), agreement, directives);
+            } else if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, directives) {
+                reply(requester, refusal, agreement, directives);
             }
         }
     }
@@ -393,8 +393,8 @@ impl Clients {
     }
 
     /// The connection to `peer` is closed: it will not answer what was forwarded to it.
-    pub(super) fn on_link_down(&mut self, peer: NodeId, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        self.lose_relays(|relay| relay.to == peer, agreement, effects);
+    pub(super) fn on_link_down(&mut self, peer: NodeId, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
+        self.lose_relays(|relay| relay.to == peer, agreement, directives);
     }
 
     /// The role when [`Clients::on_agreement`] was last called.
@@ -410,12 +410,12 @@ impl Clients {
         now: Time,
         agreement: &Agreement<'_>,
         is_kept: impl Fn(Slot, &Entry) -> bool,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let leader = agreement.leader;
         if std::mem::replace(&mut self.leader, leader) != leader && leader.is_some() {
             // The last leader will not answer what it was sent, or has lost it.
-            self.lose_relays(|relay| Some(relay.to) != leader, agreement, effects);
+            self.lose_relays(|relay| Some(relay.to) != leader, agreement, directives);
             self.reads.resend_now(now);
         }
         let before = std::mem::replace(&mut self.role, agreement.role);
@@ -426,39 +426,44 @@ impl Clients {
         match self.role {
             Role::Leader(_) => {
                 self.reads.restart();
-                self.writes.give_up_lost(is_kept, agreement, effects);
+                self.writes.give_up_lost(is_kept, agreement, directives);
             }
             Role::Candidate { keeps_clients: true } => self.reads.restart(),
             // Reads that wait for a read index end with the turn, unless there is a leader by then.
             Role::Follower | Role::Candidate { keeps_clients: false } if !before.keeps_clients() => {}
             Role::Follower | Role::Candidate { keeps_clients: false } => {
-                self.refuse_all(Code::NotLeader, agreement, effects);
+                self.refuse_all(Code::NotLeader, agreement, directives);
             }
         }
     }
 
     /// This node serves no client any more: writes that were proposed are unknown, all that only waited is refused with
     /// `code`.
-    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        for requester in self.writes.end_all(agreement, effects) {
-            reply(requester, not_done(code), agreement, effects);
+    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
+        for requester in self.writes.end_all(agreement, directives) {
+            reply(requester, not_done(code), agreement, directives);
         }
         for job in self.runner.slow.take_all() {
-            reply(job.requester(), not_done(code), agreement, effects);
+            reply(job.requester(), not_done(code), agreement, directives);
         }
-        self.reads.refuse_all(code, agreement, effects);
+        self.reads.refuse_all(code, agreement, directives);
     }
 
     /// The process ends.
-    pub(super) fn shut_down(&mut self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        self.refuse_all(Code::NotLeader, agreement, effects);
-        self.lose_relays(|_| true, agreement, effects);
+    pub(super) fn shut_down(&mut self, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
+        self.refuse_all(Code::NotLeader, agreement, directives);
+        self.lose_relays(|_| true, agreement, directives);
     }
 
-    fn lose_relays(&mut self, is_lost: impl Fn(&Relay) -> bool, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    fn lose_relays(
+        &mut self,
+        is_lost: impl Fn(&Relay) -> bool,
+        agreement: &Agreement<'_>,
+        directives: &mut Vec<Directive>,
+    ) {
         for relay in self.relays.take_if(is_lost) {
             let outcome = relay.lost(Code::LeaderLost);
-            reply(Requester::Client(relay.id), outcome, agreement, effects);
+            reply(Requester::Client(relay.id), outcome, agreement, directives);
         }
     }
 
@@ -472,25 +477,25 @@ impl Clients {
     }
 
     /// Ends all requests whose deadline has passed.
-    pub(super) fn on_deadline(&mut self, now: Time, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    pub(super) fn on_deadline(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         if self.sweep_at.is_none_or(|due| now < due) {
             return;
         }
         for requester in self.writes.take_expired(now) {
-            reply(requester, not_done(Code::Expired), agreement, effects);
+            reply(requester, not_done(Code::Expired), agreement, directives);
         }
         for job in self.runner.slow.take_overdue(now) {
-            reply(job.requester(), no_turn(), agreement, effects);
+            reply(job.requester(), no_turn(), agreement, directives);
         }
         for (requester, outcome) in self.reads.take_expired(now) {
-            reply(requester, outcome, agreement, effects);
+            reply(requester, outcome, agreement, directives);
         }
         let code = Code::DeadlinePassed;
         for relay in self.relays.take_if(|relay| now >= relay.deadline) {
-            reply(Requester::Client(relay.id), relay.lost(code), agreement, effects);
+            reply(Requester::Client(relay.id), relay.lost(code), agreement, directives);
         }
         for requester in self.writes.take_expired_proposed(now) {
-            reply(requester, Outcome::Unknown { code }, agreement, effects);
+            reply(requester, Outcome::Unknown { code }, agreement, directives);
         }
         self.sweep_at = (!self.is_idle()).then(|| now + SWEEP);
     }

@@ -16,7 +16,7 @@ use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms, TxnAnswer};
 use crate::machine::agreement::Agreement;
-use crate::machine::io::{Effect, Settings};
+use crate::machine::io::{Directive, Settings};
 use bytes::Bytes;
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -196,7 +196,7 @@ impl Reads {
         (state, runner): (&State, &mut Runner),
         clocks: impl Fn() -> (Option<LogTime>, LogTime),
         out: &mut Outbox,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let confirmed = match self.rules.confirm_reads {
             true => agreement.confirmed_round,
@@ -230,15 +230,15 @@ impl Reads {
                 continue;
             }
             match self.look_up(&read.what, state, clock, || clocks.1) {
-                Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
-                Some(Err(refusal)) => reply(read.requester, refusal, agreement, effects),
+                Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, directives),
+                Some(Err(refusal)) => reply(read.requester, refusal, agreement, directives),
                 None => self.defer(read, clock, state),
             }
         }
         while let Some(ready) = self.next_program(runner) {
             let requester = ready.requester;
             if let Some(outcome) = self.run(ready, (state, runner), clocks.1) {
-                reply(requester, outcome, agreement, effects);
+                reply(requester, outcome, agreement, directives);
             }
         }
     }
@@ -349,7 +349,7 @@ impl Reads {
         log_time: LogTime,
         agreement: &Agreement<'_>,
         state: &State,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let pages_max = self.work_left.div_ceil(PAGE_KEYS_MAX);
         let mut pages_left = pages_max;
@@ -374,7 +374,7 @@ impl Reads {
                     unreachable!("no stale read asks for this")
                 }
             };
-            reply(read.requester, served.map_or_else(|refusal| refusal, Outcome::Done), agreement, effects);
+            reply(read.requester, served.map_or_else(|refusal| refusal, Outcome::Done), agreement, directives);
         }
     }
 
@@ -383,18 +383,18 @@ impl Reads {
         &mut self,
         refusal: &Outcome,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         for read in self.queue.take_stale(Slot(u64::MAX), &mut { usize::MAX }, |_| false) {
-            reply(read.requester, refusal.clone(), agreement, effects);
+            reply(read.requester, refusal.clone(), agreement, directives);
         }
     }
 
     /// Refuses all linearizable reads, and drops the read index requests of other nodes.
-    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         self.pending.clear();
         for read in self.queue.take_all() {
-            reply(read.requester, not_done(code), agreement, effects);
+            reply(read.requester, not_done(code), agreement, directives);
         }
     }
 

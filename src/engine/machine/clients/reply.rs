@@ -9,7 +9,7 @@ use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionV
 use crate::kv::{Command, HoldsCollection, Op, Refusal, State, Writer};
 use crate::machine::agreement::Agreement;
 use crate::machine::identity::Identity;
-use crate::machine::io::{Effect, RequestId};
+use crate::machine::io::{Directive, RequestId};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::request::REPLIES_DETAIL;
@@ -42,14 +42,14 @@ pub(in crate::machine) fn reply(
     requester: Requester,
     outcome: Outcome,
     agreement: &Agreement<'_>,
-    effects: &mut Vec<Effect>,
+    directives: &mut Vec<Directive>,
 ) {
     let is_leaderless = matches!(outcome, Outcome::NotDone { code: Code::NoLeader | Code::NoQuorum, .. });
     let leader = if is_leaderless { None } else { agreement.leader_hint() };
     let reply = Reply { outcome, leader };
-    effects.push(match requester {
-        Requester::Client(id) => Effect::Reply { id, reply },
-        Requester::Peer { node, relay } => Effect::ForwardReply { to: node, relay, reply },
+    directives.push(match requester {
+        Requester::Client(id) => Directive::Reply { id, reply },
+        Requester::Peer { node, relay } => Directive::ForwardReply { to: node, relay, reply },
     });
 }
 

@@ -27,7 +27,7 @@ struct Node {
     leader: Option<NodeId>,
     confirmed_round: u64,
     is_backlogged: bool,
-    effects: Vec<Effect>,
+    directives: Vec<Directive>,
     out: Outbox,
     requests: u64,
 }
@@ -52,7 +52,7 @@ impl Node {
             leader: Some(leader),
             confirmed_round: 0,
             is_backlogged: false,
-            effects: Vec::new(),
+            directives: Vec::new(),
             out: Outbox::default(),
             requests: 0,
         }
@@ -60,11 +60,11 @@ impl Node {
 
     fn leading() -> Node {
         let mut node = Node::new(Role::Leader(AT_OWN), OWN, true);
-        node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |_, _| true, effects));
+        node.with(|clients, agreement, directives| clients.on_agreement(NOW, agreement, |_, _| true, directives));
         node
     }
 
-    fn with<T>(&mut self, call: impl FnOnce(&mut Clients, &Agreement<'_>, &mut Vec<Effect>) -> T) -> T {
+    fn with<T>(&mut self, call: impl FnOnce(&mut Clients, &Agreement<'_>, &mut Vec<Directive>) -> T) -> T {
         let agreement = Agreement {
             is_backlogged: self.is_backlogged,
             role: self.role,
@@ -78,21 +78,23 @@ impl Node {
             has_disk_space: true,
             identity: &self.identity,
         };
-        call(&mut self.clients, &agreement, &mut self.effects)
+        call(&mut self.clients, &agreement, &mut self.directives)
     }
 
     fn request(&mut self, requester: Requester, op: RequestOp) {
         self.requests += 1;
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
-        self.with(|clients, agreement, effects| {
-            clients.on_request(NOW, requester, request, agreement, &state, effects);
+        self.with(|clients, agreement, directives| {
+            clients.on_request(NOW, requester, request, agreement, &state, directives);
         });
     }
 
     fn end_turn(&mut self) -> Vec<Message> {
         let mut out = std::mem::take(&mut self.out);
-        self.with(|clients, agreement, effects| clients.request_read_index(NOW, agreement, || None, &mut out, effects));
+        self.with(|clients, agreement, directives| {
+            clients.request_read_index(NOW, agreement, || None, &mut out, directives)
+        });
         let sent = out.drain().map(|output| match output {
             Output::Send { to: PEER, message } => message,
             other => panic!("{other:?}"),
@@ -110,16 +112,16 @@ impl Node {
             reply_room: ReplyRoom::new(u64::MAX, 1),
             has_disk_space: true,
         };
-        let batch = self.with(|clients, agreement, effects| {
-            clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, effects)
+        let batch = self.with(|clients, agreement, directives| {
+            clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)
         });
         batch.expect("a write waits")
     }
 
     /// The outcomes since the last call, in the order of the replies.
     fn outcomes(&mut self) -> Vec<Outcome> {
-        let replies = self.effects.drain(..).map(|effect| match effect {
-            Effect::Reply { reply, .. } | Effect::ForwardReply { reply, .. } => reply.outcome,
+        let replies = self.directives.drain(..).map(|directive| match directive {
+            Directive::Reply { reply, .. } | Directive::ForwardReply { reply, .. } => reply.outcome,
             other => panic!("{other:?}"),
         });
         replies.collect()
@@ -142,8 +144,8 @@ fn delete() -> RequestOp {
 fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     let mut node = Node::new(Role::Follower, PEER, true);
     node.request(client(1), delete());
-    let effects = std::mem::take(&mut node.effects);
-    assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
+    let directives = std::mem::take(&mut node.directives);
+    assert!(matches!(directives[..], [Directive::Forward { to: PEER, .. }]), "{directives:?}");
     node.request(client(2), get());
     let sent = node.end_turn();
     let [Message::ReadPosition { ask, .. }] = sent[..] else { panic!("{sent:?}") };
@@ -151,8 +153,8 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     node.clients.reads.on_read_index(other_process, Slot::ZERO, None);
     let answer = |node: &mut Node| {
         let (state, mut out) = (State::under(synod_paxos::rules::Rules::KEPT, 1), Outbox::default());
-        node.with(|clients, agreement, effects| {
-            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, effects)
+        node.with(|clients, agreement, directives| {
+            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, directives)
         });
         node.outcomes()
     };
@@ -167,7 +169,7 @@ fn a_backlogged_follower_forwards_reads() {
     let mut node = Node::new(Role::Follower, PEER, true);
     node.is_backlogged = true;
     node.request(client(1), get());
-    assert!(matches!(node.effects[..], [Effect::Forward { to: PEER, .. }]), "{:?}", node.effects);
+    assert!(matches!(node.directives[..], [Directive::Forward { to: PEER, .. }]), "{:?}", node.directives);
 }
 
 #[test]
@@ -182,8 +184,8 @@ fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
     let waiting = node.clients.waiting();
     assert_eq!((waiting.reads, waiting.relays), (0, 3));
     assert!(matches!(
-        node.effects.last(),
-        Some(Effect::Reply { reply: Reply { outcome: Outcome::NotDone { code: Code::Busy, .. }, .. }, .. })
+        node.directives.last(),
+        Some(Directive::Reply { reply: Reply { outcome: Outcome::NotDone { code: Code::Busy, .. }, .. }, .. })
     ));
 }
 
@@ -192,15 +194,15 @@ fn a_backlogged_follower_keeps_a_program_that_waits_for_its_own_state() {
     let mut node = Node::new(Role::Follower, PEER, true);
     node.is_backlogged = true;
     node.request(client(1), RequestOp::ReadProgram(Bytes::new()));
-    assert_eq!((node.effects.len(), node.clients.waiting().reads), (0, 1));
+    assert_eq!((node.directives.len(), node.clients.waiting().reads), (0, 1));
 }
 
 #[test]
 fn a_read_is_forwarded_to_a_leader_that_sends_no_read_index() {
     let mut node = Node::new(Role::Follower, PEER, false);
     node.request(client(1), get());
-    let effects = std::mem::take(&mut node.effects);
-    assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
+    let directives = std::mem::take(&mut node.directives);
+    assert!(matches!(directives[..], [Directive::Forward { to: PEER, .. }]), "{directives:?}");
 }
 
 #[test]
@@ -220,7 +222,7 @@ fn a_leader_that_steps_down_refuses_what_waited_and_leaves_what_it_proposed_unkn
     node.request(client(2), delete());
     node.request(client(3), get());
     (node.role, node.leader) = (Role::Follower, None);
-    node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |_, _| true, effects));
+    node.with(|clients, agreement, directives| clients.on_agreement(NOW, agreement, |_, _| true, directives));
     let code = Code::LeaderLost;
     let (unknown, refused) = (Outcome::Unknown { code }, not_done(Code::NotLeader));
     assert_eq!(node.outcomes(), [unknown, refused.clone(), refused]);
@@ -236,7 +238,9 @@ fn at_a_higher_ballot_of_the_same_leader_only_lost_batches_are_unknown() {
         node.clients.writes.on_proposed(slot, batch);
     }
     node.role = Role::Leader(Ballot { round: 2, node: OWN });
-    node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |slot, _| slot == Slot(1), effects));
+    node.with(|clients, agreement, directives| {
+        clients.on_agreement(NOW, agreement, |slot, _| slot == Slot(1), directives)
+    });
     let code = Code::LeaderLost;
     assert_eq!(node.outcomes(), [Outcome::Unknown { code }]);
     assert!(node.clients.writes.take_proposed(Slot(1)).is_some());
@@ -255,8 +259,8 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         };
         let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
-        node.with(|clients, agreement, effects| {
-            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, effects)
+        node.with(|clients, agreement, directives| {
+            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, directives)
         });
         let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
             Outcome::Unknown { code } => Some(code),

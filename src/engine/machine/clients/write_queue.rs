@@ -161,7 +161,7 @@ fn op_bytes(op: &Op) -> usize {
         Op::Open | Op::Close | Op::Settle => 0,
         Op::Txn(txn) => txn.memory_bytes(),
         Op::Program(program) => program.len(),
-        Op::Effects(effects) => effects.encoded_bytes(),
+        Op::Effects(directives) => directives.encoded_bytes(),
         Op::Load(load) => load.key.len() + elements_bytes(&load.elements) + size_of_val(load.elements.as_slice()),
         Op::Put { key, value, .. } => key.len() + value.len(),
         Op::Del { key, .. } => key.len(),

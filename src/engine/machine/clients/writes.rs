@@ -13,7 +13,7 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Op, OpenLength, OpenValues, State};
 use crate::machine::agreement::Agreement;
-use crate::machine::io::{Effect, Settings};
+use crate::machine::io::{Directive, Settings};
 use crate::machine::quota::Growth;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -166,7 +166,7 @@ impl Writes {
         next: &NextEntry<'_>,
         runner: &mut Runner,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
@@ -182,7 +182,7 @@ impl Writes {
             large_replies: BTreeMap::new(),
         };
         self.programs.begin_batch(stamp.ballot);
-        self.fill(now, &mut forming, runner, agreement, effects);
+        self.fill(now, &mut forming, runner, agreement, directives);
         if forming.waiters.is_empty() {
             return None;
         }
@@ -204,7 +204,7 @@ impl Writes {
         forming: &mut Forming<'_>,
         runner: &mut Runner,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         // Programs for which this turn has no time. Native writes go before them.
         let mut passed = Vec::new();
@@ -234,7 +234,7 @@ impl Writes {
                 Err(refusal) => Some(refusal),
             };
             if let Some(refusal) = refusal {
-                reply(requester, refusal, agreement, effects);
+                reply(requester, refusal, agreement, directives);
             }
         }
         passed.into_iter().rev().for_each(|write| self.queue.push_front(write));
@@ -295,13 +295,13 @@ impl Writes {
         ((chosen, commands), applied): Results<'_>,
         state: &State,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         if batch.entry != *chosen {
-            return batch.give_up(agreement, effects);
+            return batch.give_up(agreement, directives);
         }
         if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
-            return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, effects);
+            return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, directives);
         }
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
@@ -316,7 +316,7 @@ impl Writes {
                 (Applied::Done(done), _) => Outcome::Done(Served::Done(done)),
                 (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),
             };
-            reply(requester, outcome, agreement, effects);
+            reply(requester, outcome, agreement, directives);
         }
     }
 
@@ -331,20 +331,20 @@ impl Writes {
         &mut self,
         is_kept: impl Fn(Slot, &Entry) -> bool,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let batches = self.proposed.iter();
         let lost: Vec<Slot> =
             batches.filter(|(slot, batch)| !is_kept(**slot, &batch.entry)).map(|(slot, _)| *slot).collect();
         for batch in lost.iter().filter_map(|slot| self.proposed.remove(slot)) {
-            batch.give_up(agreement, effects);
+            batch.give_up(agreement, directives);
         }
     }
 
     /// Takes all queued writes, and gives up all that were proposed.
-    pub(super) fn end_all(&mut self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) -> Vec<Requester> {
+    pub(super) fn end_all(&mut self, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) -> Vec<Requester> {
         for (_, batch) in std::mem::take(&mut self.proposed) {
-            batch.give_up(agreement, effects);
+            batch.give_up(agreement, directives);
         }
         self.queue.take_all()
     }
@@ -447,16 +447,16 @@ impl ProposedBatch {
         self,
         outcome: &Outcome,
         agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
-            reply(requester, outcome.clone(), agreement, effects);
+            reply(requester, outcome.clone(), agreement, directives);
         }
     }
 
     /// The leader lost its ballot before the batch was seen to take effect. Its clients retry.
-    pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        self.answer_all(&Outcome::Unknown { code: Code::LeaderLost }, agreement, effects);
+    pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
+        self.answer_all(&Outcome::Unknown { code: Code::LeaderLost }, agreement, directives);
     }
 
     /// Takes the requesters whose deadline has passed. Their writes stay proposed.

@@ -16,7 +16,7 @@ mod plan;
 
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, not_supported, refuse, reply};
-use super::io::Effect;
+use super::io::Directive;
 use super::leadership::{Cause, Transfer};
 use super::machine::Machine;
 use fitness::Fitness;
@@ -100,7 +100,7 @@ impl Machine {
         requester: Requester,
         request: &MembersRequest,
         deadline: Time,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         let begun = match request.op {
             MembersOp::List => Err(self.members_outcome(now)),
@@ -110,7 +110,7 @@ impl Machine {
             }),
         };
         if let Err(outcome) = begun {
-            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), effects);
+            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), directives);
         }
     }
 
@@ -287,7 +287,7 @@ impl Machine {
     }
 
     /// Hands over once everything proposed is applied, and the successor knows that it is chosen.
-    pub(super) fn continue_transfer(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn continue_transfer(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let Some(transfer) = &mut self.leadership.transfer else {
             return;
         };
@@ -312,7 +312,7 @@ impl Machine {
         };
         self.leadership.transfer = None;
         if let Cause::Request(requester) = cause {
-            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), effects);
+            reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), directives);
         }
     }
 }

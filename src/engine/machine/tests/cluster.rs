@@ -2,7 +2,7 @@
 //! build, and cuts them off.
 
 use crate::kv::{Op, SessionRef};
-use crate::machine::{Effect, Input, Machine, Memory, Quota, RequestId, Settings};
+use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
@@ -114,12 +114,12 @@ impl Cluster {
                 return;
             }
         }
-        let mut effects = Vec::new();
-        machine.start(self.now, &mut effects);
+        let mut directives = Vec::new();
+        machine.start(self.now, &mut directives);
         let node = Node { machine, records, appended: 0, steps: 0 };
         self.nodes.insert(id, node);
         self.disks.insert(id, (Vec::new(), starts + 1));
-        self.carry_out(id, effects);
+        self.carry_out(id, directives);
         self.sync(id);
         let others: Vec<NodeId> = self.nodes.keys().copied().filter(|other| *other != id).collect();
         others.into_iter().for_each(|other| self.connect(id, other));
@@ -143,9 +143,9 @@ impl Cluster {
     pub(super) fn install_snapshot(&mut self, from: NodeId, to: NodeId) {
         let state = self.nodes[&from].machine.state().clone();
         let node = self.nodes.get_mut(&to).expect("it runs");
-        let mut effects = Vec::new();
-        node.machine.install(self.now, state, &mut effects);
-        self.carry_out(to, effects);
+        let mut directives = Vec::new();
+        node.machine.install(self.now, state, &mut directives);
+        self.carry_out(to, directives);
         self.sync(to);
     }
 
@@ -246,13 +246,13 @@ impl Cluster {
 
     /// Returns the notes that the measurement causes.
     pub(super) fn measure_memory(&mut self, id: NodeId, memory: Memory) -> Vec<String> {
-        let (now, mut effects) = (self.now, Vec::new());
-        self.machine_mut(id).step(now, Input::Memory(memory), &mut effects);
-        let text = |effect| match effect {
-            Effect::Note(note) => note.to_string(),
+        let (now, mut directives) = (self.now, Vec::new());
+        self.machine_mut(id).step(now, Input::Memory(memory), &mut directives);
+        let text = |directive| match directive {
+            Directive::Note(note) => note.to_string(),
             other => panic!("{other:?}"),
         };
-        effects.into_iter().map(text).collect()
+        directives.into_iter().map(text).collect()
     }
 
     /// Why a node would refuse a write now.
@@ -324,12 +324,12 @@ impl Cluster {
         let error_ms = self.wall_clock_errors.get(&id).copied().unwrap_or(0);
         let (clock, unix_ms) = (Boottime(self.now.0), self.unix_ms().saturating_add_signed(error_ms));
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let mut effects = Vec::new();
+        let mut directives = Vec::new();
         for input in [Input::Clock { clock, unix_ms }].into_iter().chain(inputs).chain([Input::Gathered]) {
-            node.machine.step(self.now, input, &mut effects);
+            node.machine.step(self.now, input, &mut directives);
         }
-        node.machine.apply(self.now, &mut effects);
-        self.carry_out(id, effects);
+        node.machine.apply(self.now, &mut directives);
+        self.carry_out(id, directives);
     }
 
     pub(super) fn machine_mut(&mut self, id: NodeId) -> &mut Machine {
@@ -338,34 +338,34 @@ impl Cluster {
 
     fn sync(&mut self, id: NodeId) {
         while let Some(node) = self.nodes.get_mut(&id) {
-            let (mut effects, up_to) = (Vec::new(), node.appended);
-            node.machine.step(self.now, Input::Synced { up_to }, &mut effects);
-            node.machine.apply(self.now, &mut effects);
-            self.carry_out(id, effects);
+            let (mut directives, up_to) = (Vec::new(), node.appended);
+            node.machine.step(self.now, Input::Synced { up_to }, &mut directives);
+            node.machine.apply(self.now, &mut directives);
+            self.carry_out(id, directives);
             if self.nodes.get(&id).is_none_or(|node| node.appended == up_to) {
                 return;
             }
         }
     }
 
-    fn carry_out(&mut self, from: NodeId, effects: Vec<Effect>) {
+    fn carry_out(&mut self, from: NodeId, directives: Vec<Directive>) {
         if let Some(Node { machine, steps, .. }) = self.nodes.get_mut(&from) {
             let before = std::mem::replace(steps, machine.program_steps());
             self.now = self.now + Duration::from_nanos(10 * (*steps - before));
         }
-        for effect in effects {
-            match effect {
-                Effect::Append(record) => {
+        for directive in directives {
+            match directive {
+                Directive::Append(record) => {
                     let node = self.nodes.get_mut(&from).expect("it runs");
                     node.records.push(record);
                     node.appended += 1;
                 }
-                Effect::Send { to, message } => self.send(from, to, Input::Paxos { from, message }),
-                Effect::SendRoster { to, founded, roster } => {
+                Directive::Send { to, message } => self.send(from, to, Input::Paxos { from, message }),
+                Directive::SendRoster { to, founded, roster } => {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
-                Effect::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
-                Effect::Forward { to, relay, request, heartbeat, .. } => {
+                Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
+                Directive::Forward { to, relay, request, heartbeat, .. } => {
                     let known = self.nodes.get(&to).map(|node| node.machine.settings.version);
                     assert!(
                         known.is_none_or(|known| known >= request.op.version()),
@@ -373,26 +373,26 @@ impl Cluster {
                     );
                     self.send(from, to, Input::Forward { from, relay, request, heartbeat });
                 }
-                Effect::ForwardReply { to, relay, reply } => {
+                Directive::ForwardReply { to, relay, reply } => {
                     self.send(from, to, Input::ForwardReply { from, relay, reply });
                 }
-                Effect::Reply { id, reply } => {
+                Directive::Reply { id, reply } => {
                     self.replies.insert(id.request, reply);
                 }
-                Effect::ReadChosen { to, first, .. } => {
+                Directive::ReadChosen { to, first, .. } => {
                     let entries = self.entries(from, first);
                     self.inputs.push_back((from, Input::ChosenRead { to, first, entries }));
                 }
-                Effect::Refuse { peer, code, .. } => {
+                Directive::Refuse { peer, code, .. } => {
                     self.refusals.push((from, peer, code));
                     self.inputs.push_back((from, Input::LinkDown { peer }));
                     self.inputs.push_back((peer, Input::LinkDown { peer: from }));
                 }
-                Effect::Halt { reason } => {
+                Directive::Halt { reason } => {
                     self.halted.insert(from, reason);
                     return self.stop_node(from);
                 }
-                Effect::Reread { .. } | Effect::WatchReply { .. } | Effect::Note(_) | Effect::Finished => {}
+                Directive::Reread { .. } | Directive::WatchReply { .. } | Directive::Note(_) | Directive::Finished => {}
             }
         }
     }

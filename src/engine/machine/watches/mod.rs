@@ -21,7 +21,7 @@ mod ranges;
 mod tests;
 
 use super::clients::not_done;
-use super::io::{Effect, RequestId};
+use super::io::{Directive, RequestId};
 use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
 use bytes::Bytes;
 use contact::Contact;
@@ -91,7 +91,7 @@ struct Watch {
 struct Reports<'a> {
     state: &'a State,
     age_ms: u32,
-    effects: &'a mut Vec<Effect>,
+    directives: &'a mut Vec<Directive>,
     has_room: &'a mut dyn FnMut(u64) -> bool,
     /// The last connection that was asked for room, and whether it has some.
     connection: Option<u64>,
@@ -209,37 +209,37 @@ impl Watches {
     }
 
     /// Ends all watches because the node shuts down.
-    pub(super) fn shut_down(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn shut_down(&mut self, directives: &mut Vec<Directive>) {
         let all = self.watches.keys().copied().collect();
-        self.send_away(all, &not_done(Code::ShuttingDown), effects);
+        self.send_away(all, &not_done(Code::ShuttingDown), directives);
     }
 
     /// Ends watches after a last progress report (`watch-leaves-lost-node`). Without it a quiet watch would resume at an
     /// older revision, which the next node may have forgotten.
-    fn send_away(&mut self, watches: Vec<RequestId>, refusal: &Outcome, effects: &mut Vec<Effect>) {
+    fn send_away(&mut self, watches: Vec<RequestId>, refusal: &Outcome, directives: &mut Vec<Directive>) {
         for id in watches {
             let watch = &self.watches[&id];
             let revision = watch.position.unwrap_or(self.reported);
             if revision > watch.begun_after {
                 let progress = KeyChanges { revision, age_ms: AGE_UNKNOWN, changes: Vec::new() };
-                effects.push(answer(id, Outcome::Done(Served::Changes(progress))));
+                directives.push(answer(id, Outcome::Done(Served::Changes(progress))));
             }
             self.end(id);
-            effects.push(answer(id, refusal.clone()));
+            directives.push(answer(id, refusal.clone()));
         }
     }
 
     /// Ends all watches with this refusal.
-    pub(super) fn refuse_all(&mut self, refusal: &Outcome, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse_all(&mut self, refusal: &Outcome, directives: &mut Vec<Directive>) {
         let all = self.watches.keys().copied().collect();
-        self.refuse(all, refusal, effects);
+        self.refuse(all, refusal, directives);
     }
 
     /// Ends these watches with this refusal.
-    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, refusal: &Outcome, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, refusal: &Outcome, directives: &mut Vec<Directive>) {
         for id in watches {
             self.end(id);
-            effects.push(answer(id, refusal.clone()));
+            directives.push(answer(id, refusal.clone()));
         }
     }
 
@@ -256,7 +256,7 @@ impl Watches {
         state: &State,
         age: Option<Duration>,
         has_room: &mut dyn FnMut(u64) -> bool,
-        effects: &mut Vec<Effect>,
+        directives: &mut Vec<Directive>,
     ) {
         self.contact.on_age(now, age);
         if self.watches.is_empty() {
@@ -265,7 +265,7 @@ impl Watches {
         let mut reports = Reports {
             state,
             age_ms: age.map_or(AGE_UNKNOWN, |age| u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)),
-            effects,
+            directives,
             has_room,
             connection: None,
             is_open: false,
@@ -293,7 +293,7 @@ impl Watches {
                 retry_after_ms: 0,
                 detail: "this node is cut off from the majority, or far behind it".into(),
             };
-            self.send_away(free, &refusal, reports.effects);
+            self.send_away(free, &refusal, reports.directives);
         }
         self.report_progress(now, &mut reports);
     }
@@ -391,7 +391,7 @@ impl Watches {
         match watch.next(position, reports) {
             Next::Compacted { after } => {
                 self.end(id);
-                reports.effects.push(answer(id, Outcome::Done(Served::Compacted { after })));
+                reports.directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
             }
             Next::Report(news, revision) => {
                 if revision == now_at {
@@ -488,7 +488,7 @@ impl Reports<'_> {
         let changes = KeyChanges { revision, age_ms, changes };
         let (outcome, leader) = (Outcome::Done(Served::Changes(changes)), None);
         let reply = Reply { outcome, leader };
-        self.effects.push(Effect::WatchReply { id, reply });
+        self.directives.push(Directive::WatchReply { id, reply });
     }
 }
 
@@ -523,7 +523,7 @@ fn key_change(change: &Recorded, range: &Range) -> KeyChange {
     KeyChange { revision: change.revision(), key: Bytes::copy_from_slice(change.key()), value }
 }
 
-fn answer(id: RequestId, outcome: Outcome) -> Effect {
+fn answer(id: RequestId, outcome: Outcome) -> Directive {
     let leader = None;
-    Effect::WatchReply { id, reply: Reply { outcome, leader } }
+    Directive::WatchReply { id, reply: Reply { outcome, leader } }
 }

@@ -94,10 +94,10 @@ fn each_watch_reports_each_change_of_its_range_once() {
             }
             let is_last = turn == 79;
             let mut has_room = |_| is_last || rng.u8(0..3) > 0;
-            let mut effects = Vec::new();
-            watches.report(Time::ZERO, &log.state, None, &mut has_room, &mut effects);
-            for effect in effects {
-                let Effect::WatchReply { id, reply, .. } = effect else { panic!("{effect:?}") };
+            let mut directives = Vec::new();
+            watches.report(Time::ZERO, &log.state, None, &mut has_room, &mut directives);
+            for directive in directives {
+                let Directive::WatchReply { id, reply, .. } = directive else { panic!("{directive:?}") };
                 let Outcome::Done(Served::Changes(mut changes)) = reply.outcome else { panic!("{reply:?}") };
                 let watcher = watchers.iter_mut().find(|watcher| watcher.id == id).expect("it watches");
                 if changes.revision < watcher.told_to && changes.changes.is_empty() {
@@ -120,10 +120,10 @@ fn each_watch_reports_each_change_of_its_range_once() {
 
 /// Reports to all, and returns what each was told.
 fn report(watches: &mut Watches, at: Time, state: &State, age: Option<Duration>) -> Vec<(u64, Served)> {
-    let mut effects = Vec::new();
-    watches.report(at, state, age, &mut |_| true, &mut effects);
-    let told = effects.into_iter().map(|effect| match effect {
-        Effect::WatchReply { id, reply: Reply { outcome: Outcome::Done(served), .. }, .. } => (id.request, served),
+    let mut directives = Vec::new();
+    watches.report(at, state, age, &mut |_| true, &mut directives);
+    let told = directives.into_iter().map(|directive| match directive {
+        Directive::WatchReply { id, reply: Reply { outcome: Outcome::Done(served), .. }, .. } => (id.request, served),
         other => panic!("{other:?}"),
     });
     told.collect()
@@ -145,22 +145,22 @@ fn quiet_watch() -> (ClientLog, Watches) {
 }
 
 /// Each reply as its request, and its revision or code.
-fn replies(effects: Vec<Effect>) -> Vec<String> {
-    let describe = |effect| match effect {
-        Effect::WatchReply { id, reply, .. } => match reply.outcome {
+fn replies(directives: Vec<Directive>) -> Vec<String> {
+    let describe = |directive| match directive {
+        Directive::WatchReply { id, reply, .. } => match reply.outcome {
             Outcome::Done(Served::Changes(list)) => format!("{} at {}", id.request, list.revision),
             Outcome::NotDone { code, .. } => format!("{} {}", id.request, code.name()),
             other => panic!("{other:?}"),
         },
         other => panic!("{other:?}"),
     };
-    effects.into_iter().map(describe).collect()
+    directives.into_iter().map(describe).collect()
 }
 
 fn replies_at(watches: &mut Watches, ms: u64, state: &State, age: Option<Duration>) -> Vec<String> {
-    let mut effects = Vec::new();
-    watches.report(Time::from_millis(ms), state, age, &mut |_| true, &mut effects);
-    replies(effects)
+    let mut directives = Vec::new();
+    watches.report(Time::from_millis(ms), state, age, &mut |_| true, &mut directives);
+    replies(directives)
 }
 
 #[test]
@@ -179,9 +179,9 @@ fn progress_is_reported_at_intervals() {
 #[test]
 fn progress_that_finds_no_room_follows_soon() {
     let (log, mut watches) = quiet_watch();
-    let mut effects = Vec::new();
-    watches.report(Time::from_millis(10_000), &log.state, FRESH, &mut |_| false, &mut effects);
-    assert!(effects.is_empty());
+    let mut directives = Vec::new();
+    watches.report(Time::from_millis(10_000), &log.state, FRESH, &mut |_| false, &mut directives);
+    assert!(directives.is_empty());
     assert_eq!(watches.deadline(), Some(Time::from_millis(10_500)));
     assert_eq!(replies_at(&mut watches, 10_500, &log.state, FRESH), ["7 at 10"]);
     assert_eq!(watches.deadline(), Some(Time::from_millis(20_500)));
@@ -208,9 +208,9 @@ fn a_node_that_shuts_down_tells_a_quiet_watch_its_position() {
     log.write(put_of("k", "v"));
     assert_eq!(report(&mut watches, Time::from_millis(1), &log.state, FRESH), []);
     begin(&mut watches, id(1, 8), Range::of_key("k"), 3, &log.state); // it has not received its changes
-    let mut effects = Vec::new();
-    watches.shut_down(&mut effects);
-    assert_eq!(replies(effects), ["7 at 11", "7 shutting_down", "8 shutting_down"]);
+    let mut directives = Vec::new();
+    watches.shut_down(&mut directives);
+    assert_eq!(replies(directives), ["7 at 11", "7 shutting_down", "8 shutting_down"]);
 }
 
 #[test]

@@ -104,9 +104,9 @@ fn the_log_is_read_for_a_peer_after_the_chosen_entry_is_in_it() {
     run(&mut turn, &mut env, vec![accept(1, 1, lost)], false);
     let (first, entries, chosen_upto) = (Slot(1), vec![chosen.clone()], Slot(1));
     run(&mut turn, &mut env, vec![from(3, Message::Chosen { first, entries, chosen_upto })], false);
-    // The effect of a FETCH, once the entry has left the cache.
+    // The directive of a FETCH, once the entry has left the cache.
     let (to, last, bytes_max) = (NodeId(1), first, 1000);
-    turn.effects.push(Effect::ReadChosen { to, first, last, bytes_max });
+    turn.directives.push(Directive::ReadChosen { to, first, last, bytes_max });
     run(&mut turn, &mut env, vec![], true);
     assert_eq!(turn.inputs, [], "the log still ends with the vote that lost");
     run(&mut turn, &mut env, vec![], true);

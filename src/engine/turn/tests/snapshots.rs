@@ -313,9 +313,9 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
     let mut begin = || {
         let (snapshots, mut context) = turn.snapshots_at(env.now);
         snapshots.begin_fetch(NodeId(2), offer, &mut context).unwrap();
-        std::mem::take(context.effects)
+        std::mem::take(context.directives)
     };
-    let is_refused = |effect: &Effect| matches!(effect, Effect::Note(Note::SnapshotRefused { .. }));
+    let is_refused = |directive: &Directive| matches!(directive, Directive::Note(Note::SnapshotRefused { .. }));
     assert!(begin().iter().any(is_refused));
     assert!(!is_begun(), "it would use the reserve");
     disk.set_capacity(u64::MAX);
