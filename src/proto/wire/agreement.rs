@@ -5,8 +5,9 @@
 
 use super::bytes::{DecodeError, Field, Reader, Writer, take_generation};
 use super::configuration::{put_optional_number, take_optional_number};
-use super::frame::{ACCEPTED_SLOTS_MAX, FrameType};
+use super::frame_type::FrameType;
 use super::hello::take_member_count;
+use super::limits::ACCEPTED_SLOTS_MAX;
 use synod_paxos::message::{
     AcceptedEntry, Confirmation, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
 };

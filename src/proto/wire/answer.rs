@@ -4,18 +4,19 @@
 //! class; the two must agree.
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
-use super::command::{put_key, put_value, take_key, take_value};
 use super::elements::{put_element_page, take_element_page};
-use super::frame::STATUS_BYTES_MAX;
 use super::hello::ADDRESS_BYTES_MAX;
-use super::message::WORDS_BYTES_MAX;
+use super::key_value::{put_key, put_value, take_key, take_value};
+use super::limits::{STATUS_BYTES_MAX, WORDS_BYTES_MAX};
 use super::nodes::{put_nodes, take_nodes};
 use super::txn::{put_ttl_ms, put_txn_answer, take_ttl_ms, take_txn_answer};
 use super::{Code, Outcome, Reply, Served};
 use crate::kv::query::Entry;
-use crate::kv::{Answer, Done, KeyChange, KeyChanges, Page, Previous, ValueRef, Versioned};
+use crate::kv::{Answer, Done, KeyChange, KeyChanges, Page, Previous, Versioned};
 use std::sync::Arc;
 use synod_paxos::{NodeId, Slot};
+
+pub use super::key_value::{put_versioned, take_versioned};
 
 const CLASS_DONE: u8 = 1;
 const CLASS_NOT_DONE: u8 = 2;
@@ -380,19 +381,4 @@ fn take_optional(from: &mut Reader<'_>) -> Result<Option<Versioned>, DecodeError
         true => take_versioned(from).map(Some),
         false => Ok(None),
     }
-}
-
-/// Encodes a value with its revisions.
-pub fn put_versioned(versioned: ValueRef<'_>, out: &mut Writer<'_>) {
-    out.u64(versioned.created);
-    out.u64(versioned.version);
-    put_value(versioned.value, out);
-}
-
-/// Decodes what [`put_versioned`] wrote.
-pub fn take_versioned(from: &mut Reader<'_>) -> Result<Versioned, DecodeError> {
-    let created = from.count("created")?;
-    let version = from.count("version")?;
-    let value = take_value(from, "value")?;
-    Ok(Versioned { value, created, version })
 }

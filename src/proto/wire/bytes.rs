@@ -7,7 +7,6 @@
 //!
 //! Not here: frames ([`super::frame`]), and the meaning of the fields.
 
-use super::message::ErrorCode;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 use std::fmt;
@@ -142,41 +141,26 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`].
     pub fn u8(&mut self, field: &'static str) -> Result<u8, DecodeError> {
         Ok(self.slice(1, field)?[0])
     }
 
     /// Two bytes.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`].
     pub fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
         Ok(BigEndian::read_u16(self.slice(2, field)?))
     }
 
     /// Four bytes.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`].
     pub fn u32(&mut self, field: &'static str) -> Result<u32, DecodeError> {
         Ok(BigEndian::read_u32(self.slice(4, field)?))
     }
 
     /// Eight bytes.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`].
     pub fn u64(&mut self, field: &'static str) -> Result<u64, DecodeError> {
         Ok(BigEndian::read_u64(self.slice(8, field)?))
     }
 
     /// Sixteen bytes.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`].
     pub fn u128(&mut self, field: &'static str) -> Result<u128, DecodeError> {
         Ok(BigEndian::read_u128(self.slice(16, field)?))
     }
@@ -426,17 +410,6 @@ pub(super) fn take_generation(from: &mut Reader<'_>, field: &'static str) -> Res
     match from.u32(field)? {
         generation if generation <= GENERATION_MAX => Ok(generation),
         generation => Err(DecodeError::OutOfRange { field, value: u64::from(generation) }),
-    }
-}
-
-impl DecodeError {
-    /// The code that is sent to the other side and counted in the metrics.
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            DecodeError::BadMagic => ErrorCode::BadMagic,
-            DecodeError::Version { .. } => ErrorCode::BadVersion,
-            _ => ErrorCode::BadBody,
-        }
     }
 }
 

@@ -8,6 +8,7 @@
 use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
 use super::effect::{put_effects, take_effects};
 use super::elements::{load_bytes, put_load, take_load};
+use super::key_value::{put_key, put_value, take_key, take_value};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
 use crate::kv::{Command, Expect, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
@@ -264,28 +265,6 @@ fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<
         }
         _ => return Err(DecodeError::Unknown { field: "op", byte }),
     })
-}
-
-#[inline]
-pub(super) fn put_key(key: &[u8], out: &mut Writer<'_>) {
-    out.length16(key.len());
-    out.slice(key);
-}
-
-pub(super) fn take_key<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<B, DecodeError> {
-    let length = from.u16("key length")?;
-    B::take(from, usize::from(length), "key")
-}
-
-#[inline]
-pub(super) fn put_value(value: &[u8], out: &mut Writer<'_>) {
-    out.length32(value.len());
-    out.slice(value);
-}
-
-pub(super) fn take_value<'a, B: ByteString<'a>>(from: &mut Reader<'a>, field: &'static str) -> Result<B, DecodeError> {
-    let length = from.u32(field)?;
-    B::take(from, length as usize, field)
 }
 
 fn put_expect(expect: &Expect, out: &mut Writer<'_>) {

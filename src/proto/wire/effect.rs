@@ -4,7 +4,7 @@
 //! key several times. Other byte strings have a `u32` length.
 
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
-use super::command::{put_key, put_value, take_key, take_value};
+use super::key_value::{put_key, put_value, take_key, take_value};
 use crate::kv::effect::{Deadline, EFFECTS_BYTES_MAX, Effect, EffectError, Effects};
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use bytes::Bytes;

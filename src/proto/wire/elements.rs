@@ -1,7 +1,7 @@
 //! Layout of the write that loads elements, and of a page of elements. Both end with `count u32 | subkey | value | …`.
 
 use super::bytes::{ByteString, DecodeError, Reader, Writer};
-use super::command::{put_key, put_value, take_key, take_value};
+use super::key_value::{put_key, put_value, take_key, take_value};
 use super::txn::{put_ttl, put_ttl_ms, take_ttl, take_ttl_ms, ttl_bytes};
 use crate::kv::elements::{ElementPage, Load, elements_bytes};
 use bytes::Bytes;

@@ -6,44 +6,32 @@
 //! * `check-length-first`: A length is checked before anything is allocated and before the rest of the frame arrives.
 //! * `next_frame` and `decode` return exactly what [`encode`] was given. Equal frames have equal bytes.
 //!
-//! Not here: the layouts of bodies (`agreement`, `command`, `answer`, [`super::hello`], [`super::transfer`]).
+//! Not here: the types of frames (`frame_type`), the size limits (`limits`), and the layouts
+//! of bodies (`agreement`, `command`, `answer`, [`super::hello`], [`super::transfer`]).
 
 use super::body::{BODY_BYTES_MAX, BODY_HEAD_BYTES};
 use super::bytes::{DecodeError, Field, Reader, Writer};
+use super::error::ErrorCode;
 use super::hello::{self, put_hello, put_roster, take_hello, take_roster};
-use super::message::{ErrorCode, WORDS_BYTES_MAX};
+use super::limits::WORDS_BYTES_MAX;
 use super::{Frame, agreement, answer, command, progress, transfer};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Buf, Bytes, BytesMut};
-use std::fmt;
 use std::sync::LazyLock;
 use synod_paxos::message::{AcceptedEntry, HeartbeatId};
 use synod_paxos::{Entry, Message};
 
-/// Highest value of a frame's length field.
-pub const FRAME_BYTES_MAX: usize = 4 << 20;
-/// Highest value of the length field before HELLO was received.
-pub const HELLO_BYTES_MAX: usize = 4 << 10;
-/// Lowest value of the length field: type, flags, group and request id.
-pub const FRAME_BYTES_MIN: usize = 12;
+pub use super::error::FrameError;
+pub use super::frame_type::FrameType;
+pub use super::limits::{
+    ACCEPTED_SLOTS_MAX, CHOSEN_CHUNK_BYTES, DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX, FRAME_BYTES_MAX,
+    FRAME_BYTES_MIN, HELLO_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES, STATUS_BYTES_MAX,
+};
+
 /// Length and crc.
 const PREFIX_BYTES: usize = 8;
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = PREFIX_BYTES + FRAME_BYTES_MIN;
-/// A part of a PROMISE ends before the entry that would exceed this. It has at least one entry.
-pub const PROMISE_PART_BYTES: usize = 1 << 20;
-/// The same bound for CHOSEN.
-pub const CHOSEN_CHUNK_BYTES: usize = 1 << 20;
-/// Most slots in one ACCEPTED; far more than an acceptor syncs in one turn.
-pub const ACCEPTED_SLOTS_MAX: u64 = 65_536;
-/// Longest status text, bytes.
-pub const STATUS_BYTES_MAX: usize = 1 << 20;
-/// Longest command in a DEBUG.
-pub const DEBUG_LINE_BYTES_MAX: usize = 4 << 10;
-/// Longest text in a DEBUG_REPLY.
-pub const DEBUG_REPLY_BYTES_MAX: usize = 1 << 20;
-/// Longest principal of a FORWARD.
-pub const PRINCIPAL_BYTES_MAX: usize = 1024;
 
 /// Upper bound on the other fields of any message that carries an entry body or a command.
 const BESIDE_BODY_BYTES: usize = 4 << 10;
@@ -70,46 +58,6 @@ const SHARED_BODY_BYTES_MIN: usize = 8 << 10;
 /// Flag: further replies to the same request follow. No request of this version has more than one.
 const FLAG_MORE: u8 = 1;
 
-/// The type of a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-#[expect(missing_docs, reason = "each is described where its content is: `Frame` and `paxos::Message`")]
-pub enum FrameType {
-    Hello = 0x01,
-    Ping = 0x02,
-    Pong = 0x03,
-    Error = 0x04,
-    Prepare = 0x10,
-    Promise = 0x11,
-    Accept = 0x12,
-    Accepted = 0x13,
-    Nack = 0x14,
-    PreVote = 0x15,
-    PreVoteAnswer = 0x16,
-    Heartbeat = 0x17,
-    HeartbeatAck = 0x18,
-    Fetch = 0x19,
-    Chosen = 0x1a,
-    HandOver = 0x1b,
-    Recover = 0x1c,
-    RecoverAnswer = 0x1d,
-    Forgotten = 0x1e,
-    Release = 0x1f,
-    Roster = 0x20,
-    Forward = 0x21,
-    ForwardReply = 0x22,
-    SnapshotOffer = 0x23,
-    SnapshotAsk = 0x24,
-    SnapshotChunk = 0x25,
-    ReadPosition = 0x26,
-    ReadPositionAnswer = 0x27,
-    Debug = 0x28,
-    DebugReply = 0x29,
-    Progress = 0x2a,
-    Request = 0x30,
-    Reply = 0x31,
-}
-
 /// The fields of a frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
@@ -120,175 +68,6 @@ pub struct Header {
     /// In REQUEST and REPLY, the client's id of the request; in FORWARD and FORWARD_REPLY, the forwarder's relay
     /// number; otherwise 0.
     pub request_id: u64,
-}
-
-/// Why a frame was refused. All of these close the connection; none stops the node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
-pub enum FrameError {
-    /// The length is above the limit.
-    TooLong {
-        length: u32,
-        /// The current limit: [`HELLO_BYTES_MAX`] or [`FRAME_BYTES_MAX`].
-        limit: usize,
-    },
-    /// The length is below [`FRAME_BYTES_MIN`].
-    TooShort { length: u32 },
-    /// The crc does not match the bytes.
-    Checksum { stated: u32, computed: u32 },
-    /// This version does not know the type.
-    UnknownType { byte: u8 },
-    /// This version does not know all flags.
-    UnknownFlags { byte: u8 },
-    /// The group is not 0.
-    UnknownGroup { group: u16 },
-}
-
-impl FrameType {
-    /// Every type, ordered by byte.
-    pub const ALL: [FrameType; 33] = [
-        FrameType::Hello,
-        FrameType::Ping,
-        FrameType::Pong,
-        FrameType::Error,
-        FrameType::Prepare,
-        FrameType::Promise,
-        FrameType::Accept,
-        FrameType::Accepted,
-        FrameType::Nack,
-        FrameType::PreVote,
-        FrameType::PreVoteAnswer,
-        FrameType::Heartbeat,
-        FrameType::HeartbeatAck,
-        FrameType::Fetch,
-        FrameType::Chosen,
-        FrameType::HandOver,
-        FrameType::Recover,
-        FrameType::RecoverAnswer,
-        FrameType::Forgotten,
-        FrameType::Release,
-        FrameType::Roster,
-        FrameType::Forward,
-        FrameType::ForwardReply,
-        FrameType::SnapshotOffer,
-        FrameType::SnapshotAsk,
-        FrameType::SnapshotChunk,
-        FrameType::ReadPosition,
-        FrameType::ReadPositionAnswer,
-        FrameType::Debug,
-        FrameType::DebugReply,
-        FrameType::Progress,
-        FrameType::Request,
-        FrameType::Reply,
-    ];
-
-    /// The type of each byte.
-    const OF_BYTE: [Option<FrameType>; 256] = {
-        let mut types = [None; 256];
-        let mut at = 0;
-        while at < FrameType::ALL.len() {
-            types[FrameType::ALL[at] as usize] = Some(FrameType::ALL[at]);
-            at += 1;
-        }
-        types
-    };
-
-    /// The type's byte.
-    pub fn byte(self) -> u8 {
-        self as u8
-    }
-
-    /// The type with this byte.
-    ///
-    /// # Errors
-    /// [`FrameError::UnknownType`].
-    pub fn from_byte(byte: u8) -> Result<FrameType, FrameError> {
-        FrameType::OF_BYTE[usize::from(byte)].ok_or(FrameError::UnknownType { byte })
-    }
-
-    /// The type of a message between replicas.
-    pub fn of_message(message: &Message) -> FrameType {
-        match message {
-            Message::Prepare { .. } => FrameType::Prepare,
-            Message::Promise(_) => FrameType::Promise,
-            Message::Accept { .. } => FrameType::Accept,
-            Message::Accepted { .. } => FrameType::Accepted,
-            Message::Nack { .. } => FrameType::Nack,
-            Message::PreVote { .. } => FrameType::PreVote,
-            Message::PreVoteAnswer { .. } => FrameType::PreVoteAnswer,
-            Message::Heartbeat(_) => FrameType::Heartbeat,
-            Message::HeartbeatAck(_) => FrameType::HeartbeatAck,
-            Message::Fetch { .. } => FrameType::Fetch,
-            Message::Chosen { .. } => FrameType::Chosen,
-            Message::HandOver { .. } => FrameType::HandOver,
-            Message::Recover { .. } => FrameType::Recover,
-            Message::RecoverAnswer(_) => FrameType::RecoverAnswer,
-            Message::Forgotten { .. } => FrameType::Forgotten,
-            Message::Release { .. } => FrameType::Release,
-            Message::ReadPosition { .. } => FrameType::ReadPosition,
-            Message::ReadPositionAnswer { .. } => FrameType::ReadPositionAnswer,
-        }
-    }
-
-    /// The type of a frame.
-    pub fn of(frame: &Frame) -> FrameType {
-        match frame {
-            Frame::Hello(_) => FrameType::Hello,
-            Frame::Paxos(message) => FrameType::of_message(message),
-            Frame::Roster { .. } => FrameType::Roster,
-            Frame::Progress(_) => FrameType::Progress,
-            Frame::Transfer(transfer) => transfer.frame_type(),
-            Frame::Forward { .. } => FrameType::Forward,
-            Frame::ForwardReply(_) => FrameType::ForwardReply,
-            Frame::Debug { .. } => FrameType::Debug,
-            Frame::DebugReply { .. } => FrameType::DebugReply,
-            Frame::Request(_) => FrameType::Request,
-            Frame::Reply(_) => FrameType::Reply,
-            Frame::Ping { .. } => FrameType::Ping,
-            Frame::Pong { .. } => FrameType::Pong,
-            Frame::Error { .. } => FrameType::Error,
-        }
-    }
-
-    /// Whether a client may send it.
-    pub fn allowed_from_client(self) -> bool {
-        matches!(
-            self,
-            FrameType::Hello
-                | FrameType::Ping
-                | FrameType::Pong
-                | FrameType::Error
-                | FrameType::Request
-                | FrameType::SnapshotAsk
-                | FrameType::Debug
-        )
-    }
-
-    /// Whether it is a short answer to a leader or candidate. It is then sent on the connection that brought the
-    /// question (`protocol.md`, *How nodes connect*). READ_POSITION_ANSWER is excluded: its watermark must not overtake
-    /// the ACCEPTs of earlier slots.
-    pub fn is_short_answer(self) -> bool {
-        matches!(self, FrameType::Accepted | FrameType::Nack | FrameType::PreVoteAnswer | FrameType::HeartbeatAck)
-    }
-
-    /// The feature bits of nodes that know this type; others would close the connection.
-    /// [`FEATURE_ANSWERS`](super::hello::FEATURE_ANSWERS) is not included: it selects the connection, not the frame.
-    pub fn needs(self) -> u64 {
-        match self {
-            FrameType::Recover | FrameType::RecoverAnswer | FrameType::Forgotten => hello::FEATURE_RECOVERY,
-            FrameType::SnapshotOffer | FrameType::SnapshotAsk | FrameType::SnapshotChunk => hello::FEATURE_SNAPSHOTS,
-            FrameType::Release => hello::FEATURE_LEASES,
-            FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
-            FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
-            FrameType::Progress => hello::FEATURE_PROGRESS,
-            _ => 0,
-        }
-    }
-
-    /// Whether a node may send it to a node.
-    pub fn allowed_from_node(self) -> bool {
-        !matches!(self, FrameType::Request | FrameType::Reply)
-    }
 }
 
 /// The feature bits that the receiver of `frame` must have: those of its type and of its optional fields.
@@ -321,7 +100,7 @@ pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool)
 ///
 /// # Panics
 /// If it is longer than [`FRAME_BYTES_MAX`]. Sizes are checked where a value enters the process
-/// ([`Request::check`](super::Request::check)), and the constants above leave room for everything legal.
+/// ([`Request::check`](super::Request::check)), and the limits leave room for everything legal.
 pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     let start = out.len();
     let mut header = [0; HEADER_BYTES]; // flags and group are 0; length and crc are filled in below
@@ -572,35 +351,6 @@ fn checksum(frame: &mut [u8]) -> u32 {
     hasher.update(&frame[4..]);
     hasher.finalize()
 }
-
-impl FrameError {
-    /// The code that is sent to the other side and counted in the metrics.
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            FrameError::TooLong { .. } | FrameError::TooShort { .. } => ErrorCode::BadLength,
-            FrameError::Checksum { .. } => ErrorCode::BadChecksum,
-            FrameError::UnknownType { .. } => ErrorCode::UnknownType,
-            FrameError::UnknownFlags { .. } | FrameError::UnknownGroup { .. } => ErrorCode::BadBody,
-        }
-    }
-}
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FrameError::TooLong { length, limit } => write!(f, "frame of {length} bytes, at most {limit} now"),
-            FrameError::TooShort { length } => write!(f, "frame of {length} bytes, at least {FRAME_BYTES_MIN}"),
-            FrameError::Checksum { stated, computed } => {
-                write!(f, "frame has crc {computed:08x}, stated is {stated:08x}")
-            }
-            FrameError::UnknownType { byte } => write!(f, "unknown frame type 0x{byte:02x}"),
-            FrameError::UnknownFlags { byte } => write!(f, "unknown flags 0x{byte:02x}"),
-            FrameError::UnknownGroup { group } => write!(f, "group {group}, only 0 is known"),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! The handshake: HELLO is the first frame on every connection, in both directions.
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
-use super::message::ErrorCode;
+use super::error::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};

@@ -2,7 +2,7 @@
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{ADDRESS_BYTES_MAX, put_nodes, take_member_count};
-use super::message::WORDS_BYTES_MAX;
+use super::limits::WORDS_BYTES_MAX;
 use std::fmt;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{MemberRole, NodeId};

@@ -8,8 +8,9 @@
 //!   them), [`secret`] (of a user).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
 //!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
-//!   [`transfer`]
-//!   (sending snapshots to a node that is behind).
+//!   [`transfer`] (sending snapshots to a node that is behind).
+//! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte) and
+//!   `key_value` (keys and values). They import no layout, and the public modules above re-export their items.
 
 mod agreement;
 pub mod answer;
@@ -19,9 +20,13 @@ mod command;
 mod configuration;
 pub mod effect;
 mod elements;
+mod error;
 pub mod frame;
+mod frame_type;
 pub mod hello;
 pub mod init;
+mod key_value;
+mod limits;
 pub mod members;
 pub mod message;
 pub mod nodes;

@@ -9,7 +9,7 @@
 //! (`synod_engine::storage::snapshot`).
 
 use super::bytes::{COUNT_MAX, DecodeError, Field, Reader, Writer};
-use super::frame::FrameType;
+use super::frame_type::FrameType;
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::Slot;

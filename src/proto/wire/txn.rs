@@ -3,9 +3,8 @@
 //! `condition count u16 | conditions | action count u16 | actions | action count u16 | actions`. The second list runs if
 //! a condition does not hold.
 
-use super::answer::{put_versioned, take_versioned};
 use super::bytes::{ByteString, COUNT_MAX, DecodeError, Reader, Writer};
-use super::command::{put_key, put_value, take_key, take_value};
+use super::key_value::{put_key, put_value, put_versioned, take_key, take_value, take_versioned};
 use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
 
