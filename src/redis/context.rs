@@ -7,12 +7,12 @@ use crate::cursors::Cursors;
 use crate::database;
 use crate::error::{self, Error};
 use crate::event::Event;
-use crate::executor::Options;
 use crate::layout::Kind;
-use crate::lua::Scripts;
+use crate::lua::cache::Scripts;
+use crate::options::Options;
 use crate::program::Program;
 use crate::reply::{Protocol, Reply};
-use crate::table::{self, Spec};
+use crate::spec::Spec;
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
 use synod_engine::kv::Tree;
@@ -137,14 +137,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Runs a request. A blocking command does not wait.
-    pub fn call(&mut self, words: &[Bytes]) -> Result<Reply, Error> {
-        let reply = self.run(table::find(words)?, words);
-        self.blocked = None;
-        reply
-    }
-
-    /// Runs a request whose row [`table::find`] has returned.
+    /// Runs a request whose row [`table::find`](crate::table::find) has returned.
     pub fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
         self.spend(COMMAND_STEPS + words.len() as u64)?;
         if let Some(user) = &self.program.user {

@@ -2,10 +2,9 @@
 
 use crate::context::{Caches, Context, Halt};
 use crate::error::{self, Error};
-use crate::lua::Clocks;
+use crate::options::Options;
 use crate::program::{Body, Outcome, Program, Unit};
 use crate::reply::{Protocol, Reply};
-use crate::subscribers::SubscriberCounts;
 use crate::table;
 use bytes::Bytes;
 use std::borrow::Borrow;
@@ -27,17 +26,6 @@ const EMPTY_REPLY_BYTES: usize = 1;
 pub struct Executor {
     caches: Caches,
     options: Options,
-}
-
-/// What an executor knows of its node.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// With them, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
-    pub clocks: Option<Clocks>,
-    /// Whether every script fails (`--redis-scripts off`).
-    pub refuses_scripts: bool,
-    /// The node's subscribers, for the reply of PUBLISH.
-    pub subscribers: SubscriberCounts,
 }
 
 impl program::Executor for Executor {
@@ -180,7 +168,7 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
     let mut replies = Vec::with_capacity(commands.len());
     let mut bytes = 0;
     for words in commands {
-        let reply = encode(cx.call(words), cx.protocol); // HELLO may have changed it
+        let reply = encode(run_queued(cx, words), cx.protocol); // HELLO may have changed it
         bytes += reply.len();
         if bytes > UNIT_REPLY_BYTES_MAX {
             cx.halt(Halt::Failed(error::REPLY_TOO_LONG));
@@ -191,6 +179,13 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
         replies.push(reply);
     }
     Outcome::Committed(replies)
+}
+
+/// Runs one command of a transaction. A blocking command does not wait there.
+fn run_queued(cx: &mut Context<'_>, words: &[Bytes]) -> Result<Reply, Error> {
+    let reply = cx.run(table::find(words)?, words);
+    cx.blocked = None;
+    reply
 }
 
 fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {

@@ -7,9 +7,10 @@
 //!
 //! # Reading order
 //!
-//! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them.
+//! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them, with the node's [`options`].
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
-//! 3. [`table`] finds a command, and `commands` implements them, one module for each type. [`lua`] runs scripts.
+//! 3. [`spec`] describes a command, [`table`] finds it, and `commands` implements it, with one module for each type.
+//!    [`lua`] runs scripts.
 //! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and
 //!    `import`, and [`rdb`] reads and writes values in the format of Redis.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
@@ -32,10 +33,12 @@ pub mod glob;
 pub mod layout;
 pub mod lua;
 pub mod number;
+pub mod options;
 pub mod program;
 pub mod rdb;
 pub mod reply;
 pub mod rights;
+pub mod spec;
 pub mod subscribers;
 pub mod table;
 #[doc(hidden)]

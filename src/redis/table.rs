@@ -1,90 +1,14 @@
-//! The table of data commands: name, arity, flags, key positions and implementation.
+//! The table of data commands, which finds the [`Spec`] of a request.
 //!
 //! Each family of commands lists its own rows, and `commands` names the families.
 //!
 //! Not here: commands that concern a connection, which the gateway answers.
 
 use crate::commands::FAMILIES;
-use crate::context::Context;
 use crate::error::Error;
-use crate::number;
-use crate::reply::Reply;
+use crate::spec::{Spec, is};
 use bytes::Bytes;
 use std::sync::LazyLock;
-use std::time::Duration;
-
-/// The implementation of a command. It gets the words after the name and subcommand, whose number fits the arity.
-pub type Run = fn(&mut Context<'_>, &[Bytes]) -> Result<Reply, Error>;
-
-/// A row of the table.
-#[derive(Debug)]
-pub struct Spec {
-    /// The name in lower case, with `|` before a subcommand.
-    pub name: &'static str,
-    /// The number of words including the name; negative: at least that many.
-    pub arity: i8,
-    /// Any of [`WRITE`], [`NO_SCRIPT`] and the other flags of this module.
-    pub flags: u8,
-    /// Which words are keys.
-    pub keys: Keys,
-    /// What the command does, for COMMAND DOCS.
-    pub summary: &'static str,
-    pub(crate) run: Run,
-}
-
-/// No flag: the command only reads.
-pub const READ: u8 = 0;
-/// The command may have effects, so it runs at the leader.
-pub const WRITE: u8 = 1;
-/// Scripts may not call the command.
-pub const NO_SCRIPT: u8 = 2;
-/// Outside scripts and transactions, the command may wait for a change of its keys.
-pub const BLOCKING: u8 = 4;
-/// Redis refuses the command at `maxmemory`. Writes without this flag may use the reserve above the quota.
-pub const DENY_OOM: u8 = 8;
-
-/// Where a command has its keys. Word 0 is the name, and negative positions count from the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keys {
-    /// The first key, the last key, and the distance between keys.
-    Range(i8, i8, i8),
-    /// The number of keys is at this position, and the keys follow it.
-    Counted(i8),
-    /// The command writes `target`, and only reads the keys from `first` to `last`.
-    #[expect(missing_docs, reason = "the variant explains them")]
-    Into { target: i8, first: i8, last: i8 },
-    /// The command writes word 1, and only reads the keys that word 2 counts.
-    IntoCounted,
-    /// The first half of the words after STREAMS.
-    Streams,
-    /// The command reads word 1, and writes the key after STORE.
-    Sort,
-}
-
-/// The command names no key.
-pub const NO_KEY: Keys = Keys::Range(0, 0, 0);
-/// The first argument is the only key.
-pub const ONE_KEY: Keys = Keys::Range(1, 1, 1);
-/// The first two arguments are keys.
-pub const TWO_KEYS: Keys = Keys::Range(1, 2, 1);
-/// All arguments are keys.
-pub const ALL_KEYS: Keys = Keys::Range(1, -1, 1);
-/// The word after the subcommand is the only key.
-pub const SUBCOMMAND_KEY: Keys = Keys::Range(2, 2, 1);
-
-/// A key that a request names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NamedKey<'a> {
-    /// The key as the client wrote it.
-    pub key: &'a Bytes,
-    /// Whether the command may change it.
-    pub is_written: bool,
-}
-
-/// A row.
-pub const fn spec(name: &'static str, arity: i8, flags: u8, keys: Keys, run: Run, summary: &'static str) -> Spec {
-    Spec { name, arity, flags, keys, summary, run }
-}
 
 /// A row with the first bytes of its name as a number, which makes the search cheap.
 struct Indexed {
@@ -193,121 +117,10 @@ fn unknown(words: &[Bytes]) -> Error {
     Error::unknown_command(words)
 }
 
-/// Whether a word is this option, in any case.
-pub fn is(word: &[u8], option: &str) -> bool {
-    word.eq_ignore_ascii_case(option.as_bytes())
-}
-
 impl Spec {
-    /// Whether the command may have effects.
-    pub fn is_write(&self) -> bool {
-        self.flags & WRITE != 0
-    }
-
-    /// Whether the command may add data only within the quota.
-    pub fn is_denied_at_quota(&self) -> bool {
-        self.flags & DENY_OOM != 0
-    }
-
-    /// Whether the command may wait.
-    pub fn is_blocking(&self) -> bool {
-        self.flags & BLOCKING != 0
-    }
-
-    /// Whether a script may call the command.
-    pub fn is_allowed_in_scripts(&self) -> bool {
-        self.flags & NO_SCRIPT == 0
-    }
-
     /// The command's group in the documentation of Redis.
     pub fn group(&self) -> &'static str {
         row(self.name.as_bytes()).map_or("", |row| row.group)
-    }
-
-    /// The words after the name and the subcommand.
-    pub fn arguments<'a>(&self, words: &'a [Bytes]) -> &'a [Bytes] {
-        &words[if self.name.contains('|') { 2 } else { 1 }..]
-    }
-
-    /// The first key, the last key and the step, as COMMAND reports them, and whether the request decides on further keys.
-    pub fn key_positions(&self) -> ((i8, i8, i8), bool) {
-        match self.keys {
-            Keys::Range(first, last, step) => ((first, last, step), false),
-            Keys::Into { target, first, last } => {
-                ((target.min(first), if last < 0 { last } else { target.max(last) }, 1), false)
-            }
-            Keys::IntoCounted | Keys::Sort => ((1, 1, 1), true),
-            Keys::Counted(_) | Keys::Streams => ((0, 0, 0), true),
-        }
-    }
-
-    /// The keys that a request with this row names. If its arguments are invalid, some may be missing.
-    pub fn keys<'a>(&self, words: &'a [Bytes]) -> Vec<NamedKey<'a>> {
-        let place = |at: i8| {
-            if at < 0 { words.len().saturating_add_signed(at.into()) } else { at as usize }
-        };
-        let between = |first: i8, last: i8| words.get(place(first)..=place(last)).unwrap_or_default();
-        let counted = |at: i8| {
-            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count)?).ok());
-            count.and_then(|count| words.get(place(at) + 1..)?.get(..count)).unwrap_or_default()
-        };
-        let named = |keys: &'a [Bytes], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
-        let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
-        match self.keys {
-            Keys::Range(0, ..) => Vec::new(),
-            Keys::Range(first, last, step) => {
-                named(between(first, last), self.is_write()).step_by(step as usize).collect()
-            }
-            Keys::Counted(at) => named(counted(at), self.is_write()).collect(),
-            Keys::Into { target, first, last } => copied(between(target, target), between(first, last)),
-            Keys::IntoCounted => copied(between(1, 1), counted(2)),
-            Keys::Streams => {
-                let streams = option_values(words, 1, "streams", &[("group", 2), ("count", 1), ("block", 1)]);
-                named(&streams[..streams.len() / 2], self.is_write()).collect()
-            }
-            Keys::Sort => {
-                let target = option_values(words, 2, "store", &[("limit", 2), ("by", 1), ("get", 1)]);
-                copied(target.get(..1).unwrap_or_default(), between(1, 1))
-            }
-        }
-    }
-
-    /// The value of BLOCK in a request of XREAD or XREADGROUP.
-    pub fn block_option<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
-        let options = (self.keys == Keys::Streams).then_some(words)?;
-        option_values(options, 1, "block", &[("group", 2), ("count", 1), ("streams", words.len())]).first()
-    }
-
-    /// How long a request may wait for a change of its [`Spec::keys`]; `None`: without limit. This is meaningful once
-    /// the request has ended with [`Outcome::Blocked`](crate::program::Outcome::Blocked), which shows that it is valid.
-    pub fn timeout(&self, words: &[Bytes]) -> Option<Duration> {
-        let milliseconds = match self.keys {
-            Keys::Streams => number::parse(self.block_option(words)?),
-            Keys::Counted(_) => timeout_ms(words.get(1)?).ok(),
-            _ => timeout_ms(words.last()?).ok(),
-        };
-        milliseconds.filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms as u64))
-    }
-}
-
-/// The words after `option`. The search begins at `from`, and skips the values of the `others`.
-fn option_values<'a>(words: &'a [Bytes], mut from: usize, option: &str, others: &[(&str, usize)]) -> &'a [Bytes] {
-    while let Some(word) = words.get(from) {
-        if is(word, option) {
-            return &words[from + 1..];
-        }
-        from += 1 + others.iter().find(|(name, _)| is(word, name)).map_or(0, |(_, values)| *values);
-    }
-    &[]
-}
-
-/// A timeout that is given in seconds, in milliseconds; 0: none.
-pub(crate) fn timeout_ms(word: &[u8]) -> Result<i64, Error> {
-    let seconds = number::double(word).map_err(|_| Error::new("ERR timeout is not a float or out of range"))?;
-    match (seconds * 1000.0).ceil() {
-        ms if ms < 0.0 => Err(Error::new("ERR timeout is negative")),
-        ms if ms >= i64::MAX as f64 => Err(Error::new("ERR timeout is out of range")),
-        ms => Ok(ms as i64),
     }
 }
 

@@ -23,7 +23,7 @@ use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
 use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 use synod_redis::program::{Body, Outcome, Program, Unit};
-use synod_redis::table::is;
+use synod_redis::spec::is;
 use synod_redis::{ScanOptions, check_flush, cursor_after, database};
 
 /// Most bytes of keys in the answer of KEYS.

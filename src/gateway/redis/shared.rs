@@ -15,8 +15,8 @@ use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::View;
 use synod_redis::Executor;
-use synod_redis::executor::Options;
 use synod_redis::lua::Clocks;
+use synod_redis::options::Options;
 
 /// The error codes that are counted. The others count as `ERR`.
 pub const COUNTED_ERRORS: [&str; 10] =

@@ -8,7 +8,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
 use crate::reply::Reply;
-use crate::table::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use operations::{BitOperation, Field, FieldChange, FieldStep, Overflow, Part};
 use synod_proto::kv::Deadline;

@@ -6,7 +6,7 @@ use crate::event::Event;
 use crate::layout::Kind;
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{self, is};
+use crate::spec::{self, Spec, is};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -256,7 +256,7 @@ pub(super) fn first_present<'a>(
 /// The arguments before the last one, which must be a timeout.
 pub(super) fn before_timeout(args: &[Bytes]) -> Result<&[Bytes], Error> {
     let (timeout, rest) = args.split_last().ok_or(error::SYNTAX)?;
-    table::timeout_ms(timeout).map(|_| rest)
+    spec::timeout_ms(timeout).map(|_| rest)
 }
 
 /// The reply of an attempt of a blocking command. If it found nothing, the client's node waits and tries again.
@@ -267,9 +267,11 @@ pub(super) fn or_block(cx: &mut Context<'_>, args: &[Bytes], reply: Reply) -> Re
     reply
 }
 
-/// The reply of a HELP subcommand.
-pub(super) fn help(container: &str) -> Reply {
-    let lines = table::all().filter_map(|spec| {
+/// The reply of a HELP subcommand: the subcommands of `container` in `family`, sorted by name.
+pub(super) fn help(container: &str, family: &[Spec]) -> Reply {
+    let mut specs: Vec<&Spec> = family.iter().collect();
+    specs.sort_by_key(|spec| spec.name);
+    let lines = specs.into_iter().filter_map(|spec| {
         let subcommand = spec.name.strip_prefix(container)?.strip_prefix('|')?;
         Some([subcommand.to_uppercase(), format!("    {}.", spec.summary)])
     });

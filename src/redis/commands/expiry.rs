@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::number::integer;
 use crate::reply::Reply;
-use crate::table::{ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{ONE_KEY, READ, Spec, WRITE, is, spec};
 use TimeUnit::{Ex, Exat, Px, Pxat};
 use bytes::Bytes;
 use synod_paxos::LogTime;

@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::Kind::Hash;
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, spec};
+use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 
 #[rustfmt::skip]

@@ -5,7 +5,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::{Kind, type_name};
 use crate::reply::{OK, Reply};
-use crate::table::{ALL_KEYS, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::spec::{ALL_KEYS, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
 use crate::{database, number};
 use bytes::Bytes;
 use synod_engine::kv::{Tree, key_usage};
@@ -34,7 +34,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("move", 3, WRITE, ONE_KEY, move_to, "Moves a key to another database"),
     spec("object|encoding", 3, READ, SUBCOMMAND_KEY, encoding, "Returns how Redis would store a value"),
     spec("object|freq", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
-    spec("object|help", 2, READ, NO_KEY, |_, _| Ok(super::common::help("object")), "Lists the subcommands"),
+    spec("object|help", 2, READ, NO_KEY, |_, _| Ok(super::common::help("object", COMMANDS)), "Lists the subcommands"),
     spec("object|idletime", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
     spec("object|refcount", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, Reply::Number(1)), "Returns 1 if the key exists"),
     spec("rename", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, true).map(|_| OK), "Renames a key"),

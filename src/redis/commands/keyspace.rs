@@ -7,7 +7,7 @@ use crate::error::{self, Error};
 use crate::layout::type_name;
 use crate::number::integer;
 use crate::reply::{OK, Reply};
-use crate::table::{NO_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{NO_KEY, READ, Spec, WRITE, is, spec};
 use crate::{database, glob};
 use bytes::Bytes;
 use std::ops::ControlFlow;

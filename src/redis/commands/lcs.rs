@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::error::{self, Error};
 use crate::number::integer;
 use crate::reply::Reply;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 
 /// Most memory for the table of lengths, which also bounds the time.

@@ -9,7 +9,7 @@ use crate::layout::Kind::List;
 use crate::layout::list as position;
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::spec::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
@@ -111,7 +111,7 @@ fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
 
 fn blmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let pop = MultiPop::parse(&args[1..], ENDS)?;
-    table::timeout_ms(&args[0])?;
+    spec::timeout_ms(&args[0])?;
     multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))
 }
 

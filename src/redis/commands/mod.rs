@@ -17,7 +17,7 @@ mod sorted_sets;
 mod streams;
 pub(crate) mod strings;
 
-use crate::table::Spec;
+use crate::spec::Spec;
 
 /// The families of commands, each with its group in the documentation of Redis.
 pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[

@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::number::integer;
 use crate::rdb::{self, Source};
 use crate::reply::{OK, Reply};
-use crate::table::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::program::Value;
 use synod_proto::kv::{Deadline, Effect, Ttl};

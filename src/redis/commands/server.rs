@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::database;
 use crate::error::Error;
 use crate::reply::{OK, Protocol, Reply};
-use crate::table::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
+use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
 

@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::Kind::Set;
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 

@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::{Kind, list, sorted_set};
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 use synod_engine::program::Value;

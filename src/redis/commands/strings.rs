@@ -6,7 +6,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
 use crate::reply::{OK, Reply};
-use crate::table::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::{Deadline, Effect, Ttl};

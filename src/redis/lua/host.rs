@@ -1,5 +1,6 @@
 //! What the `redis` library asks of the node: commands, rights and the log.
 
+use super::cache::{AtQuota, LOG_LINES_MAX};
 use super::convert;
 use super::library::{Env, Failure, count, text};
 use super::meter::{Halt, Meter};
@@ -7,7 +8,8 @@ use crate::context::Context;
 use crate::database;
 use crate::error::Error;
 use crate::reply::{Protocol, Reply};
-use crate::table::{self, Spec};
+use crate::spec::{Spec, is};
+use crate::table;
 use bytes::Bytes;
 use mlua::Value;
 use synod_engine::program::Allowance;
@@ -17,9 +19,6 @@ const CALL_STEPS: u64 = 50;
 /// Steps for a line that the log shows by default.
 const LOG_STEPS: u64 = 2000;
 const LOG_BYTES_MAX: usize = 1024;
-/// All scripts of a node together may log this many lines in one period.
-const LOG_LINES_MAX: u32 = 100;
-const LOG_PERIOD_MS: u64 = 60_000;
 /// Commands that the gateway answers.
 const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello info \
     monitor multi psubscribe pubsub punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
@@ -34,35 +33,6 @@ pub(super) struct Host<'h, 'a> {
     pub(super) at_quota: AtQuota,
     /// The meter's steps that the unit has been charged for.
     pub(super) charged: u64,
-}
-
-/// Counts the lines that scripts log.
-#[derive(Debug, Default)]
-pub(super) struct LogLimit {
-    /// The Unix time at which this period began.
-    began_ms: u64,
-    lines: u32,
-}
-
-impl LogLimit {
-    /// How many more lines may follow this one in its period. `None`: it is dropped.
-    fn take(&mut self, unix_ms: u64) -> Option<u32> {
-        if unix_ms.abs_diff(self.began_ms) >= LOG_PERIOD_MS {
-            (self.began_ms, self.lines) = (unix_ms, 0);
-        }
-        self.lines = self.lines.saturating_add(1);
-        LOG_LINES_MAX.checked_sub(self.lines)
-    }
-}
-
-/// Whether a script may call the commands that Redis denies at `maxmemory`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum AtQuota {
-    /// It has no shebang: it may once it has called any command that writes.
-    #[default]
-    AllowedAfterWrite,
-    Allowed,
-    Denied,
 }
 
 impl Host<'_, '_> {
@@ -174,7 +144,7 @@ fn size(reply: &Reply) -> usize {
 }
 
 fn is_connection_command(name: &[u8]) -> bool {
-    CONNECTION_COMMANDS.split(' ').any(|command| table::is(name, command))
+    CONNECTION_COMMANDS.split(' ').any(|command| is(name, command))
 }
 
 fn command(env: Env<'_>, values: &[Value]) -> Result<Result<Vec<Bytes>, Error>, Failure> {

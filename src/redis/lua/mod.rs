@@ -6,15 +6,17 @@
 //! * `lexer`, `syntax`: the dialect, and the checkpoints. `meter`: the budget. `vm`: the interpreter.
 //! * `base.lua`, `libraries.lua`, `struct.lua`, `redis.lua`: the sandbox. `library`, `json`, `msgpack`: its Rust parts.
 //! * `host`: commands that a script calls. `convert`: their replies, and the script's own.
+//! * `cache`: what a node keeps between scripts.
 //!
 //! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the gateway).
 
+pub(crate) mod cache;
 mod convert;
 mod host;
 mod json;
 mod lexer;
 mod library;
-mod meter;
+pub(crate) mod meter;
 mod msgpack;
 mod syntax;
 #[cfg(test)]
@@ -27,22 +29,18 @@ use crate::context::{self, Context};
 use crate::error::{self, Error};
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{Keys, NO_SCRIPT, Spec, WRITE, spec};
+use crate::spec::{Keys, NO_SCRIPT, Spec, WRITE, spec};
 use bytes::Bytes;
-use host::{AtQuota, Host, LogLimit};
+use cache::{AtQuota, Flags, Script};
+use host::Host;
 use library::{Failure, MEMORY_BYTES_MAX};
 use meter::Halt;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use std::collections::BTreeMap;
-use std::rc::Rc;
 use synod_engine::program::BYTES_PER_STEP;
 use vm::{Ended, Vm};
 
 /// Maximum bytes of a script.
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes of bytecode that is kept, counting [`SCRIPT_OVERHEAD_BYTES`] for each script.
-const CACHE_BYTES_MAX: usize = 8 << 20;
-const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 /// Steps for starting a script.
 const START_STEPS: u64 = 200;
 /// The interpreter allocates in pages, so even the shortest attempt gets this much memory.
@@ -74,46 +72,6 @@ pub fn check(text: &[u8]) -> Result<(), Error> {
 /// About how many steps it takes to compile a script. The true cost is known only afterwards.
 pub fn compile_steps(text: &[u8]) -> u64 {
     1_000 + 8 * text.len() as u64
-}
-
-/// The interpreter, which is created for the first script, and the scripts that it has loaded.
-#[derive(Debug, Default)]
-pub(crate) struct Scripts {
-    /// `None`: only counted steps end a script.
-    pub(crate) clocks: Option<Clocks>,
-    vm: Option<Rc<Vm>>,
-    by_hash: BTreeMap<String, Script>,
-    bytes: usize,
-    log: LogLimit,
-}
-
-#[derive(Clone, Debug)]
-struct Script {
-    function: mlua::Function,
-    flags: Flags,
-}
-
-/// What a script declares in its first line.
-#[derive(Clone, Copy, Debug, Default)]
-struct Flags {
-    is_read_only: bool,
-    at_quota: AtQuota,
-}
-
-impl Scripts {
-    fn vm(&mut self) -> Rc<Vm> {
-        let new = || Rc::new(Vm::new(self.clocks).expect("the sandbox loads"));
-        self.vm.get_or_insert_with(new).clone()
-    }
-
-    /// Forgets all others if the cache is full. Their callers send them again.
-    fn keep(&mut self, hash: &str, script: &Script, bytecode_bytes: usize) {
-        if self.bytes > CACHE_BYTES_MAX {
-            (self.by_hash, self.bytes) = (BTreeMap::new(), 0);
-        }
-        self.bytes += bytecode_bytes + SCRIPT_OVERHEAD_BYTES;
-        self.by_hash.insert(hash.to_owned(), script.clone());
-    }
 }
 
 struct Compiled {

@@ -21,7 +21,7 @@ struct Store {
 
 impl Store {
     fn timed(clocks: Clocks) -> Store {
-        let executor = Executor::new(crate::executor::Options { clocks: Some(clocks), ..Default::default() });
+        let executor = Executor::new(crate::options::Options { clocks: Some(clocks), ..Default::default() });
         Store { executor, ..Store::default() }
     }
 

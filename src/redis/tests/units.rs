@@ -144,7 +144,7 @@ fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
     ] {
         let request = words(line);
         let spec = table::find(&request).unwrap();
-        let shown = |named: &table::NamedKey<'_>| {
+        let shown = |named: &crate::spec::NamedKey<'_>| {
             format!("{}{}", named.key.escape_ascii(), if named.is_written { "!" } else { "" })
         };
         assert_eq!(spec.keys(&request).iter().map(shown).collect::<Vec<_>>().join(" "), keys, "{line}");

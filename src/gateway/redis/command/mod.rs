@@ -16,7 +16,7 @@ use super::notifications::Flags;
 use super::questions::Question;
 use super::resp::Protocol;
 use bytes::Bytes;
-use synod_redis::table::is;
+use synod_redis::spec::is;
 
 /// A command.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -241,7 +241,7 @@ impl Description {
         Description { name, arity, flags, keys, group, summary }
     }
 
-    fn of_data(spec: &data::Spec) -> Description {
+    fn of_data(spec: &synod_redis::spec::Spec) -> Description {
         let (keys, has_movable_keys) = spec.key_positions();
         let flags = [
             ("write", spec.is_write()),

@@ -17,7 +17,7 @@ use synod_redis::error::{self, Error};
 use synod_redis::program::{self, Body, Program, Unit};
 use synod_redis::reply::{Protocol, Reply};
 use synod_redis::rights::User;
-use synod_redis::table::Spec;
+use synod_redis::spec::Spec;
 
 /// Maximum bytes and units of a batch, unless it has only one unit.
 const BYTES_MAX: usize = 1 << 20;

@@ -8,7 +8,7 @@ use synod_proto::wire::RequestOp;
 use synod_redis::database;
 use synod_redis::program::{Body, Unit};
 use synod_redis::reply::{OK, Reply};
-use synod_redis::table::is;
+use synod_redis::spec::is;
 
 /// What all units of a native request are.
 #[derive(Clone, Copy, Debug)]

@@ -21,7 +21,7 @@ use synod_proto::wire::{Outcome, Served};
 use synod_redis::database;
 use synod_redis::layout::Kind;
 use synod_redis::program::{Body, Program, Unit};
-use synod_redis::table::is;
+use synod_redis::spec::is;
 
 /// A longer timeout is as good as none, and might overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);

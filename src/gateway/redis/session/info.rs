@@ -6,7 +6,7 @@ use super::{COUNTED_ERRORS, Context, Facts};
 use crate::redis::resp::Reply;
 use bytes::Bytes;
 use std::fmt::Write as _;
-use synod_redis::table::is;
+use synod_redis::spec::is;
 
 /// The version of Redis that clients see. They use the features of that version, and no later ones.
 pub(in crate::redis) const REDIS_VERSION: &str = "7.2.4";

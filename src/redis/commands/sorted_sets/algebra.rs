@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::Kind;
 use crate::number;
 use crate::reply::Reply;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Tree;

@@ -14,7 +14,7 @@ use crate::layout::Kind::SortedSet;
 use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
 use crate::number;
 use crate::reply::{Protocol, Reply};
-use crate::table::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
 use algebra::Operation::{Difference, Intersection, Union};
 use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
@@ -325,6 +325,6 @@ fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
 
 fn bzmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let pop = MultiPop::parse(&args[1..], ENDS)?;
-    table::timeout_ms(&args[0])?;
+    spec::timeout_ms(&args[0])?;
     multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))
 }

@@ -7,7 +7,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number;
 use crate::reply::Reply;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 use std::ops::Range;
 

@@ -9,7 +9,7 @@ use crate::layout::Kind;
 use crate::layout::stream::{self as layout, COUNTERS, Counters, Group, Id, Pending};
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 use std::ops::Range;
 

@@ -9,7 +9,7 @@ use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, GROUP, Group, Id, Pending};
 use crate::number;
 use crate::reply::Reply;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 
 /// The default length of each list in XINFO STREAM FULL.

@@ -17,7 +17,7 @@ use crate::layout::Kind;
 use crate::layout::stream::{self as layout, COUNTERS, Counters, ENTRY, Group, Id};
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{BLOCKING, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, WRITE, is, spec};
+use crate::spec::{BLOCKING, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use ids::NewId;
 use std::ops::Range;
@@ -39,11 +39,11 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("xgroup|createconsumer", 5, WRITE | DENY_OOM, SUBCOMMAND_KEY, groups::create_consumer, "Creates a consumer"),
     spec("xgroup|delconsumer", 5, WRITE, SUBCOMMAND_KEY, groups::delete_consumer, "Removes a consumer with its pending entries"),
     spec("xgroup|destroy", 4, WRITE, SUBCOMMAND_KEY, groups::destroy, "Removes a consumer group"),
-    spec("xgroup|help", 2, READ, NO_KEY, |_, _| Ok(common::help("xgroup")), "Lists the subcommands"),
+    spec("xgroup|help", 2, READ, NO_KEY, |_, _| Ok(common::help("xgroup", COMMANDS)), "Lists the subcommands"),
     spec("xgroup|setid", -5, WRITE, SUBCOMMAND_KEY, groups::set_id, "Sets the last delivered id of a group"),
     spec("xinfo|consumers", 4, READ, SUBCOMMAND_KEY, info::consumers, "Describes the consumers of a group"),
     spec("xinfo|groups", 3, READ, SUBCOMMAND_KEY, info::groups, "Describes the consumer groups"),
-    spec("xinfo|help", 2, READ, NO_KEY, |_, _| Ok(common::help("xinfo")), "Lists the subcommands"),
+    spec("xinfo|help", 2, READ, NO_KEY, |_, _| Ok(common::help("xinfo", COMMANDS)), "Lists the subcommands"),
     spec("xinfo|stream", -3, READ, SUBCOMMAND_KEY, info::stream, "Describes a stream"),
     spec("xlen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], Kind::Stream), "Counts the entries"),
     spec("xpending", -3, READ, ONE_KEY, pending::xpending, "Describes the entries that are not yet acknowledged"),

@@ -8,7 +8,7 @@ use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, Group, Id, Pending};
 use crate::number;
 use crate::reply::Reply;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 
 /// XAUTOCLAIM examines at most this many pending entries for each that it is asked for.

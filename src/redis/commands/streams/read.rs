@@ -8,7 +8,7 @@ use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, Id, Pending};
 use crate::number;
 use crate::reply::{Protocol, Reply};
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 
 struct Request<'a> {

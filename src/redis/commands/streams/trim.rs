@@ -6,7 +6,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::stream::Id;
 use crate::number;
-use crate::table::is;
+use crate::spec::is;
 use bytes::Bytes;
 
 /// With `~`, Redis removes only whole blocks of this many entries or bytes. Doing the same leaves a short stream alone, as

@@ -82,7 +82,7 @@ fn reads_all(request: &str) -> bool {
 
 /// Whether an exchange may change a key, or shows the result. Some writes to streams have no event.
 fn matters(request: &str, answer: &str) -> bool {
-    let writes_stream = |spec: &table::Spec| spec.group() == "stream" && spec.is_write();
+    let writes_stream = |spec: &crate::spec::Spec| spec.group() == "stream" && spec.is_write();
     let is_silent_write = !answer.starts_with('-') && table::find(&words(request)).is_ok_and(writes_stream);
     request == RESP3 || answer.contains(" | ") || is_silent_write || reads_all(request)
 }

@@ -1,7 +1,8 @@
 //! The two sides of the comparison. Each answers a request with a reply and keyspace events, and never blocks.
 
 use crate::event::Event;
-use crate::executor::{Executor, Options};
+use crate::executor::Executor;
+use crate::options::Options;
 use crate::program::{Body, Outcome};
 use crate::reply::Protocol;
 use crate::table;
@@ -25,7 +26,7 @@ pub(super) fn unix_ms() -> u64 {
 }
 
 fn may_block(request: &[Bytes]) -> bool {
-    table::find(request).is_ok_and(table::Spec::is_blocking)
+    table::find(request).is_ok_and(crate::spec::Spec::is_blocking)
 }
 
 impl Synod {

@@ -1,0 +1,15 @@
+//! The settings of a node that commands and scripts depend on.
+
+use crate::lua::meter::Clocks;
+use crate::subscribers::SubscriberCounts;
+
+/// What an executor knows of its node.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// With them, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
+    pub clocks: Option<Clocks>,
+    /// Whether every script fails (`--redis-scripts off`).
+    pub refuses_scripts: bool,
+    /// The node's subscribers, for the reply of PUBLISH.
+    pub subscribers: SubscriberCounts,
+}
