@@ -1,4 +1,4 @@
-//! The endpoints of a cluster: their connections, and the place of the leader.
+//! The endpoints of a cluster: which of them the client dials, and which gets the next attempt.
 //!
 //! New attempts go to one endpoint, the current one. After a leader hint, the client dials the hinted node as well, and
 //! switches after the handshake. So a wrong hint costs nothing. Reads that any node may serve go to another endpoint,
@@ -8,16 +8,23 @@
 //!
 //! The member list adds endpoints to the configured ones, and retires those that earlier lists or hints have added.
 //!
+//! * `endpoint`: one address, with its connection, backoff and keepalive. `trouble`: why a connection ended.
+//!
 //! Not here: which cluster a client belongs to (`binding`).
 
-use super::backoff::full_jitter;
-use super::binding::{self, Binding};
-use super::cluster_clock::ClusterClock;
-use super::cluster_id::{ClusterId, WrongCluster};
-use super::discovery::MemberList;
-use super::io::Effect;
-use super::keepalive::Keepalive;
-use super::options::{FAULT_RETRY, LEARNED_MAX, LINK_IDLE_MAX, Options, ReadsFrom, TLS_TIMEOUT};
+mod endpoint;
+mod trouble;
+
+pub(super) use trouble::Trouble;
+
+use crate::binding::{self, Binding};
+use crate::cluster_clock::ClusterClock;
+use crate::cluster_id::{ClusterId, WrongCluster};
+use crate::discovery::MemberList;
+use crate::io::Effect;
+use crate::keepalive::Keepalive;
+use crate::options::{LEARNED_MAX, Options, ReadsFrom, TLS_TIMEOUT};
+use endpoint::{Endpoint, Foreign, Source};
 use fastrand::Rng;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -25,86 +32,6 @@ use synod_paxos::time::Time;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, HelloKind};
-
-/// The state of the connection to an endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Link {
-    /// There is no connection.
-    Down,
-    /// Being dialled. The handshake must end by this time.
-    Dialling(Time),
-    /// Connected; waits for the HELLO of the node. The same time limit applies.
-    Greeting(Time),
-    /// The handshake has ended.
-    Up,
-}
-
-/// How the client knows of an endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    Configured,
-    /// From a member list or a leader hint.
-    Learned,
-    /// It was learned, and the member list lacks it. An open connection is still used, but it is not dialled again.
-    /// Effects name endpoints by index, so it keeps its place until another address needs it.
-    Retired,
-}
-
-/// An address at which a node answers.
-#[derive(Clone, Debug)]
-pub(super) struct Endpoint {
-    pub(super) address: String,
-    /// The node that answered last, and the address of its debug port.
-    pub(super) node: Option<(NodeId, String)>,
-    /// The cluster id in its last HELLO; 0: not founded at that time, or no HELLO yet.
-    cluster_id: u64,
-    /// The highest version of the protocol in its last HELLO.
-    version_max: u16,
-    link: Link,
-    /// During a handshake with TLS: when another endpoint is tried as well.
-    slow_at: Option<Time>,
-    source: Source,
-    /// Failed dials and connections since the last success.
-    failures: u32,
-    /// The endpoint is not dialled before this time.
-    retry_at: Time,
-    /// The last failure with a description, and whether another attempt is useless.
-    failure: Option<(String, bool)>,
-    /// When the last frame was received.
-    pub(super) heard: Time,
-    /// When a frame was last sent or received.
-    used: Time,
-    /// Attempts without an answer.
-    in_flight: usize,
-    /// The node could not serve the last request. Other endpoints are dialled before this one is asked again, even if
-    /// it is connected.
-    has_refused: bool,
-    /// The node has served a request on this connection.
-    has_served: bool,
-    /// Set from the time a watch is sent until no attempt is left on the connection.
-    keepalive: Option<Keepalive>,
-    /// Set if the node that answered last belongs to another cluster than this client.
-    foreign: Option<Foreign>,
-}
-
-/// What a node of another cluster says about this client's cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Foreign {
-    /// This client's cluster has not served since the node appeared, and may have been replaced.
-    Successor,
-    /// It has served since. The node is in the wrong place, or the address is wrong.
-    Stray,
-}
-
-/// Why a connection ended.
-#[derive(Clone, Debug)]
-pub(super) struct Trouble {
-    pub(super) detail: String,
-    /// Another attempt is useless for now: wrong version, wrong cluster, or invalid bytes.
-    pub(super) lasting: bool,
-    /// The node belongs to another cluster than the one that this client is bound to.
-    is_foreign: bool,
-}
 
 /// All endpoints of one client. There is at least one.
 #[derive(Debug)]
@@ -126,71 +53,6 @@ pub(super) struct Links {
     /// Since when no endpoint was reached, if a dial has failed.
     unreachable_since: Option<Time>,
     rng: Rng,
-}
-
-impl Trouble {
-    pub(super) fn passing(detail: impl Into<String>) -> Trouble {
-        Trouble { detail: detail.into(), lasting: false, is_foreign: false }
-    }
-
-    pub(super) fn lasting(detail: impl Into<String>) -> Trouble {
-        Trouble { detail: detail.into(), lasting: true, is_foreign: false }
-    }
-
-    /// The meaning of an ERROR frame for a new connection.
-    fn said(code: ErrorCode, detail: &str) -> Trouble {
-        let lasting = !matches!(
-            code,
-            ErrorCode::TooSlow
-                | ErrorCode::TooManyConnections
-                | ErrorCode::SlowReader
-                | ErrorCode::ShuttingDown
-                | ErrorCode::Replaced
-        );
-        let detail = match code {
-            ErrorCode::NotAllowed if !detail.is_empty() => detail.to_owned(),
-            _ => format!("the node said {code}: {detail}"),
-        };
-        Trouble { lasting, ..Trouble::passing(detail) }
-    }
-}
-
-impl Endpoint {
-    fn new(address: String, source: Source) -> Endpoint {
-        Endpoint {
-            address,
-            node: None,
-            cluster_id: 0,
-            version_max: 1,
-            link: Link::Down,
-            slow_at: None,
-            source,
-            failures: 0,
-            retry_at: Time::ZERO,
-            failure: None,
-            heard: Time::ZERO,
-            used: Time::ZERO,
-            in_flight: 0,
-            has_refused: false,
-            has_served: false,
-            keepalive: None,
-            foreign: None,
-        }
-    }
-
-    fn may_dial(&self, now: Time) -> bool {
-        self.link == Link::Down && self.retry_at <= now && self.source != Source::Retired
-    }
-
-    /// Whether it is neither used nor dialled any more.
-    fn is_vacant(&self) -> bool {
-        self.source == Source::Retired && self.link == Link::Down
-    }
-
-    /// Whether it was learned and has never answered. Behind NAT, no advertised address does.
-    fn is_unproven(&self) -> bool {
-        self.source != Source::Configured && self.node.is_none()
-    }
 }
 
 impl Links {
@@ -216,8 +78,7 @@ impl Links {
 
     /// Makes the only endpoint the node of this process. It needs no handshake, and any cluster id will do.
     pub(super) fn connect_within_node(&mut self) {
-        let node = &mut self.endpoints[0];
-        (node.link, node.cluster_id, node.version_max) = (Link::Up, 1, PROTOCOL_VERSION_MAX);
+        self.endpoints[0].connect_within_node();
         self.is_within_node = true;
     }
 
@@ -342,7 +203,7 @@ impl Links {
 
     /// The endpoint for an attempt, if it is connected.
     pub(super) fn up(&self) -> Option<usize> {
-        (self.endpoints[self.current].link == Link::Up).then_some(self.current)
+        self.is_up(self.current).then_some(self.current)
     }
 
     /// The endpoint for a read that any node may serve. Dials the reader if it has no connection.
@@ -366,12 +227,12 @@ impl Links {
     }
 
     pub(super) fn is_up(&self, endpoint: usize) -> bool {
-        self.endpoints[endpoint].link == Link::Up
+        self.endpoints[endpoint].is_up()
     }
 
     /// Whether `endpoint` is connected or being dialled.
     pub(super) fn is_open(&self, endpoint: usize) -> bool {
-        self.endpoints[endpoint].link != Link::Down
+        self.endpoints[endpoint].is_open()
     }
 
     /// Makes sure that an endpoint is connected or being dialled: the current one, or the next that may be dialled.
@@ -399,11 +260,7 @@ impl Links {
     fn next_to_dial(&self, order: impl Iterator<Item = usize> + Clone, now: Time) -> Option<usize> {
         let mut ready = order.filter(|place| self.endpoints[*place].may_dial(now));
         let first = ready.next()?;
-        let is_promising = |place: &usize| {
-            let endpoint = &self.endpoints[*place];
-            let has_failed = endpoint.failures > 0 && now.since(endpoint.retry_at) < FAULT_RETRY;
-            !endpoint.is_unproven() && !endpoint.has_refused && !has_failed
-        };
+        let is_promising = |place: &usize| self.endpoints[*place].is_promising(now);
         match self.endpoints[first].is_unproven() {
             true => ready.find(is_promising).or(Some(first)),
             false => Some(first),
@@ -419,7 +276,7 @@ impl Links {
 
     fn dial(&mut self, endpoint: usize, now: Time, options: &Options, effects: &mut Vec<Effect>) {
         if self.endpoints[endpoint].may_dial(now) {
-            self.endpoints[endpoint].link = Link::Dialling(now + options.connect_timeout);
+            self.endpoints[endpoint].dial(now, options);
             effects.push(Effect::Connect { endpoint });
         }
     }
@@ -439,21 +296,13 @@ impl Links {
 
     /// The handshake begins again, at another address of the endpoint.
     pub(super) fn redial(&mut self, endpoint: usize, now: Time, options: &Options) {
-        self.endpoints[endpoint].link = Link::Dialling(now + options.connect_timeout);
-        self.endpoints[endpoint].slow_at = None;
+        self.endpoints[endpoint].dial(now, options);
     }
 
     /// The dial succeeded: sends HELLO.
     pub(super) fn connected(&mut self, endpoint: usize, options: &Options, effects: &mut Vec<Effect>) {
-        let Link::Dialling(until) = self.endpoints[endpoint].link else {
+        if !self.endpoints[endpoint].connected(self.is_tls) {
             return; // an event of a connection that was closed meanwhile
-        };
-        let found = &mut self.endpoints[endpoint];
-        if self.is_tls {
-            found.slow_at = Some(until);
-            found.link = Link::Greeting(until + TLS_TIMEOUT);
-        } else {
-            found.link = Link::Greeting(until);
         }
         let cluster_id = self.binding.bound().map_or(0, ClusterId::get);
         let hello = Hello::of_client(options.cluster_name.clone(), cluster_id);
@@ -462,7 +311,7 @@ impl Links {
 
     /// Handles the HELLO of a node: the connection is open, or has a fault.
     pub(super) fn greeted(&mut self, endpoint: usize, hello: &Hello, now: Time) -> Result<(), Trouble> {
-        if !matches!(self.endpoints[endpoint].link, Link::Greeting(_)) {
+        if !self.endpoints[endpoint].is_greeting() {
             return Err(Trouble::lasting("a second HELLO"));
         }
         let HelloKind::Node(node) = &hello.kind else {
@@ -479,17 +328,9 @@ impl Links {
         self.binding.check(cluster).map_err(|wrong| self.refusal(wrong))?;
         self.clock.learn(node.version, node.log_time, now);
         let found = &mut self.endpoints[endpoint];
-        found.version_max = hello.version_max;
-        found.node = Some((node.node, node.debug.clone()));
-        found.cluster_id = cluster.map_or(0, ClusterId::get);
-        found.link = Link::Up;
-        found.failures = 0;
-        found.failure = None;
-        found.foreign = None;
-        found.heard = now;
-        found.used = now;
+        let was_slow = self.is_tls && !found.may_become_slow();
+        found.greeted(node, cluster.map_or(0, ClusterId::get), hello.version_max, now);
         self.unreachable_since = None;
-        let was_slow = found.slow_at.take().is_none() && self.is_tls;
         if was_slow {
             found.has_refused = false;
         }
@@ -536,33 +377,15 @@ impl Links {
     pub(super) fn down(&mut self, endpoint: usize, trouble: Trouble, now: Time, options: &Options) {
         if self.is_within_node {
             // Only the attempts are lost. Nothing would answer a new dial.
-            self.endpoints[endpoint].in_flight = 0;
+            self.endpoints[endpoint].forget_attempts();
             return;
         }
-        let tries = self.endpoints[endpoint].failures;
-        let wait = if trouble.lasting {
-            FAULT_RETRY
-        } else {
-            full_jitter(&mut self.rng, options.backoff_base, options.backoff_max, tries)
-        };
-        let lost = &mut self.endpoints[endpoint];
-        lost.link = Link::Down;
-        lost.slow_at = None;
-        lost.failures = tries.saturating_add(1);
-        lost.failure = Some((trouble.detail, trouble.lasting));
-        lost.retry_at = now + wait;
-        lost.in_flight = 0;
-        lost.has_refused = false;
-        lost.has_served = false;
-        lost.keepalive = None;
-        if trouble.is_foreign {
-            lost.foreign.get_or_insert(Foreign::Successor);
-        }
+        self.endpoints[endpoint].fail(trouble, now, options, &mut self.rng);
         if self.hinted == Some(endpoint) {
             self.hinted = None;
         }
         self.leave(endpoint);
-        if self.endpoints.iter().all(|endpoint| endpoint.link != Link::Up) {
+        if !self.endpoints.iter().any(Endpoint::is_up) {
             self.unreachable_since.get_or_insert(now);
         }
     }
@@ -575,8 +398,7 @@ impl Links {
 
     /// The endpoint has served a request.
     pub(super) fn served(&mut self, endpoint: usize) {
-        self.endpoints[endpoint].has_refused = false;
-        self.endpoints[endpoint].has_served = true;
+        self.endpoints[endpoint].served();
         let foreign = self.endpoints.iter_mut().filter_map(|other| other.foreign.as_mut());
         foreign.for_each(|foreign| *foreign = Foreign::Stray);
     }
@@ -584,9 +406,9 @@ impl Links {
     /// The meaning of an ERROR frame from this endpoint.
     pub(super) fn said(&self, endpoint: usize, code: ErrorCode, detail: &str) -> Trouble {
         let trouble = Trouble::said(code, detail);
-        // The node has changed its mind, for example because the certificates are new. The next dial shows this client's
-        // new one.
-        let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served;
+        // A node that served this connection and now refuses it may have new certificates. The next dial presents this
+        // client's new certificate, so the failure is not lasting.
+        let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served();
         // The first release sends no HELLO before this error, which names both ids.
         let is_foreign = code == ErrorCode::WrongCluster && self.binding.bound().is_some();
         Trouble {
@@ -675,57 +497,48 @@ impl Links {
 
     /// A frame was received.
     pub(super) fn heard(&mut self, endpoint: usize, now: Time) {
-        self.endpoints[endpoint].heard = now;
-        self.endpoints[endpoint].used = now;
-        self.keep_alive(endpoint, now);
+        self.endpoints[endpoint].received(now);
     }
 
     /// A watch is sent to this endpoint.
     pub(super) fn start_keepalive(&mut self, endpoint: usize, now: Time) {
         if !self.is_within_node {
-            self.endpoints[endpoint].keepalive.get_or_insert(Keepalive::Quiet(now));
+            self.endpoints[endpoint].start_keepalive(now);
         }
     }
 
     /// Something has arrived, so the connection works.
     pub(super) fn keep_alive(&mut self, endpoint: usize, now: Time) {
-        if let Some(keepalive) = &mut self.endpoints[endpoint].keepalive {
-            *keepalive = Keepalive::Quiet(now);
-        }
+        self.endpoints[endpoint].keep_alive(now);
     }
 
     /// A PING was sent.
     pub(super) fn pinged(&mut self, endpoint: usize, now: Time, options: &Options) {
-        self.endpoints[endpoint].keepalive = Some(Keepalive::pinged(now, options.attempt_timeout));
+        self.endpoints[endpoint].pinged(now, options);
     }
 
     /// The connections that need a PING, or have not answered one in time.
     pub(super) fn keepalives_due(&self, now: Time) -> Vec<(usize, Keepalive)> {
         let all = self.endpoints.iter().enumerate();
-        let kept = all.filter_map(|(place, endpoint)| Some((place, endpoint.keepalive?)));
+        let kept = all.filter_map(|(place, endpoint)| Some((place, endpoint.keepalive()?)));
         kept.filter(|(_, keepalive)| keepalive.deadline() <= now).collect()
     }
 
     /// An attempt was sent.
     pub(super) fn sent(&mut self, endpoint: usize, now: Time) {
-        self.endpoints[endpoint].used = now;
-        self.endpoints[endpoint].in_flight += 1;
+        self.endpoints[endpoint].sent(now);
     }
 
     /// An attempt has ended.
     pub(super) fn answered(&mut self, endpoint: usize) {
-        let endpoint = &mut self.endpoints[endpoint];
-        endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
-        if endpoint.in_flight == 0 {
-            endpoint.keepalive = None;
-        }
+        self.endpoints[endpoint].answered();
     }
 
-    /// Lets other endpoints be tried beside a TLS handshake that takes long. It may still succeed: a busy node serves one
-    /// client after the other, and a client that begins again waits again.
+    /// Lets other endpoints be tried beside a TLS handshake that takes long. It may still succeed: a busy node handles
+    /// handshakes in order, so a new dial would go to the end of its queue.
     pub(super) fn pass_over_slow(&mut self, now: Time) {
         for endpoint in 0..self.endpoints.len() {
-            if self.endpoints[endpoint].slow_at.take_if(|slow_at| *slow_at <= now).is_some() {
+            if self.endpoints[endpoint].take_slow(now) {
                 self.cannot_serve(endpoint);
             }
         }
@@ -733,32 +546,24 @@ impl Links {
 
     /// Endpoints whose dial or handshake takes too long.
     pub(super) fn overdue(&self, now: Time) -> Vec<usize> {
-        let late = |endpoint: &Endpoint| matches!(endpoint.link, Link::Dialling(until) | Link::Greeting(until) if until <= now);
+        let late = |endpoint: &Endpoint| endpoint.handshake_deadline().is_some_and(|until| until <= now);
         (0..self.endpoints.len()).filter(|endpoint| late(&self.endpoints[*endpoint])).collect()
     }
 
     /// When a dial, handshake or keepalive is due or, if an operation waits for a connection, when the next dial is allowed.
     pub(super) fn deadline(&self, wanted: bool) -> Option<Time> {
-        let dials = self.endpoints.iter().filter_map(|endpoint| match endpoint.link {
-            Link::Dialling(until) | Link::Greeting(until) => Some(until),
-            Link::Down | Link::Up => None,
-        });
-        let slow = self.endpoints.iter().filter_map(|endpoint| endpoint.slow_at);
         let is_dialled = |endpoint: &&Endpoint| endpoint.source != Source::Retired;
         let next = (wanted && !self.is_open(self.current))
-            .then(|| self.all().filter(is_dialled).map(|endpoint| endpoint.retry_at).min())
+            .then(|| self.all().filter(is_dialled).map(|endpoint| endpoint.retry_at()).min())
             .flatten();
-        let keepalives = self.endpoints.iter().filter_map(|endpoint| endpoint.keepalive);
-        let keepalives = keepalives.map(Keepalive::deadline);
-        dials.chain(slow).chain(next).chain(keepalives).min()
+        self.endpoints.iter().filter_map(Endpoint::deadline).chain(next).min()
     }
 
     /// Closes unused connections, except for the current one.
     pub(super) fn tidy(&mut self, now: Time, effects: &mut Vec<Effect>) {
         for (place, endpoint) in self.endpoints.iter_mut().enumerate() {
-            let spare = place != self.current && self.hinted != Some(place) && endpoint.in_flight == 0;
-            if spare && endpoint.link == Link::Up && now.since(endpoint.used) >= LINK_IDLE_MAX {
-                endpoint.link = Link::Down;
+            let spare = place != self.current && self.hinted != Some(place);
+            if spare && endpoint.close_if_idle(now) {
                 effects.push(Effect::Close { endpoint: place });
             }
         }
@@ -766,10 +571,7 @@ impl Links {
 
     /// Closes a connection that was not used lately. The next attempt begins with a new handshake.
     pub(super) fn close_idle(&mut self, place: usize, now: Time, effects: &mut Vec<Effect>) {
-        let endpoint = &mut self.endpoints[place];
-        let is_idle = endpoint.in_flight == 0 && now.since(endpoint.used) >= LINK_IDLE_MAX;
-        if endpoint.link == Link::Up && is_idle && !self.is_within_node {
-            endpoint.link = Link::Down;
+        if !self.is_within_node && self.endpoints[place].close_if_idle(now) {
             effects.push(Effect::Close { endpoint: place });
         }
     }
@@ -777,10 +579,8 @@ impl Links {
     /// Closes all connections.
     pub(super) fn close(&mut self, effects: &mut Vec<Effect>) {
         for (place, endpoint) in self.endpoints.iter_mut().enumerate() {
-            if endpoint.link != Link::Down {
-                endpoint.link = Link::Down;
-                endpoint.slow_at = None;
-                endpoint.keepalive = None;
+            if endpoint.is_open() {
+                endpoint.close();
                 effects.push(Effect::Close { endpoint: place });
             }
         }
@@ -788,7 +588,7 @@ impl Links {
 
     /// Since when no endpoint was reached, if every endpoint has failed.
     pub(super) fn unreachable_since(&self) -> Option<Time> {
-        let all_failed = self.all().all(|endpoint| endpoint.failures > 0 && endpoint.link != Link::Up);
+        let all_failed = self.all().all(Endpoint::is_unreachable);
         self.unreachable_since.filter(|_| all_failed)
     }
 
@@ -799,26 +599,17 @@ impl Links {
 
     /// Why there is no connection, for each endpoint; and whether waiting is useless for all of them.
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        if self.endpoints.iter().any(|endpoint| endpoint.link == Link::Up) {
+        if self.endpoints.iter().any(Endpoint::is_up) {
             return None;
         }
-        let failures: Vec<_> = self
-            .all()
-            .filter_map(|endpoint| endpoint.failure.as_ref().map(|failure| (&endpoint.address, failure)))
-            .collect();
-        let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
-        for (address, (detail, _)) in &failures {
-            match reasons.iter_mut().find(|(known, _)| known == detail) {
-                Some((_, addresses)) => addresses.push(address),
-                None => reasons.push((detail, vec![address])),
-            }
-        }
-        let words = reasons.iter().map(|(detail, addresses)| format!("{}: {detail}", addresses.join(", ")));
-        let words: Vec<String> = words.collect();
-        let down = self.endpoints.iter().all(|endpoint| endpoint.link == Link::Down);
+        let failures = self.all().filter_map(|endpoint| Some((endpoint.address.as_str(), endpoint.failure()?)));
+        let failures: Vec<_> = failures.collect();
+        let down = !self.endpoints.iter().any(Endpoint::is_open);
         Some(Trouble {
-            lasting: down && failures.len() == self.all().count() && failures.iter().all(|(_, (_, lasting))| *lasting),
-            ..Trouble::passing(words.join("; "))
+            lasting: down
+                && failures.len() == self.all().count()
+                && failures.iter().all(|(_, failure)| failure.lasting),
+            ..Trouble::passing(Trouble::summary(&failures))
         })
     }
 }
