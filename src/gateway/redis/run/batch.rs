@@ -7,7 +7,8 @@
 //! is `UNCERTAIN` runs at most once, and one with any other failure never runs.
 
 use super::native::Native;
-use super::version2::{self, Runner};
+use super::runner::Runner;
+use super::version2;
 use bytes::Bytes;
 use synod_proto::kv::effect::PROGRAM_BYTES_MAX;
 use synod_proto::kv::{Answer, Done, Op};

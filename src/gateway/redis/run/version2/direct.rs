@@ -1,6 +1,6 @@
 //! Commands that equal actions of a native transaction. Without programs, this keeps INCR and SET NX fast on a hot key.
 
-use super::native::valid_key;
+use crate::redis::run::native::valid_key;
 use bytes::Bytes;
 use synod_proto::kv::decimal;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};

@@ -1,11 +1,21 @@
-//! Units in a cluster that runs no programs, because `synod finish-upgrade` has not run yet.
+//! Redis commands in a cluster whose protocol version is below 3, and which therefore runs no programs.
+//!
+//! Only clusters founded by release 0.1.0 or 0.2.0 need this folder, until `synod finish-upgrade` has run. It must stay
+//! as long as those releases can be upgraded directly.
+//!
+//! * `direct`: commands that equal actions of a native transaction are sent as one.
+//! * `key_copy`: the others run at this node on a copy of their keys. Its changes are written if the keys still have
+//!   the versions that were read.
 
-use super::direct::{Direct, Form};
-use super::draft::Draft;
+mod direct;
+mod key_copy;
+
 use super::native::valid_key;
+use super::runner::Runner;
 use super::{DataCommand, Ended, Watched};
 use bytes::Bytes;
-use synod_engine::program::UNIT_STEPS;
+use direct::{Direct, Form};
+use key_copy::Draft;
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Op, Page, Query, Test, Txn};
@@ -13,7 +23,7 @@ use synod_proto::wire::RequestOp;
 use synod_redis::error::{self, Error};
 use synod_redis::program::{Body, Outcome, Program, Unit};
 use synod_redis::reply::{Protocol, Reply};
-use synod_redis::{Executor, table};
+use synod_redis::table;
 
 /// The error for what only programs can do.
 pub const UPGRADE_NEEDED: Error =
@@ -25,21 +35,6 @@ pub(super) const TOO_MUCH: Error = error::fixed(
 const READ_BYTES_MAX: usize = 4 << 20;
 /// Reads among the actions of one transaction. Two of the largest values do not fit into its answer.
 const DIRECT_READS_MAX: usize = 1;
-
-/// The executor of a gateway, for drafts and for the trial runs of blocked commands.
-#[derive(Debug)]
-pub struct Runner {
-    /// Runs the programs.
-    pub executor: Executor,
-    /// The budget of a unit.
-    pub unit_steps: u64,
-}
-
-impl Default for Runner {
-    fn default() -> Runner {
-        Runner { executor: Executor::default(), unit_steps: UNIT_STEPS }
-    }
-}
 
 /// The requests of one batch.
 #[derive(Debug, Default)]
