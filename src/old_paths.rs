@@ -21,7 +21,7 @@ pub(crate) mod wire {
 pub(crate) mod modules {
     pub use synod_command::{self as command, text};
     pub use synod_engine::{salvage, storage, version};
-    pub use synod_gateway::{access, redis};
+    pub use synod_gateway::access;
     pub use synod_lab::{cluster, playground, sim, stage};
     pub use synod_node::{certs, console, environment};
     pub use synod_platform::process;
@@ -40,6 +40,14 @@ pub(crate) mod modules {
         pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
         pub use synod_gateway::{Port, check_api_request, faults, http};
         pub use synod_node::*;
+    }
+
+    pub mod redis {
+        pub use synod_gateway::redis::*;
+
+        pub mod run {
+            pub use synod_gateway::redis::run::{RedisCommand as DataCommand, *};
+        }
     }
 
     pub mod workload {

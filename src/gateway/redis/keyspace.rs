@@ -10,7 +10,7 @@
 use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
-use super::run::DataCommand;
+use super::run::RedisCommand;
 use crate::access::Right;
 use bytes::Bytes;
 use fastrand::Rng;
@@ -103,12 +103,12 @@ pub struct Cursors {
 pub struct Unexpected;
 
 /// Whether a command concerns all keys.
-pub fn is_paged(command: &DataCommand) -> bool {
+pub fn is_paged(command: &RedisCommand) -> bool {
     matches!(command.spec.name, "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan")
 }
 
 /// Calls `judge` for the right that such a command needs.
-pub fn judge<E>(command: &DataCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
     let pattern = match (command.spec.name, &command.words[1..]) {
         // Only the prefix of all keys covers the empty one.
         ("flushall", _) => return judge(Right::Write(b"")),
@@ -124,7 +124,7 @@ pub fn judge<E>(command: &DataCommand, db: u8, mut judge: impl FnMut(Right<'_>) 
 
 impl Task {
     /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY.
-    pub fn new(command: &DataCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
+    pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         let ranges = match db {
             _ if command.spec.name == "flushall" => Ranges::Known(vec![Range::default()]),

@@ -22,16 +22,16 @@ pub(super) struct WriteName {
     number: u64,
 }
 
-/// What the head of a request contributes to its name.
+/// The part of a [`WriteName`] that is known from the request's head, before its body has arrived.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct PartialName {
     key: String,
     head_hash: u128,
 }
 
-impl Draft {
+impl PartialName {
     /// `None`: the request has no key, or is a read.
-    pub(super) fn of(head: &Head<'_>) -> Result<Option<Draft>, ApiError> {
+    pub(super) fn of(head: &Head<'_>) -> Result<Option<PartialName>, ApiError> {
         let key = head.headers.idempotency_key;
         let Some(key) = key.filter(|_| !matches!(head.method, "GET" | "HEAD")) else {
             return Ok(None);
@@ -45,7 +45,7 @@ impl Draft {
         let [if_match, if_none_match] =
             [head.headers.if_match, head.headers.if_none_match].map(Option::unwrap_or_default);
         let parts = [head.method, head.path, head.query, if_match, if_none_match];
-        Ok(Some(Draft { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
+        Ok(Some(PartialName { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }
 
     pub(super) fn finish(self, user: &str, body: &[u8]) -> WriteName {

@@ -98,7 +98,7 @@ struct Received {
     call: Box<dyn Call>,
     head_bytes: usize,
     body: Body,
-    name: Option<idempotency::Draft>,
+    name: Option<idempotency::PartialName>,
 }
 
 #[derive(Debug)]
@@ -269,7 +269,7 @@ impl ApiSession {
         }
         let accepted = self.authenticate(context, head).and_then(|()| {
             let (call, body) = routes::resolve(head)?;
-            Ok(Received { call, head_bytes: head.bytes, body, name: idempotency::Draft::of(head)? })
+            Ok(Received { call, head_bytes: head.bytes, body, name: idempotency::PartialName::of(head)? })
         });
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),

@@ -145,7 +145,7 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
         let Some(body) = body.take(&mut rest, head.bytes)? else {
             return Ok(None);
         };
-        super::idempotency::Draft::of(&head)?;
+        super::idempotency::PartialName::of(&head)?;
         if head.path == "/v1/txn" {
             txn::parse(&body)?;
         }

@@ -3,7 +3,7 @@
 use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
-use crate::redis::run::DataCommand;
+use crate::redis::run::RedisCommand;
 use Needs::{Channels, Nothing, Read, User};
 use bytes::Bytes;
 use std::sync::LazyLock;
@@ -42,7 +42,7 @@ pub enum Request {
     /// A command of this table. Wrong arguments make a command that answers with an error.
     Own(&'static Spec, Command),
     /// A data command, whose arguments are checked when it runs.
-    Data(DataCommand),
+    Data(RedisCommand),
 }
 
 /// What COMMAND shows of a command of either table.
@@ -160,7 +160,7 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     // A few commands are in the other table only for scripts and transactions.
     let not_data = match data::find(&words) {
         Ok(spec) if !matches!(spec.name, "echo" | "hello" | "ping" | "select" | "time") => {
-            return Ok(Request::Data(DataCommand { spec, words, script: None }));
+            return Ok(Request::Data(RedisCommand { spec, words, script: None }));
         }
         other => other.err(),
     };

@@ -28,7 +28,7 @@ const RESENT_FACTOR: usize = 32;
 
 /// A request that is in the table of data commands.
 #[derive(Clone, Debug)]
-pub struct DataCommand {
+pub struct RedisCommand {
     /// Its row.
     pub spec: &'static Spec,
     /// Its words, with the name.
@@ -147,7 +147,7 @@ impl Failure {
     }
 }
 
-impl DataCommand {
+impl RedisCommand {
     /// About its memory, and at least the bytes that it adds to a program.
     pub fn bytes(&self) -> usize {
         self.words.iter().map(|word| size_of::<Bytes>() + word.len()).sum()
@@ -171,14 +171,14 @@ impl Batch {
     }
 
     /// Adds a command.
-    pub fn push(&mut self, db: u8, command: DataCommand) {
+    pub fn push(&mut self, db: u8, command: RedisCommand) {
         self.writes.push(command.spec.is_write());
         let body = Body::Command(self.take_words(command));
         self.program.units.push(Unit { db, body });
     }
 
     /// Adds a transaction that runs only if the watched keys have not changed.
-    pub fn push_transaction(&mut self, db: u8, commands: Vec<DataCommand>, watched: &[Watched]) {
+    pub fn push_transaction(&mut self, db: u8, commands: Vec<RedisCommand>, watched: &[Watched]) {
         self.writes.push(commands.iter().any(|command| command.spec.is_write()));
         let body = Body::Transaction {
             watched: watched.iter().map(|watched| (watched.key.clone(), watched.revision)).collect(),
@@ -187,7 +187,7 @@ impl Batch {
         self.program.units.push(Unit { db, body });
     }
 
-    fn take_words(&mut self, command: DataCommand) -> Vec<Bytes> {
+    fn take_words(&mut self, command: RedisCommand) -> Vec<Bytes> {
         self.bytes += command.bytes();
         let scripts = &mut self.program.scripts;
         if let Some(text) = command.script.filter(|_| scripts.iter().all(|(hash, _)| *hash != command.words[1])) {
@@ -399,7 +399,7 @@ mod tests {
     fn a_long_batch_is_not_sent_again_for_each_unit_that_runs_alone() {
         let (mut batch, words) = (Batch::default(), vec![Bytes::from("LPOP"), Bytes::from("list")]);
         let (spec, script) = (synod_redis::table::find(&words).unwrap(), None);
-        let command = DataCommand { spec, words, script };
+        let command = RedisCommand { spec, words, script };
         (0..1_000).for_each(|_| batch.push(0, command.clone()));
         let sent = [1, 1, 32, 966].map(|ran| {
             batch.begin(0);

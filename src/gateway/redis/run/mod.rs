@@ -11,7 +11,7 @@ mod runner;
 mod split;
 mod version2;
 
-pub use batch::{Batch, DataCommand, Ended, Failure, Next, Watched};
+pub use batch::{Batch, Ended, Failure, Next, RedisCommand, Watched};
 pub use runner::Runner;
 pub use split::Split;
 pub use version2::{UPGRADE_NEEDED, is_supported};

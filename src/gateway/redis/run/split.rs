@@ -1,6 +1,6 @@
 //! MGET, DEL and EXISTS with more keys than one unit can take. They run in steps, each of which is atomic.
 
-use super::{DataCommand, Ended};
+use super::{Ended, RedisCommand};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_redis::error;
@@ -26,16 +26,19 @@ pub struct Split {
 
 impl Split {
     /// The steps of a command that needs some.
-    pub fn of(command: &DataCommand, has_programs: bool) -> Option<(Split, Vec<DataCommand>)> {
+    pub fn of(command: &RedisCommand, has_programs: bool) -> Option<(Split, Vec<RedisCommand>)> {
         let (name, keys) = command.words.split_first()?;
         let fits = keys.len() <= KEYS_MAX
             || has_programs && keys.len() <= PROGRAM_KEYS_MAX && command.bytes() <= PROGRAM_BYTES_MAX;
         if fits || !["mget", "del", "unlink", "exists", "touch"].contains(&command.spec.name) {
             return None;
         }
-        let step =
-            |keys| DataCommand { spec: command.spec, words: [std::slice::from_ref(name), keys].concat(), script: None };
-        let steps: Vec<DataCommand> = keys.chunks(KEYS_MAX).map(step).collect();
+        let step = |keys| RedisCommand {
+            spec: command.spec,
+            words: [std::slice::from_ref(name), keys].concat(),
+            script: None,
+        };
+        let steps: Vec<RedisCommand> = keys.chunks(KEYS_MAX).map(step).collect();
         Some((Split { steps_left: steps.len(), ..Split::default() }, steps))
     }
 

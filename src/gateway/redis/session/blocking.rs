@@ -11,7 +11,7 @@ use super::data::Pending;
 use super::{Ask, Context, Session, Work};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
-use crate::redis::run::DataCommand;
+use crate::redis::run::RedisCommand;
 use crate::redis::shared::Shared;
 use crate::redis::waiters::{self, Trial, Verdict};
 use bytes::Bytes;
@@ -29,7 +29,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The blocked command of a connection.
 #[derive(Debug)]
 pub(super) struct Blocked {
-    command: DataCommand,
+    command: RedisCommand,
     ticket: u64,
     /// When it times out; `None`: never.
     until: Option<Time>,
@@ -53,7 +53,7 @@ enum Phase {
 }
 
 /// Whether a command may wait if it runs on its own.
-pub(super) fn may_block(command: &DataCommand) -> bool {
+pub(super) fn may_block(command: &RedisCommand) -> bool {
     let has_option = || command.words.iter().any(|word| is(word, "BLOCK"));
     command.spec.is_blocking() && (!command.spec.name.starts_with("xread") || has_option())
 }
@@ -99,7 +99,7 @@ impl Session {
         Some(self.catch_up(context))
     }
 
-    pub(super) fn block(&mut self, command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn block(&mut self, command: RedisCommand, context: &mut Context<'_>) -> Option<Ask> {
         let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
         // The `$` of XREAD means the last entry now, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
@@ -121,7 +121,7 @@ impl Session {
     }
 
     fn request_trial(&self, trial: Trial, context: &mut Context<'_>) {
-        let Some(Blocked { command: DataCommand { spec, words, .. }, ticket, .. }) = self.blocked.as_deref() else {
+        let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, .. }) = self.blocked.as_deref() else {
             return;
         };
         let units = vec![Unit { db: self.db, body: Body::Command(words.clone()) }];

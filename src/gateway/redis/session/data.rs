@@ -5,7 +5,7 @@ use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, blocking, overload, s
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
-use crate::redis::run::{self, DataCommand, Ended, Failure, Next, Split};
+use crate::redis::run::{self, Ended, Failure, Next, RedisCommand, Split};
 use bytes::Bytes;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome};
@@ -39,7 +39,7 @@ impl Pending {
 }
 
 /// The channel, if the command is PUBLISH.
-pub(super) fn published(command: &DataCommand) -> Option<Bytes> {
+pub(super) fn published(command: &RedisCommand) -> Option<Bytes> {
     (command.spec.name == "publish").then(|| command.words[1].clone())
 }
 
@@ -53,7 +53,7 @@ impl Session {
         self.pending.len() < PENDING_MAX
     }
 
-    pub(super) fn data_joins_batch(&self, command: &DataCommand, context: &Context<'_>) -> bool {
+    pub(super) fn data_joins_batch(&self, command: &RedisCommand, context: &Context<'_>) -> bool {
         self.batch.has_room(self.request_bytes)
             && !keyspace::is_paged(command)
             && !blocking::may_block(command)
@@ -61,11 +61,11 @@ impl Session {
     }
 
     /// Whether a command cannot run before `synod finish-upgrade`.
-    pub(super) fn needs_programs(&self, command: &DataCommand) -> bool {
+    pub(super) fn needs_programs(&self, command: &RedisCommand) -> bool {
         !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
     }
 
-    pub(super) fn run_data(&mut self, mut command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn run_data(&mut self, mut command: RedisCommand, context: &mut Context<'_>) -> Option<Ask> {
         let has_programs = context.node.has_programs();
         if !has_programs && self.needs_programs(&command) {
             self.break_transaction();

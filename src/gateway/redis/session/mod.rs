@@ -36,7 +36,7 @@ use super::error::{self, Error};
 use super::keyspace::Task;
 use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-use super::run::{Batch, DataCommand, Failure, Watched};
+use super::run::{Batch, Failure, RedisCommand, Watched};
 use super::shared::Signal;
 use super::subscribers::Position;
 use blocking::Blocked;
@@ -120,7 +120,7 @@ pub struct Session {
 #[derive(Debug)]
 enum Item {
     Command(&'static Spec, Command),
-    Data(DataCommand),
+    Data(RedisCommand),
     /// It is answered with this error.
     Refused(Error),
     /// The connection ends.

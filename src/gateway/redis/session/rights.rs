@@ -10,7 +10,7 @@ use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace;
 use crate::redis::questions::Question;
-use crate::redis::run::DataCommand;
+use crate::redis::run::RedisCommand;
 use synod_redis::database;
 use synod_redis::rights::User;
 
@@ -70,7 +70,7 @@ impl Session {
     }
 }
 
-fn judge_data(command: &DataCommand, db: u8, context: &Context<'_>) -> Result<(), String> {
+fn judge_data(command: &RedisCommand, db: u8, context: &Context<'_>) -> Result<(), String> {
     if keyspace::is_paged(command) {
         return keyspace::judge(command, db, |needed| context.judge(needed));
     }

@@ -5,7 +5,7 @@ use crate::redis::command::{Command, ConnectionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::questions;
 use crate::redis::resp::Reply;
-use crate::redis::run::DataCommand;
+use crate::redis::run::RedisCommand;
 use crate::redis::shared::Shared;
 use bytes::Bytes;
 use synod_redis::{lua, table};
@@ -16,12 +16,12 @@ const HASH_BYTES: usize = 40;
 const ASKED_MAX: usize = 64;
 
 /// Whether a command calls a script.
-pub(super) fn is_call(command: &DataCommand) -> bool {
+pub(super) fn is_call(command: &RedisCommand) -> bool {
     command.spec.name.starts_with("eval")
 }
 
 /// Turns the call of a script into one by its hash, and attaches the text.
-pub(super) fn resolve(command: &mut DataCommand, context: &mut Context<'_>) -> Result<(), Error> {
+pub(super) fn resolve(command: &mut RedisCommand, context: &mut Context<'_>) -> Result<(), Error> {
     if !is_call(command) {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
 use crate::redis::command::{ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::{DataCommand, Failure, UPGRADE_NEEDED, Watched};
+use crate::redis::run::{Failure, RedisCommand, UPGRADE_NEEDED, Watched};
 use bytes::Bytes;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
@@ -22,7 +22,7 @@ const WATCHED_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
     /// Those that the cluster runs.
-    commands: Vec<DataCommand>,
+    commands: Vec<RedisCommand>,
     /// All of them.
     slots: Vec<Slot>,
     bytes: usize,
@@ -57,7 +57,7 @@ pub(super) struct Watching {
 
 impl Transaction {
     /// Keeps a command of `bytes` for EXEC. Returns the reply to it.
-    fn queue(&mut self, slot: Slot, command: Option<DataCommand>, bytes: usize) -> Reply {
+    fn queue(&mut self, slot: Slot, command: Option<RedisCommand>, bytes: usize) -> Reply {
         self.bytes += bytes;
         if self.bytes > BYTES_MAX {
             return self.refuse(Error::new("ERR a transaction has at most 4 MiB"));
@@ -73,7 +73,7 @@ impl Transaction {
     /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
     fn queue_both(&mut self, command: ConnectionCommand, (name, argument): (&'static str, i64), bytes: usize) -> Reply {
         let words = vec![Bytes::from(name), argument.to_string().into()];
-        let in_unit = synod_redis::table::find(&words).ok().map(|spec| DataCommand { spec, words, script: None });
+        let in_unit = synod_redis::table::find(&words).ok().map(|spec| RedisCommand { spec, words, script: None });
         self.queue(Slot::Both(Box::new(command)), in_unit, bytes)
     }
 
@@ -105,7 +105,7 @@ impl Session {
         }
     }
 
-    pub(super) fn queue_data(&mut self, command: DataCommand, context: &mut Context<'_>) {
+    pub(super) fn queue_data(&mut self, command: RedisCommand, context: &mut Context<'_>) {
         if let Some(transaction) = &mut self.transaction {
             let slot = data::published(&command).map_or(Slot::Data, Slot::Publish);
             let reply = transaction.queue(slot, Some(command), self.request_bytes);
@@ -136,7 +136,7 @@ impl Session {
                 let words = vec![Bytes::from("time")];
                 let spec = synod_redis::table::find(&words).expect("programs know TIME");
                 let script = None;
-                transaction.queue(Slot::Data, Some(DataCommand { spec, words, script }), self.request_bytes)
+                transaction.queue(Slot::Data, Some(RedisCommand { spec, words, script }), self.request_bytes)
             }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {

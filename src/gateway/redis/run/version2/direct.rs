@@ -30,7 +30,7 @@ pub(super) enum Form {
 }
 
 impl Direct {
-    /// `None`: the command needs a draft, also to report what is wrong with its arguments.
+    /// `None`: the command needs a copy, also to report what is wrong with its arguments.
     pub(super) fn of(words: &[Bytes]) -> Option<Direct> {
         let name = words[0].to_ascii_lowercase();
         let key = valid_key(0, words.get(1)?)?;

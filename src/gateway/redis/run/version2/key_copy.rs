@@ -20,7 +20,7 @@ const ACCESS_STEPS: u64 = 20;
 
 /// The keys as they are after the units so far. Its log time is the node's Unix time.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct KeyCopy {
     keys: BTreeMap<Bytes, Slot>,
     unix_ms: u64,
     rng: Rng,
@@ -42,10 +42,10 @@ struct Slot {
     has_new_deadline: bool,
 }
 
-impl Draft {
+impl KeyCopy {
     /// These keys, all of them absent so far.
-    pub(super) fn new(keys: impl IntoIterator<Item = Bytes>, unix_ms: u64) -> Draft {
-        Draft {
+    pub(super) fn new(keys: impl IntoIterator<Item = Bytes>, unix_ms: u64) -> KeyCopy {
+        KeyCopy {
             keys: keys.into_iter().map(|key| (key, Slot::default())).collect(),
             unix_ms,
             rng: Rng::with_seed(unix_ms),
@@ -131,7 +131,7 @@ impl Draft {
     }
 }
 
-impl View for Draft {
+impl View for KeyCopy {
     fn now(&self) -> LogTime {
         LogTime(self.unix_ms)
     }
@@ -155,7 +155,7 @@ impl View for Draft {
     }
 
     fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {
-        // A key that was deleted has no version, so the owner of the draft checks for those.
+        // A key that was deleted has no version, so the owner of the copy checks for those.
         let is_newer =
             |(key, revision): &(Bytes, u64)| self.keys.get(key).is_none_or(|slot| slot.version > Some(*revision));
         Ok(keys.iter().any(is_newer))
@@ -187,7 +187,7 @@ impl View for Draft {
         }
     }
 
-    fn mark_conditional(&mut self) {} // the changes of a draft always have conditions
+    fn mark_conditional(&mut self) {} // the changes of a copy always have conditions
 
     fn spend(&mut self, steps: u64) -> Result<(), Stop> {
         self.steps_spent = self.steps_spent.saturating_add(steps);
@@ -221,12 +221,12 @@ mod tests {
     use synod_engine::kv::testing::versioned;
 
     /// Key `a` expires in a second, and `b` is absent.
-    fn draft() -> Draft {
-        let mut draft = Draft::new(["a".into(), "b".into()], 5_000);
-        draft.load(Entry { key: "a".into(), value: versioned("1", 3, 7), ttl_ms: Some(1_000) });
-        draft.unit_steps = 1_000;
-        draft.begin_unit().unwrap();
-        draft
+    fn copy() -> KeyCopy {
+        let mut copy = KeyCopy::new(["a".into(), "b".into()], 5_000);
+        copy.load(Entry { key: "a".into(), value: versioned("1", 3, 7), ttl_ms: Some(1_000) });
+        copy.unit_steps = 1_000;
+        copy.begin_unit().unwrap();
+        copy
     }
 
     fn put(key: &'static str, deadline: Deadline) -> Effect<'static> {
@@ -235,27 +235,27 @@ mod tests {
 
     #[test]
     fn only_changes_are_written_under_the_versions_that_were_read() {
-        let mut draft = draft();
-        assert_eq!(draft.changes(), []);
-        let tests: Vec<Test> = draft.conditions().into_iter().map(|condition| condition.test).collect();
+        let mut copy = copy();
+        assert_eq!(copy.changes(), []);
+        let tests: Vec<Test> = copy.conditions().into_iter().map(|condition| condition.test).collect();
         assert_eq!(tests, [Test::Version(7), Test::Absent]);
-        draft.emit(Effect::SetDeadline { key: b"a", deadline: Deadline::Never }).unwrap();
-        draft.emit(put("b", Deadline::At(LogTime(4_000)))).unwrap();
-        assert_eq!(draft.changes(), [Action::Expire { key: "a".into(), ttl: Ttl::Never }], "b has expired");
-        assert_eq!(draft.emit(put("c", Deadline::Never)), Err(UNDECLARED));
-        draft.undo_unit();
-        assert_eq!(draft.changes(), []);
+        copy.emit(Effect::SetDeadline { key: b"a", deadline: Deadline::Never }).unwrap();
+        copy.emit(put("b", Deadline::At(LogTime(4_000)))).unwrap();
+        assert_eq!(copy.changes(), [Action::Expire { key: "a".into(), ttl: Ttl::Never }], "b has expired");
+        assert_eq!(copy.emit(put("c", Deadline::Never)), Err(UNDECLARED));
+        copy.undo_unit();
+        assert_eq!(copy.changes(), []);
     }
 
     #[test]
     fn a_ttl_stays_with_its_key_until_the_key_is_removed() {
         let written = |ttl| [Action::Put { key: "a".into(), value: "2".into(), ttl }];
-        let mut draft = draft();
-        draft.emit(put("a", Deadline::Keep)).unwrap();
-        assert_eq!(draft.changes(), written(Ttl::Keep));
-        draft.emit(Effect::Remove { key: b"a" }).unwrap();
-        assert_eq!(draft.changes(), [Action::Del { key: "a".into() }]);
-        draft.emit(put("a", Deadline::Keep)).unwrap();
-        assert_eq!(draft.changes(), written(Ttl::Never));
+        let mut copy = copy();
+        copy.emit(put("a", Deadline::Keep)).unwrap();
+        assert_eq!(copy.changes(), written(Ttl::Keep));
+        copy.emit(Effect::Remove { key: b"a" }).unwrap();
+        assert_eq!(copy.changes(), [Action::Del { key: "a".into() }]);
+        copy.emit(put("a", Deadline::Keep)).unwrap();
+        assert_eq!(copy.changes(), written(Ttl::Never));
     }
 }

@@ -12,10 +12,10 @@ mod key_copy;
 
 use super::native::valid_key;
 use super::runner::Runner;
-use super::{DataCommand, Ended, Watched};
+use super::{Ended, RedisCommand, Watched};
 use bytes::Bytes;
 use direct::{Direct, Form};
-use key_copy::Draft;
+use key_copy::KeyCopy;
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Op, Page, Query, Test, Txn};
@@ -50,9 +50,9 @@ pub(super) struct State {
 enum Request {
     /// One transaction. For each command: the form of its reply, and the number of its actions.
     Direct(Vec<(Form, usize)>),
-    /// A page of the keys of a draft.
-    Read { draft: Box<Draft>, query: Query, is_first: bool },
-    /// The changes of a draft, or only a check that its pages belong together.
+    /// A page of the keys of a copy.
+    Read { copy: Box<KeyCopy>, query: Query, is_first: bool },
+    /// The changes of a copy, or only a check that its pages belong together.
     Write(Vec<Outcome>),
 }
 
@@ -61,7 +61,7 @@ pub(super) enum Step {
     /// Another request, which concerns this many units.
     Ask(usize, RequestOp),
     Ended(Vec<Ended>),
-    /// Another client has changed a key of the draft.
+    /// Another client has changed a key of the copy.
     Conflict,
     /// The values are too long to be read at once.
     TooLong,
@@ -69,7 +69,7 @@ pub(super) enum Step {
 }
 
 /// Whether a command can run without programs.
-pub fn is_supported(command: &DataCommand) -> bool {
+pub fn is_supported(command: &RedisCommand) -> bool {
     let has_strings = ["bitmap", "generic", "scripting", "string"].contains(&command.spec.group());
     has_strings && !["move", "sort", "sort_ro", "swapdb"].contains(&command.spec.name)
 }
@@ -98,10 +98,10 @@ impl State {
         if let Some(txn) = self.direct(&units[..part]) {
             return Some((part, write(txn)));
         }
-        let draft = Box::new(Draft::new(keys, unix_ms));
-        let query = Query::Keys(Some(draft.keys()).filter(|keys| keys.len() <= KEYS_MAX)?);
+        let copy = Box::new(KeyCopy::new(keys, unix_ms));
+        let query = Query::Keys(Some(copy.keys()).filter(|keys| keys.len() <= KEYS_MAX)?);
         let op = RequestOp::Query(query.clone());
-        self.request = Some(Request::Read { draft, query, is_first: true });
+        self.request = Some(Request::Read { copy, query, is_first: true });
         Some((part, op))
     }
 
@@ -137,47 +137,47 @@ impl State {
             }
             (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => ended(outcomes),
             (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
-            (Some(Request::Read { mut draft, query, is_first }), Answer::Page(mut page)) => {
-                if !self.load(&mut draft, &mut page, part) {
+            (Some(Request::Read { mut copy, query, is_first }), Answer::Page(mut page)) => {
+                if !self.load(&mut copy, &mut page, part) {
                     return Step::TooLong;
                 }
                 if let Some(query) = query.after(&page) {
                     let op = RequestOp::Query(query.clone());
-                    self.request = Some(Request::Read { draft, query, is_first: false });
+                    self.request = Some(Request::Read { copy, query, is_first: false });
                     return Step::Ask(part, op);
                 }
                 let program = Program { units: program.units[..part].to_vec(), ..without_units(program) };
-                self.run(&mut draft, &program, is_first, runner)
+                self.run(&mut copy, &program, is_first, runner)
             }
             _ => Step::Unexpected,
         }
     }
 
     /// Returns `false` if too much was read.
-    fn load(&mut self, draft: &mut Draft, page: &mut Page, part: usize) -> bool {
+    fn load(&mut self, copy: &mut KeyCopy, page: &mut Page, part: usize) -> bool {
         for entry in std::mem::take(&mut page.entries) {
             self.read_bytes += entry.value.value.len();
-            draft.load(entry);
+            copy.load(entry);
         }
         self.read_bytes <= if part > 1 { READ_BYTES_MAX } else { PROGRAM_REPLY_BYTES_MAX }
     }
 
-    fn run(&mut self, draft: &mut Draft, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
-        let is_broken = |draft: &Draft| self.watched.iter().any(|watched| draft.differs(&watched.key, watched.version));
-        if is_broken(draft) && matches!(program.units[0].body, Body::Transaction { .. }) {
+    fn run(&mut self, copy: &mut KeyCopy, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
+        let is_broken = |copy: &KeyCopy| self.watched.iter().any(|watched| copy.differs(&watched.key, watched.version));
+        if is_broken(copy) && matches!(program.units[0].body, Body::Transaction { .. }) {
             return aborted();
         }
-        draft.unit_steps = runner.unit_steps;
-        let outcomes = runner.executor.run_program(program, draft);
-        self.saw_watched_change |= is_broken(draft);
-        let (part, then) = (outcomes.len(), draft.changes());
+        copy.unit_steps = runner.unit_steps;
+        let outcomes = runner.executor.run_program(program, copy);
+        self.saw_watched_change |= is_broken(copy);
+        let (part, then) = (outcomes.len(), copy.changes());
         // Several pages are several reads. Only a transaction shows that they fit together.
         if then.is_empty() && is_one_read {
             return ended(outcomes);
         }
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
         self.request = Some(Request::Write(outcomes));
-        Step::Ask(part, write(Txn { conditions: draft.conditions(), then, otherwise: vec![] }))
+        Step::Ask(part, write(Txn { conditions: copy.conditions(), then, otherwise: vec![] }))
     }
 }
 
