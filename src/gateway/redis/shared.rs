@@ -5,7 +5,6 @@ use super::keyspace::Cursors;
 use super::questions::Question;
 use super::run::Runner;
 use super::scripts::Scripts;
-use super::session::TIMEOUT;
 use super::subscribers::{Gap, Subscribers};
 use super::waiters::Waiters;
 use bytes::Bytes;
@@ -17,6 +16,9 @@ use synod_engine::program::View;
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
+
+/// Default time for a request. Some clients send a command again after two seconds without an answer.
+pub const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The error codes that are counted. The others count as `ERR`.
 pub const COUNTED_ERRORS: [&str; 10] =

@@ -2,7 +2,7 @@
 
 use super::info::{self, REDIS_VERSION};
 use super::rights::DEFAULT_USER;
-use super::{Context, Session, pubsub, scripts};
+use super::{Context, Session, scripts, subscriptions};
 use crate::access::{Identity, SecretHash, Users};
 use crate::redis::command::table::{self, Description, ENCODING_SETTINGS};
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode};
@@ -101,7 +101,7 @@ impl Session {
                 Reply::Map(descriptions(&names).into_iter().flatten().map(Description::docs).collect())
             }
             ConnectionCommand::ConfigGet { patterns } => settings(&patterns, context),
-            ConnectionCommand::Pubsub(question) => pubsub::describe(&question, &[], context),
+            ConnectionCommand::Pubsub(question) => subscriptions::describe(&question, &[], context),
             ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
                 if let Some(question) = question(&command, context) {
                     context.shared.answer(&question);

@@ -5,7 +5,7 @@
 //! transactions run together as one batch.
 //!
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
-//! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and PUBSUB.
+//! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
 //! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
@@ -22,11 +22,12 @@ mod other_ports;
 mod pubsub;
 mod rights;
 mod scripts;
+mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod transaction;
 
-pub use super::shared::{COUNTED_ERRORS, Counts, Shared};
+pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{Context, Facts, Node};
 pub(super) use info::{REDIS_VERSION, chosen_sections};
 
@@ -43,17 +44,15 @@ use blocking::Blocked;
 use bytes::{Bytes, BytesMut};
 use data::Pending;
 use failure::Pipeline;
-use pubsub::Subscriptions;
 use std::collections::VecDeque;
 use std::time::Duration;
+use subscriptions::Subscriptions;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::VALID_MS_MAX;
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use transaction::{Transaction, Watching};
 
-/// Default time for a request. Some clients send a command again after two seconds without an answer.
-pub const TIMEOUT: Duration = Duration::from_millis(1500);
 /// Longest time for a request. A write is valid for a second beyond its deadline, and for a minute at most. A repeat after
 /// that might no longer find out whether an earlier attempt has run.
 pub const TIMEOUT_MAX: Duration = Duration::from_millis(VALID_MS_MAX - 1_000);
@@ -132,8 +131,7 @@ enum Item {
 struct Prepared {
     /// The end of the log at some moment after the request arrived.
     cluster_position: Option<Position>,
-    /// The hashes of the scripts that the peers were asked for.
-    asked: Vec<Bytes>,
+    asked: scripts::Asked,
 }
 
 /// What the session waits for.
@@ -283,13 +281,15 @@ impl Session {
             return;
         };
         let reply = match (&question, answers) {
-            (Question::Script(hash), _) => return self.on_script(hash, answers.unwrap_or_default(), context),
+            (Question::Script(hash), _) => {
+                return self.prepared.asked.on_answers(hash, answers.unwrap_or_default(), context.shared);
+            }
             (_, None) => self.fail(&overload("too many questions to other nodes"), context.now).0.into(),
             (Question::FlushScripts | Question::Notify(_), _) => {
                 context.shared.answer(&question);
                 super::resp::reply::OK
             }
-            (_, Some(answers)) => pubsub::describe(&question, answers, context),
+            (_, Some(answers)) => subscriptions::describe(&question, answers, context),
         };
         self.reply(&reply, context);
     }
@@ -366,7 +366,10 @@ impl Session {
         };
         match must_catch_up && self.prepared.cluster_position.is_none() {
             true => Some(Work::CatchUp),
-            false => self.missing_script(item, context).map(|hash| Work::Peers(Question::Script(hash))),
+            false => {
+                let missing = self.prepared.asked.next_missing(item.script_hashes()?, context.shared);
+                missing.map(|hash| Work::Peers(Question::Script(hash)))
+            }
         }
     }
 
@@ -500,6 +503,15 @@ impl Item {
             Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
             Ok(table::Request::Data(command)) => Item::Data(command),
             Err(error) => Item::Refused(error),
+        }
+    }
+
+    /// The hashes that EVALSHA or SCRIPT EXISTS names; `None` for other requests.
+    fn script_hashes(&self) -> Option<&[Bytes]> {
+        match self {
+            Item::Data(command) if command.spec.name.starts_with("evalsha") => Some(&command.words[1..2]),
+            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => Some(names),
+            _ => None,
         }
     }
 

@@ -1,7 +1,6 @@
 //! EVAL and SCRIPT: the node keeps the texts, and programs name scripts by their hashes.
 
-use super::{Context, Item, Session};
-use crate::redis::command::{Command, ConnectionCommand};
+use super::context::Context;
 use crate::redis::error::{self, Error};
 use crate::redis::questions;
 use crate::redis::resp::Reply;
@@ -54,29 +53,28 @@ pub(super) fn exist(hashes: &[Bytes], shared: &mut Shared) -> Reply {
     Reply::Array(hashes.iter().map(|hash| Reply::yes(shared.scripts.get(hash).is_some())).collect())
 }
 
-impl Session {
-    /// A script that a request names, that this node does not have, and that the peers were not asked for yet. A client
-    /// may load a script at one node and call it at another.
-    pub(super) fn missing_script(&self, item: &Item, context: &mut Context<'_>) -> Option<Bytes> {
-        let hashes = match item {
-            Item::Data(command) if command.spec.name.starts_with("evalsha") => &command.words[1..2],
-            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => names,
-            _ => return None,
-        };
-        let (asked, shared) = (&self.prepared.asked, &mut *context.shared);
-        if shared.refuses_scripts || asked.len() >= ASKED_MAX {
+/// The hashes of the scripts that the peers were asked for, on behalf of one request. A client may load a script at one
+/// node and call it at another.
+#[derive(Debug, Default)]
+pub(super) struct Asked(Vec<Bytes>);
+
+impl Asked {
+    /// The first of `hashes` whose script this node does not have, and that the peers were not asked for yet.
+    pub(super) fn next_missing(&self, hashes: &[Bytes], shared: &mut Shared) -> Option<Bytes> {
+        if shared.refuses_scripts || self.0.len() >= ASKED_MAX {
             return None;
         }
         let hashes = hashes.iter().filter(|hash| hash.len() == HASH_BYTES);
         let mut hashes = hashes.map(|hash| Bytes::from(hash.to_ascii_lowercase()));
-        hashes.find(|hash| !asked.contains(hash) && shared.scripts.get(hash).is_none())
+        hashes.find(|hash| !self.0.contains(hash) && shared.scripts.get(hash).is_none())
     }
 
-    pub(super) fn on_script(&mut self, hash: &Bytes, answers: &[Bytes], context: &mut Context<'_>) {
-        self.prepared.asked.push(hash.clone());
+    /// Keeps the script with this hash, if a peer has sent it.
+    pub(super) fn on_answers(&mut self, hash: &Bytes, answers: &[Bytes], shared: &mut Shared) {
+        self.0.push(hash.clone());
         let mut texts = questions::contents(answers).filter(|text| !text.is_empty());
         if let Some(text) = texts.find(|text| lua::sha1_hex(text) == *hash) {
-            context.shared.scripts.insert(hash, text);
+            shared.scripts.insert(hash, text);
         }
     }
 }
