@@ -196,3 +196,13 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
         matches!(reply, Some(Outcome::Done(_)))
     });
 }
+
+#[test]
+fn emptied_nodes_lead_to_a_survivor_that_is_in_no_list() {
+    let mut cluster = waiting(3, 3, &[1, 2], &[]);
+    expect(&cluster, &init(&cluster, &[1, 2, 3]), 0, "is founded");
+    (1..=2).for_each(|id| empty(&mut cluster, id));
+    (1..=2).for_each(|id| start(&mut cluster, id));
+    wait_for_reason(&mut cluster, 1, "remembered by n3");
+    cluster.wait_for("the advice to salvage", |cluster| synod(cluster, "status").1.contains("salvage"));
+}

@@ -138,7 +138,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 fn members(machine: &Machine, status: &Status, now: Time) -> Value {
     let mut members = machine.members_view(now).members.into_iter();
     let join = machine.identity().join_addresses();
-    let addresses = join.unwrap_or_default().iter();
+    let addresses = join.iter().flatten();
     let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
     json!({
         "config": status.config,

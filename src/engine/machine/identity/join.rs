@@ -246,9 +246,12 @@ impl Identity {
         }
     }
 
-    /// Who was at the addresses of `--join` in the last survey; no id if nobody answered. `None` without `--join`.
-    pub fn join_addresses(&self) -> Option<&[(Option<NodeId>, String)]> {
-        self.join.as_ref().map(|join| &join.addresses[..])
+    /// Who was at the addresses of `--join` in the last survey; no id if nobody answered. After a loss of state, also the
+    /// peers that remember this node: they may hold the only copy. `None` without `--join`.
+    pub fn join_addresses(&self) -> Option<BTreeSet<(Option<NodeId>, String)>> {
+        let surveyed = self.join.as_ref()?.addresses.iter().cloned();
+        let witnesses = self.witnesses().into_iter().flat_map(|(met, _)| met);
+        Some(surveyed.chain(witnesses.map(|peer| (Some(peer), self.address_of(peer).to_string()))).collect())
     }
 
     /// Whether a survey has ended since the start.
