@@ -91,9 +91,6 @@ fn is_like_host_name(name: &str) -> bool {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(args: &CertsArgs) -> io::Result<u8> {
     #[expect(clippy::disallowed_methods, reason = "certificates have dates")]
     let now = SystemTime::now();

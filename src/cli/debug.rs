@@ -56,9 +56,6 @@ impl FromStr for NodeChoice {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
     let line = match line(&args.command, global.output) {
         Ok(line) => line,

@@ -77,9 +77,6 @@ impl Global {
     }
 
     /// The status of each of these nodes, or why there is none.
-    ///
-    /// # Errors
-    /// As [`Global::client`].
     pub fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
         self.security()?.node_statuses(endpoints, &self.options()?, timeout)
     }

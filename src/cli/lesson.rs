@@ -25,9 +25,6 @@ pub struct LessonArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(args: &LessonArgs) -> io::Result<u8> {
     // A lesson may end in a failed assertion of the product. The checker reports it, so the panic message is
     // suppressed.

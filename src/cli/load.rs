@@ -118,9 +118,6 @@ fn preset_names() -> [PossibleValue; PRESETS.len()] {
 }
 
 /// Runs `synod run` and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process.
 pub fn run(global: &Global, args: &RunArgs) -> io::Result<u8> {
     let parameters = args.set.iter().cloned().collect();
     match read(&args.file, &parameters) {
@@ -133,9 +130,6 @@ pub fn run(global: &Global, args: &RunArgs) -> io::Result<u8> {
 }
 
 /// Runs `synod bench` and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process.
 pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
     let preset = Preset::named(&args.preset).expect("clap lets only names of presets pass");
     if args.show {

@@ -58,9 +58,6 @@ impl NodeControl for Processes {
 }
 
 /// Starts the cluster, runs the script, stops the cluster; returns the exit code of the script.
-///
-/// # Errors
-/// The operating system failed this process.
 pub(super) fn run(global: &Global, args: &ClusterArgs, file: &Path) -> io::Result<u8> {
     let program = match load::read(file, &BTreeMap::new()) {
         Ok(program) => program,

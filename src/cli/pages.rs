@@ -36,9 +36,6 @@ pub struct ManArgs {
 }
 
 /// Prints the completion script.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn completions(args: &CompletionsArgs) -> io::Result<u8> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "synod", &mut script);

@@ -23,9 +23,6 @@ pub struct PlaygroundArgs {
 }
 
 /// Runs the command. It returns only if it cannot start.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(args: &PlaygroundArgs) -> io::Result<u8> {
     let server = match Server::bind(args.port) {
         Ok(server) => server,

@@ -42,9 +42,6 @@ pub struct RestoreArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
     for directory in &args.data_dirs {
         // Any other error comes again when the directories are marked.

@@ -144,9 +144,6 @@ struct Sum {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The system provides no randomness to choose seeds.
 #[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
 pub fn run(args: &SimArgs) -> io::Result<u8> {
     let begun = Instant::now();

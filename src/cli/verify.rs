@@ -47,9 +47,6 @@ enum Finding {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global) -> io::Result<u8> {
     let mut survey = global.survey(PROBE_TIMEOUT)?;
     survey.complete()?;

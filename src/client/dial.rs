@@ -13,9 +13,6 @@ const REPLY_BYTES_MAX: usize = 4 * 1024;
 
 /// Connects to the first address of the name that answers. `timeout` applies to each dial, and to every later read and
 /// write.
-///
-/// # Errors
-/// The error of the last address.
 pub fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in look_up(address, timeout)? {
@@ -76,9 +73,6 @@ impl Stream {
     }
 
     /// Longest wait of a read.
-    ///
-    /// # Errors
-    /// The error of the socket.
     pub fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
         self.0.socket().set_read_timeout(Some(timeout))
     }

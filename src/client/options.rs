@@ -112,9 +112,6 @@ impl Options {
     }
 
     /// The defaults, with a random seed and session id from the system.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
     pub fn random() -> io::Result<Options> {
         let no_randomness = |error| io::Error::other(format!("the system gives no randomness: {error}"));
         let mut session_id = [0; 16];

@@ -328,9 +328,6 @@ impl DataCommand {
     }
 
     /// Visits every argument, always in the same order. A script replaces its variables this way.
-    ///
-    /// # Errors
-    /// The first error of `visit`.
     pub fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
         let mut each = |part, words: &mut dyn Iterator<Item = &mut Bytes>| {
             for word in words {

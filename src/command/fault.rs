@@ -90,9 +90,6 @@ pub enum FaultCommand {
 
 impl FaultCommand {
     /// Parses a whole line, with or without the word `fault` at its beginning.
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
     pub fn parse_line(line: &str) -> Result<FaultCommand, ParseError> {
         let words = split_line(line.as_bytes())?;
         let behind = usize::from(words.first().is_some_and(|word| word == "fault"));

@@ -161,9 +161,6 @@ impl Lexer {
     }
 
     /// The same, where the line before ended with `line_end`. An open quote keeps that byte.
-    ///
-    /// # Errors
-    /// As [`Lexer::feed`].
     pub fn feed_after(&mut self, line_end: u8, line: &[u8]) -> Result<Option<Vec<Token>>, WordError> {
         if self.backslash.take().is_none()
             && let Some(word) = &mut self.word

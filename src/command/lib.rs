@@ -51,9 +51,6 @@ pub use verb::Verb;
 pub use words::{arguments, check_one_command, split_line};
 
 /// Parses a line as a [`DataCommand`]. A `txn` has its clauses on the line, separated by semicolons.
-///
-/// # Errors
-/// [`ParseError`], which is a single line.
 pub fn parse_line(line: impl AsRef<[u8]>) -> Result<DataCommand, ParseError> {
     let line = line.as_ref();
     let words = split_line(line)?;

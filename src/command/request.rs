@@ -63,9 +63,6 @@ pub enum Form {
 
 impl DataCommand {
     /// Parses words as a command, and checks its arguments.
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
     pub fn from_words(words: &[OsString]) -> Result<DataCommand, ParseError> {
         let command = DataCommand::parse(words)?;
         command.check()?;
@@ -73,9 +70,6 @@ impl DataCommand {
     }
 
     /// Checks the arguments, except those that a script replaces when the command runs.
-    ///
-    /// # Errors
-    /// As [`DataCommand::check`].
     pub fn check_except(&self, is_replaced: impl Fn(&[u8]) -> bool) -> Result<(), ParseError> {
         let mut example = self.clone();
         example.each_word(&mut |part, word| {
@@ -169,9 +163,6 @@ impl DataCommand {
     }
 
     /// The request alone.
-    ///
-    /// # Errors
-    /// As [`DataCommand::into_request`].
     pub fn into_request_op(self) -> Result<RequestOp, ParseError> {
         self.into_request().map(|(op, _)| op)
     }

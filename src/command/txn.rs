@@ -23,9 +23,6 @@ pub type ReadFile<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, String>;
 
 impl TxnLines {
     /// Parses a text with one clause a line. With `read_file`, a value that begins with an unquoted `@` names a file.
-    ///
-    /// # Errors
-    /// [`ParseError`], which names the line.
     pub fn parse_text(text: &str, mut read_file: Option<ReadFile<'_>>) -> Result<TxnLines, ParseError> {
         let at_line = |line, error: ParseError| ParseError::usage(format!("line {line}: {error}"));
         let mut lines = TxnLines::default();
@@ -39,9 +36,6 @@ impl TxnLines {
     }
 
     /// Parses a line whose clauses are separated by semicolons.
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
     pub fn parse_line(line: &[u8]) -> Result<TxnLines, ParseError> {
         let mut lines = TxnLines::default();
         for clause in split_clauses(line)? {
@@ -82,9 +76,6 @@ impl TxnLines {
     }
 
     /// Adds a clause. Its arguments are not checked.
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
     pub fn add(&mut self, words: &[OsString]) -> Result<(), ParseError> {
         let verb = words.first().ok_or(ParseError::Empty)?;
         if verb == "if" {

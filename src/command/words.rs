@@ -24,9 +24,6 @@ pub fn split_line(line: &[u8]) -> Result<Vec<OsString>, ParseError> {
 
 /// Splits a line at its semicolons, except those in quotes or after a backslash, and each part into words. Empty parts
 /// are left out.
-///
-/// # Errors
-/// As [`split_line`].
 pub(super) fn split_clauses(line: &[u8]) -> Result<Vec<Vec<OsString>>, ParseError> {
     let tokens = Lexer::new(Origin::Program).with_semicolons().split(line)?;
     Ok(tokens.chunk_by(|_, next| !next.begins_clause).map(arguments).collect())
@@ -39,9 +36,6 @@ pub fn arguments(tokens: &[Token]) -> Vec<OsString> {
 
 /// Refuses a typed `del` or `get` that is followed by another command on its line, as in `del old; get precious`. Both
 /// take any number of keys, so the other command would become keys.
-///
-/// # Errors
-/// [`ParseError`], which names the word.
 pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
     let [verb, keys @ .., _] = tokens else { return Ok(()) };
     let is_separator = |token: &&Token| {
@@ -74,9 +68,6 @@ struct Line {
 
 impl DataCommand {
     /// Parses words as a command. Its arguments are checked by [`DataCommand::into_request`].
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
     pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
         let verb = words.first().ok_or(ParseError::Empty)?;
         if Verb::parse(verb.as_bytes()).is_none() {
@@ -89,9 +80,6 @@ impl DataCommand {
 
     /// Refuses a key that looks like a flag beside other keys, as in `del --dry-run KEY`. `words`: the arguments in which
     /// a flag can stand, that is, those before `--`.
-    ///
-    /// # Errors
-    /// [`ParseError`], which names the flag.
     pub fn check_flags(&self, words: &[OsString]) -> Result<(), ParseError> {
         let (key, more) = self.keys();
         let words = || words.iter().take_while(|word| *word != "--");

@@ -64,9 +64,6 @@ pub trait Environment<File> {
     }
 
     /// Appends the inputs that arrived since this turn's [`Environment::gather`], without waiting.
-    ///
-    /// # Errors
-    /// As for [`Environment::gather`].
     fn gather_more(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) -> io::Result<()>;
 
     /// Queues a frame for a peer. Without a link to the peer, the frame is dropped.
@@ -98,9 +95,6 @@ pub trait Environment<File> {
     fn appended(&mut self, records: &[Record]);
 
     /// Syncs `file` and waits for that. An injected slow disk spends its delay here.
-    ///
-    /// # Errors
-    /// The sync failed.
     fn sync(&mut self, file: File) -> Synced<File>;
 
     /// The same without waiting. The end of the sync ends a wait in [`Environment::gather`].

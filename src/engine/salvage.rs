@@ -378,9 +378,6 @@ impl Coverage {
 
 impl Salvaged {
     /// Writes the state as a backup into an empty file, which errors refer to as `path`. The file is not synced.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn write<F: File>(&mut self, file: F, path: &str) -> Result<(), Failure> {
         let header = Header {
             cluster_id: self.cluster_id,

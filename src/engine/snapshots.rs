@@ -125,9 +125,6 @@ impl<Fs: Files> TurnContext<'_, Fs> {
 
 impl<Fs: Files> Snapshots<Fs> {
     /// The snapshots of a directory whose log was just read. `newest` is the snapshot that the start used.
-    ///
-    /// # Errors
-    /// [`StorageError::Failed`].
     pub(super) fn new(
         snapshot_bytes: u64,
         storage: &Storage<Fs>,

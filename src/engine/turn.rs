@@ -108,9 +108,6 @@ impl<F: Files> Turn<F> {
     /// The loop for a machine that has recovered every record of `storage` and was not started yet. `newest` is the
     /// snapshot from which it recovered. The machine proposes at most `proposal_bytes` in one turn (the window of its
     /// settings). A snapshot is taken when the log has grown by `snapshot_bytes`.
-    ///
-    /// # Errors
-    /// [`StorageError::Failed`].
     pub fn new(
         machine: Machine,
         storage: Storage<F>,

@@ -81,9 +81,6 @@ pub struct Arguments {
 
 impl Arguments {
     /// As [`Flags::check`], with `--join`.
-    ///
-    /// # Errors
-    /// The first invalid flag or combination.
     pub fn check(&self) -> Result<Config, UsageError> {
         let flags = self.flags.clone();
         let Some(join) = &self.join else { return flags.check() };
@@ -349,9 +346,6 @@ pub fn one_line(error: &clap::Error) -> String {
 
 impl Flags {
     /// Checks the flags, and sets defaults that depend on other flags.
-    ///
-    /// # Errors
-    /// The first invalid flag or combination.
     pub fn check(self) -> Result<Config, UsageError> {
         if self.cluster.members().is_empty() {
             return Err(UsageError::NoList);

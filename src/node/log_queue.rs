@@ -33,9 +33,6 @@ struct State {
 
 impl LogQueue {
     /// Starts the thread that writes to `out`. The thread calls `report` with the number of dropped lines.
-    ///
-    /// # Errors
-    /// The system cannot start a thread.
     pub(crate) fn start(mut out: impl Write + Send + 'static, report: fn(u64)) -> io::Result<Arc<LogQueue>> {
         let queue = Arc::new(LogQueue::default());
         let lines = Arc::clone(&queue);

@@ -37,9 +37,6 @@ struct Lines {
 
 /// Starts the log. `RUST_LOG` filters it (default `info`). Colours are used only on a terminal, and never with
 /// `NO_COLOR`. Panics are logged, too.
-///
-/// # Errors
-/// The operating system refuses another file descriptor or thread.
 pub fn start() -> io::Result<()> {
     // A separate file descriptor, because a write that blocks must not hold the lock of `io::stderr`.
     let out = File::from(io::stderr().as_fd().try_clone_to_owned()?);

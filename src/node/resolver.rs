@@ -34,9 +34,6 @@ impl Resolver {
     }
 
     /// Starts the thread, with the function that looks up names.
-    ///
-    /// # Errors
-    /// The system cannot start a thread.
     pub(crate) fn start(
         &mut self,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,

@@ -113,9 +113,6 @@ impl Node {
     }
 
     /// Handles the signals of this process. For `synodd`, not for tests.
-    ///
-    /// # Errors
-    /// [`StartError::Server`].
     pub fn take_signals(&mut self, signals: Signals) -> Result<(), StartError> {
         self.server.take_signals(signals).map_err(StartError::Server)
     }
@@ -131,9 +128,6 @@ impl Node {
     }
 
     /// The address for peers and clients.
-    ///
-    /// # Errors
-    /// The system's error.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
         self.server.address(Port::Binary).ok_or(std::io::ErrorKind::NotConnected.into())
     }

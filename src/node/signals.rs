@@ -46,9 +46,6 @@ impl Signals {
     /// [`EXIT_SECOND_SIGNAL`]. The handler does that itself, so it works even while a disk blocks the loop.
     ///
     /// `reloads`: SIGHUP ends nothing, at no time.
-    ///
-    /// # Errors
-    /// The error of the system call.
     pub fn install(reloads: bool) -> io::Result<Signals> {
         let (near, far) = std::os::unix::net::UnixStream::pair()?;
         near.set_nonblocking(true)?;
@@ -73,9 +70,6 @@ impl Signals {
     }
 
     /// Delivers signals to the event loop under `token` from now on. They no longer end the process at once.
-    ///
-    /// # Errors
-    /// The error of the system call.
     pub fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
         registry.register(&mut self.stream, token, Interest::READABLE)?;
         self.is_starting.store(false, Ordering::SeqCst);

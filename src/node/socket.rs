@@ -9,9 +9,6 @@ use synod_platform as platform;
 /// Extends the queue of connections that are not accepted yet to the maximum of the system (`net.core.somaxconn`).
 /// After a failover all clients connect at once, and a client that finds the queue full repeats its attempt only after
 /// a second.
-///
-/// # Errors
-/// The error of the system call.
 pub(crate) fn lengthen_queue(listener: &TcpListener) -> io::Result<()> {
     SockRef::from(listener).listen(i32::MAX)
 }

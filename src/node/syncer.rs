@@ -33,9 +33,6 @@ pub(crate) fn sync(file: File, delay: Duration) -> Synced<File> {
 
 impl Syncer {
     /// Starts the thread. `waker` wakes the event loop after each sync.
-    ///
-    /// # Errors
-    /// The system cannot start a thread.
     pub(crate) fn start(waker: Arc<Waker>) -> io::Result<Syncer> {
         let (files, to_sync) = sync_channel(1);
         let (results, synced) = sync_channel(1);

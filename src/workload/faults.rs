@@ -45,9 +45,6 @@ impl FaultRequests {
     }
 
     /// Sends a command to a node.
-    ///
-    /// # Errors
-    /// The operating system refuses another thread.
     pub(super) fn begin(
         &mut self,
         worker: usize,

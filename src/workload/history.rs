@@ -193,9 +193,6 @@ impl EventKind {
 
 impl Event {
     /// Writes the event as one line.
-    ///
-    /// # Errors
-    /// Those of `out`.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(escape::json_line(self.to_json(Some(self.time))).as_bytes())
     }

@@ -73,9 +73,6 @@ impl Meter {
     }
 
     /// Takes the first sample, when the first counted operation is about to be sent. Later calls do nothing.
-    ///
-    /// # Errors
-    /// The operating system refuses another thread.
     pub(super) fn begin(&mut self, now: Time) -> io::Result<()> {
         if self.begun.is_none() {
             self.begun = Some(self.sample(now)?);

@@ -74,9 +74,6 @@ impl std::error::Error for RecordError {
 
 impl Recorder {
     /// `path`: the file to create. `is_checked`: keep the history in memory.
-    ///
-    /// # Errors
-    /// The file could not be created.
     pub fn new(path: Option<&Path>, is_checked: bool) -> io::Result<Recorder> {
         Ok(Recorder {
             file: path.map(File::create).transpose()?.map(BufWriter::new),
@@ -143,9 +140,6 @@ impl Recorder {
     }
 
     /// Returns the history in memory. Operations that are still open are unknown.
-    ///
-    /// # Errors
-    /// The file could not be written.
     pub fn finish(mut self) -> Result<Option<History>, RecordError> {
         match self.close_file() {
             Some(error) => Err(RecordError::Io(error)),

@@ -36,21 +36,12 @@ const KEY_PREFIX_LETTERS: usize = 6;
 /// Controls the processes of the nodes.
 pub trait NodeControl {
     /// Kills a node immediately.
-    ///
-    /// # Errors
-    /// The node could not be killed.
     fn kill(&mut self, node: NodeId) -> Result<(), String>;
 
     /// Starts a node that was killed.
-    ///
-    /// # Errors
-    /// The node could not be started.
     fn start(&mut self, node: NodeId) -> Result<(), String>;
 
     /// Called periodically, to read the nodes' logs and to notice processes that have ended.
-    ///
-    /// # Errors
-    /// The run cannot continue.
     fn poll(&mut self) -> Result<(), String>;
 }
 

@@ -36,9 +36,6 @@ pub struct BundleArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process.
 pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
     let now = observe(global, EVENTS)?;
     let Some(reports) = &now.reports else {

@@ -45,9 +45,6 @@ pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand) ->
 }
 
 /// Counts keys.
-///
-/// # Errors
-/// As [`run`].
 pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
     let range = match range_of(command) {
         Ok(range) => range,

@@ -213,9 +213,6 @@ fn line(value: &Value) -> Vec<u8> {
 }
 
 /// Passes the operations of a task to the cluster, and their answers to `receive`, until `next` has no more.
-///
-/// # Errors
-/// The operating system failed this process.
 fn run_all<T>(
     client: &mut Client,
     task: &mut T,

@@ -15,9 +15,6 @@ use synod_proto::kv::{ActionAnswer, Answer};
 use synod_proto::wire::Served;
 
 /// Decides the write with this token.
-///
-/// # Errors
-/// The operating system failed this process.
 pub(super) fn run(global: &Global, client: &mut Client, token: &[u8]) -> io::Result<u8> {
     let write: WriteId = match String::from_utf8_lossy(token).parse() {
         Ok(write) => write,

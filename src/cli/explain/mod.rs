@@ -28,9 +28,6 @@ pub struct ExplainArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
     let trace = match args.reports.trace(global) {
         Ok(trace) => trace,

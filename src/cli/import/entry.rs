@@ -36,9 +36,6 @@ pub(super) struct Unfinished {
 
 impl Entry {
     /// Reads a line. `None`: it is a part of a collection, which stays in `unfinished` until its last line.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(super) fn parse_line(
         line: &str,
         foreign: &mut Foreign,
@@ -98,9 +95,6 @@ impl Entry {
     }
 
     /// Reads an element of an array of etcd or Consul.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Entry, String> {
         let object = serde_json::from_slice(text).map_err(|error| format!("not a JSON object: {}", cause(&error)))?;
         // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.

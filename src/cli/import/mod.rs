@@ -65,9 +65,6 @@ Redis dumps, and etcd and Consul exports, are detected automatically:
   consul kv export | synod import -"#;
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// The operating system failed this process.
 pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     let refuse = |why: &dyn std::fmt::Display| {
         // A cause may end with a command on a line of its own.

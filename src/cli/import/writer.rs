@@ -122,9 +122,6 @@ impl Batch {
 
 impl Writer {
     /// `is_if_absent`: keeps keys that exist.
-    ///
-    /// # Errors
-    /// The operating system failed this process.
     pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Writer> {
         let mut pool = Pool::with_security(global.security()?.clone())?;
         let client = pool.add(ClientMachine::new(global.endpoints.clone(), global.options()?));
@@ -172,9 +169,6 @@ impl Writer {
     }
 
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
-    ///
-    /// # Errors
-    /// The operating system failed this process.
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
         let bytes = entry.key.len() + entry.value_bytes();
         let is_full = self.next.entries.len() >= self.limits.entries_per_txn || self.next.elements().is_some();
@@ -190,9 +184,6 @@ impl Writer {
     }
 
     /// Waits until all entries are written, or one has failed.
-    ///
-    /// # Errors
-    /// The operating system failed this process.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         self.send()?;
         self.wait(|writer| writer.open.is_empty())

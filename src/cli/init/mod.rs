@@ -74,9 +74,6 @@ struct Init<'a> {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// A flag cannot be used.
 #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
 pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
     let list = args.nodes.join(",").parse();

@@ -55,9 +55,6 @@ pub struct InspectArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
     if args.count {
         return count::run(&args.files, args.check, global.output);

@@ -25,9 +25,6 @@ const HISTORY_LINES_MAX: usize = 1_000;
 type LineEditor = Editor<Completion, DefaultHistory>;
 
 /// Reads and runs lines until Ctrl-D or `exit`.
-///
-/// # Errors
-/// The terminal cannot be read.
 pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
     let mut shell = Shell::new(global, Some(signals::interrupts()?));
     let config = Config::builder()

@@ -46,9 +46,6 @@ impl Screen {
     }
 
     /// Draws the lines over the old ones. They are cut to the size of the terminal.
-    ///
-    /// # Errors
-    /// The terminal cannot be written.
     pub(super) fn draw(&self, lines: &[String]) -> io::Result<()> {
         let state = lock(&self.0);
         match state.is_shown {

@@ -63,9 +63,6 @@ pub struct TraceArgs {
 }
 
 /// Runs the command and returns the exit code.
-///
-/// # Errors
-/// Standard output cannot be written.
 pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
     let trace = match args.reports.trace(global) {
         Ok(trace) => trace,

@@ -95,9 +95,6 @@ impl Client {
     }
 
     /// Grants a lease as [`Client::grant_lease`] does, with a guard that renews and revokes it.
-    ///
-    /// # Errors
-    /// As there.
     pub fn hold_lease(&self, prefix: impl AsRef<[u8]>, ttl: Duration) -> Result<Lease, Error> {
         let mut client = self.client_for_lock().map_err(Error::Io)?;
         let sent = now();

@@ -113,9 +113,6 @@ impl Client {
 
     /// As [`Client::lock`], for work that only one contender is to do. The wait also ends when a holder has done the work and
     /// called [`Lock::keep_for`].
-    ///
-    /// # Errors
-    /// As there.
     pub fn lock_once(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Once, Error> {
         self.contend(name.as_ref(), options, Claim::is_kept)
     }

@@ -146,9 +146,6 @@ impl Client {
     }
 
     /// As [`Client::connect`], with TLS, a user or a pinned cluster.
-    ///
-    /// # Errors
-    /// As there.
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
         let endpoints = endpoint_list(endpoints)?;
         let options = with_own_ids(options)?;
@@ -215,9 +212,6 @@ impl Client {
     }
 
     /// Runs any operation to its end.
-    ///
-    /// # Errors
-    /// An error of the operating system in this process.
     pub fn run(&mut self, op: RequestOp) -> io::Result<End> {
         self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
     }
@@ -318,9 +312,6 @@ impl Client {
     }
 
     /// Closes the session, so that the cluster can forget it, and the connections.
-    ///
-    /// # Errors
-    /// An error of the operating system in this process.
     pub fn close(mut self) -> io::Result<()> {
         if self.process != process::id() {
             return Ok(()); // the session and the connections belong to the parent process

@@ -106,17 +106,11 @@ pub struct Pool {
 
 impl Pool {
     /// A loop without clients.
-    ///
-    /// # Errors
-    /// The system cannot create a poll.
     pub fn new() -> io::Result<Pool> {
         Pool::with_security(Security::default())
     }
 
     /// A loop without clients, whose connections are protected.
-    ///
-    /// # Errors
-    /// The system cannot create a poll.
     pub fn with_security(security: Security) -> io::Result<Pool> {
         let poll = Poll::new()?;
         Ok(Pool {
@@ -256,9 +250,6 @@ impl Pool {
     }
 
     /// Closes all sessions and connections. Open operations have `timeout` to end.
-    ///
-    /// # Errors
-    /// As [`Pool::turn`].
     pub fn close(&mut self, timeout: Duration, completions: &mut Vec<Completion>) -> io::Result<()> {
         let now = self.now();
         let deadline = now + timeout;

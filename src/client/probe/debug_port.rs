@@ -134,18 +134,12 @@ impl DebugPort {
     }
 
     /// Sets the longest wait for a part of a reply.
-    ///
-    /// # Errors
-    /// The socket's error.
     pub fn set_timeout(&self, timeout: Duration) -> Result<(), DebugError> {
         let set = self.reader.get_ref().set_read_timeout(timeout);
         set.map_err(|error| self.not_sent(error.into()))
     }
 
     /// Sends a command, which is one line without its line break.
-    ///
-    /// # Errors
-    /// The connection failed.
     pub fn send(&mut self, command: &[u8]) -> Result<(), DebugError> {
         let prefix = self.via.map(|_| format!("on {} ", self.node.0)).unwrap_or_default();
         let line = [prefix.as_bytes(), command].concat();

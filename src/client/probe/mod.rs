@@ -50,9 +50,6 @@ impl fmt::Display for NoStatus {
 
 /// Asks every endpoint for its own status, all at once. Returns the answers in the order of the endpoints; without an
 /// answer within `timeout`, the reason.
-///
-/// # Errors
-/// An error of the operating system in this process.
 pub fn statuses(endpoints: &[String], options: &Options, timeout: Duration) -> io::Result<Vec<Result<Value, String>>> {
     Security::default().statuses(endpoints, options, timeout)
 }
@@ -66,18 +63,12 @@ pub fn hello(address: &str, timeout: Duration) -> io::Result<NodeHello> {
 }
 
 /// Sends one line to a debug port and returns the whole reply. `timeout` applies to each step.
-///
-/// # Errors
-/// The error of the socket.
 pub fn ask_debug(address: &str, line: &str, timeout: Duration) -> io::Result<String> {
     Security::default().ask_debug(address, line, timeout)
 }
 
 impl Security {
     /// As [`statuses`], with this protection.
-    ///
-    /// # Errors
-    /// As there.
     pub fn statuses(
         &self,
         endpoints: &[String],
@@ -89,9 +80,6 @@ impl Security {
     }
 
     /// As [`Security::statuses`], with typed errors.
-    ///
-    /// # Errors
-    /// As there.
     pub fn node_statuses(
         &self,
         endpoints: &[String],

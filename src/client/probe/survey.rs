@@ -80,9 +80,6 @@ pub struct NodeStatus {
 
 impl Survey {
     /// Begins to dial all endpoints. `timeout` applies to each step.
-    ///
-    /// # Errors
-    /// The system refuses a thread.
     pub fn begin(endpoints: &[String], timeout: Duration, security: &Security) -> io::Result<Survey> {
         let mut survey = Survey::new(timeout, security);
         for endpoint in endpoints {
@@ -197,9 +194,6 @@ impl Survey {
     }
 
     /// The status of each endpoint in their order, and then of the other members.
-    ///
-    /// # Errors
-    /// As [`Survey::complete`].
     pub fn statuses(mut self) -> io::Result<Vec<NodeStatus>> {
         self.complete()?;
         let answers =

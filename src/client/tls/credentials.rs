@@ -94,9 +94,6 @@ pub enum LoadError {
 
 impl Credentials {
     /// Reads and checks all files. Dates are not checked: [`Credentials::expires`] reports them.
-    ///
-    /// # Errors
-    /// [`LoadError`].
     pub fn load(files: &Files) -> Result<Credentials, LoadError> {
         let provider = Arc::new(provider());
         let authorities = read_authorities(&files.ca)?;

@@ -120,9 +120,6 @@ impl Session {
     }
 
     /// Whether these credentials, which may be newer than the handshake, accept the other side at `date`.
-    ///
-    /// # Errors
-    /// Why not.
     pub fn check_again(&self, credentials: &Credentials, date: SystemTime) -> Result<(), Failure> {
         let shown = self.tls.peer_certificates().and_then(<[_]>::split_first);
         let Some((certificate, intermediates)) = shown else {

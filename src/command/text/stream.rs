@@ -11,9 +11,6 @@ pub const LINE_BYTES_MAX: usize = 8 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Converts UTF-16 to UTF-8, and removes a byte-order mark. Other bytes pass unchecked.
-///
-/// # Errors
-/// The input cannot be read.
 pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read + 'a>>> {
     let mut head = Vec::new();
     input.by_ref().take(2).read_to_end(&mut head)?;

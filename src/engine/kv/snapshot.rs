@@ -262,9 +262,6 @@ impl Loader {
     }
 
     /// Returns the state after the last item.
-    ///
-    /// # Errors
-    /// Any [`LoadError`].
     pub fn finish(mut self) -> Result<State, LoadError> {
         self.close_replies()?;
         self.insert_keys();
@@ -410,9 +407,6 @@ impl Checker {
     }
 
     /// Checks, after the last item, that the items match the summary.
-    ///
-    /// # Errors
-    /// [`LoadError::Count`], [`LoadError::Content`].
     pub fn finish(&self) -> Result<(), LoadError> {
         let (stated, found) = (self.summary, self.found());
         let counts = [

@@ -66,9 +66,6 @@ impl Machine {
     }
 
     /// See [`State::next_of_snapshot`].
-    ///
-    /// # Errors
-    /// See [`State::next_of_snapshot`].
     pub fn next_of_snapshot(
         &mut self,
         bytes_max: usize,

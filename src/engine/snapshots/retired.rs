@@ -93,9 +93,6 @@ impl<F: File> RetiredFiles<F> {
     }
 
     /// Does the next step of removing the first file: takes its name, cuts it shorter, or removes it.
-    ///
-    /// # Errors
-    /// The file operation that failed.
     pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Failure> {
         let Some(mut file) = self.queue.pop_front() else {
             return Ok(());

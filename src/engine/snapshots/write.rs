@@ -87,9 +87,6 @@ impl<F: File> SnapshotWrite<F> {
     }
 
     /// Does the next part: writes blocks, about `bytes` in all, or cuts, or syncs.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub(super) fn step(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
         match self.stage {
             Stage::Writing => self.write_blocks(bytes, machine)?,

@@ -44,17 +44,11 @@ pub struct Proven {
 
 /// Reads a backup to its end and verifies every checksum, the order and number of its items, and the digest of its
 /// content. Keeps one block in memory.
-///
-/// # Errors
-/// [`OpenError::Damage`], [`OpenError::NewerFormat`], [`OpenError::Failed`].
 pub fn prove<F: File>(file: F, path: &str) -> Result<Proven, OpenError> {
     prove_with_min_revision(file, path, 0)
 }
 
 /// Like [`prove`], for a new cluster whose changes all have revisions above `min_revision`.
-///
-/// # Errors
-/// As [`prove`].
 pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) -> Result<Proven, OpenError> {
     let mut reader = SnapshotReader::over(file, path)?;
     let header = reader.header().clone();
@@ -104,9 +98,6 @@ fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
 /// releases can read them.
 ///
 /// The checksum of the file is adjusted by the difference between the headers. Computing it again would hide damage.
-///
-/// # Errors
-/// As [`prove`].
 pub fn set_date<F: File>(file: F, path: &str, unix_ms: u64) -> Result<(), OpenError> {
     let reader = SnapshotReader::over(file, path)?;
     let (mut header, length) = (reader.header().clone(), reader.length());

@@ -115,9 +115,6 @@ impl Kind {
 
     /// The kind of a file by its first bytes or, if these are damaged, by its name. `None`: the file has no format of
     /// Synod.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn of<F: File>(file: &F, path: &str) -> Result<Option<Kind>, Failure> {
         let failed = |source| Failure::new("read", path, source);
         let mut first = vec![0; file.length().map_err(failed)?.min(IDENTITY_MAGIC.len() as u64) as usize];
@@ -145,9 +142,6 @@ impl Kind {
 }
 
 /// Reads an identity.
-///
-/// # Errors
-/// [`Ended`].
 pub fn identity<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
     let mut window = Window::new(file, path)?;
     let length = window.length().min(FILE_BYTES_MAX + 1);
@@ -161,9 +155,6 @@ pub fn identity<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), End
 }
 
 /// Reads a whole snapshot.
-///
-/// # Errors
-/// [`Ended`].
 pub fn snapshot<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
     snapshot::Walk::new(file, path)?.run(give)
 }

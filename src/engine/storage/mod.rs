@@ -149,9 +149,6 @@ impl<Fs: Files> Storage<Fs> {
 
     /// Like [`Storage::recover`], with a snapshot up to slot `covered`. Damaged bodies of entries up to there are not
     /// needed: their damage is returned, and the promise that an accepted entry implies is passed on instead.
-    ///
-    /// # Errors
-    /// As [`Storage::recover`].
     pub fn recover_over(&mut self, covered: Slot, mut give: impl FnMut(Record)) -> Result<Vec<Damage>, OpenError> {
         self.wal.recover(covered, &mut give)
     }

@@ -18,9 +18,6 @@ pub(super) fn spare_name(name: &str) -> String {
 }
 
 /// Replaces `name` by a file with these bytes, whole or not at all. The new file is durable afterwards.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn replace<Fs: Files>(files: &Fs, name: &str, bytes: &[u8]) -> Result<(), Failure> {
     let spare = spare_name(name);
     let failed = |source| Failure::new("write", files.path(&spare), source);

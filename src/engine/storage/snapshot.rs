@@ -37,9 +37,6 @@ use synod_paxos::Slot;
 pub(crate) const SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Gives a synced snapshot its final name (`named-snapshot-is-whole`). The name is durable afterwards.
-///
-/// # Errors
-/// [`Failure`].
 pub fn publish<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
     let (from, to) = (temporary_name(slot), snapshot_name(slot));
     let renamed = files.rename(&from, &to);
@@ -49,9 +46,6 @@ pub fn publish<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
 }
 
 /// Gives a snapshot its temporary name back, for good. Then the file may be shortened and removed.
-///
-/// # Errors
-/// [`Failure`].
 pub(crate) fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
     let (from, to) = (snapshot_name(slot), temporary_name(slot));
     let renamed = files.rename(&from, &to);
@@ -61,9 +55,6 @@ pub(crate) fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure>
 }
 
 /// All snapshots in a directory, the newest first, damaged ones included.
-///
-/// # Errors
-/// [`Failure`].
 pub fn list<Fs: Files>(files: &Fs) -> Result<Vec<Slot>, Failure> {
     let names = files.list();
     let names = names.map_err(|source| Failure::new("list", files.directory(), source))?;

@@ -129,9 +129,6 @@ impl UnitHeader {
     }
 
     /// The header at `at` in log `log_id`; `None`: in any log.
-    ///
-    /// # Errors
-    /// A description of the fault.
     pub fn decode(bytes: &[u8], at: Position, log_id: Option<u64>) -> Result<UnitHeader, String> {
         let header = UnitHeader::parse(bytes)?;
         if header.at != at {
@@ -144,9 +141,6 @@ impl UnitHeader {
     }
 
     /// Decodes a header of any position and log.
-    ///
-    /// # Errors
-    /// A description of the fault.
     pub fn parse(bytes: &[u8]) -> Result<UnitHeader, String> {
         let truncated = |error| format!("{error}");
         if bytes.iter().all(|&byte| byte == 0) {

@@ -126,9 +126,6 @@ struct Tip<F> {
 impl<Fs: Files> Wal<Fs> {
     /// Creates the first segment of the log of a new directory, with these records. No segment may exist. The file gets its final name
     /// only when everything in it is durable.
-    ///
-    /// # Errors
-    /// [`OpenError::Failed`].
     pub(super) fn create(
         files: &Fs,
         identity: &Identity,
@@ -448,9 +445,6 @@ impl<Fs: Files> Wal<Fs> {
     /// Bytes of records that the log can still take, without the reserve: the space in its segments and, if another
     /// segment can be created, the free space of the disk. Quotas and a lack of inodes are not part of the reported
     /// free space. So it does not count while a segment cannot be created.
-    ///
-    /// # Errors
-    /// [`StorageError::Failed`].
     pub fn free_bytes(&self) -> Result<u64, StorageError> {
         let failed = |source| Failure::new("ask", self.files.directory(), source);
         if self.refused.is_some() {

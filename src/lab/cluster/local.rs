@@ -133,17 +133,11 @@ impl LocalCluster {
 
     /// Like [`LocalCluster::start`], but only the first `founders` nodes are listed and started. The others get ports and
     /// certificates, so that they can join later.
-    ///
-    /// # Errors
-    /// As there.
     pub fn start_founders(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
         LocalCluster::launch(options, founders, false)
     }
 
     /// Like [`LocalCluster::start_founders`], but the nodes have `--join`, and wait for `synod init`.
-    ///
-    /// # Errors
-    /// As there.
     pub fn start_joining(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
         LocalCluster::launch(options, founders, true)
     }
@@ -296,9 +290,6 @@ impl LocalCluster {
     }
 
     /// Starts node `id`, which must not be running, with the data in its directory.
-    ///
-    /// # Errors
-    /// [`ClusterError::CannotRun`].
     pub fn start_node(&mut self, id: u16) -> Result<(), ClusterError> {
         let cannot_run = |source| ClusterError::CannotRun { program: self.options.synodd.clone(), source };
         let mut command = Command::new(&self.options.synodd);
@@ -392,9 +383,6 @@ impl LocalCluster {
     }
 
     /// Waits at most `wait` for log lines, and passes each with its node to `line`. Returns the nodes that have ended.
-    ///
-    /// # Errors
-    /// An I/O error of this process.
     pub fn pump(&mut self, wait: Duration, mut line: impl FnMut(u16, &str)) -> io::Result<Vec<(u16, ExitStatus)>> {
         let logs: Vec<&ChildStderr> = self.nodes.values().filter_map(|node| node.log.as_ref()).collect();
         let mut fds: Vec<PollFd<'_>> = logs.iter().map(|log| PollFd::new(*log, PollFlags::IN)).collect();
@@ -480,9 +468,6 @@ impl LocalCluster {
 
     /// Stops all nodes with SIGTERM and waits for them. The leader is first, so that it can hand over its leadership.
     /// Nodes are killed after 3 s, or as soon as `is_killed` returns true.
-    ///
-    /// # Errors
-    /// An I/O error of this process.
     pub fn stop(&mut self, mut is_killed: impl FnMut() -> bool, mut line: impl FnMut(u16, &str)) -> io::Result<()> {
         for id in self.ids() {
             self.signal(id, Signal::CONT); // a stopped process does not react to SIGTERM

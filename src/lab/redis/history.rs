@@ -132,9 +132,6 @@ impl History {
     }
 
     /// Checks the remaining rounds without an audit. No conversation may be running.
-    ///
-    /// # Errors
-    /// A reply is wrong.
     pub fn finish(&mut self) -> Result<(), WrongReply> {
         let numbers: Vec<u64> = self.rounds.keys().copied().collect();
         numbers.into_iter().try_for_each(|number| self.check(number))

@@ -43,9 +43,6 @@ struct Run {
 }
 
 /// Runs one seed, and returns counts of what happened.
-///
-/// # Errors
-/// The first violation.
 pub fn run(seed: u64, transcript: &Transcript) -> Result<Counts, Violation> {
     let mut run = Run::new(seed, transcript.clone());
     for _ in 0..MOVES {

@@ -102,17 +102,11 @@ use std::panic::{self, AssertUnwindSafe};
 pub const PANIC: &str = "panic";
 
 /// Runs the world of one seed to its end. `transcript` keeps the last lines, also if the code under test panics.
-///
-/// # Errors
-/// The first violation.
 pub fn run(options: &Options, transcript: &Transcript) -> Result<Report, Violation> {
     world::World::new(options, transcript.clone()).run()
 }
 
 /// [`run`], with a panic of the code under test reported as a violation.
-///
-/// # Errors
-/// The first violation.
 pub fn attempt(options: &Options, transcript: &Transcript) -> Result<Report, Violation> {
     let ran = panic::catch_unwind(AssertUnwindSafe(|| run(options, transcript)));
     ran.unwrap_or_else(|panicked| {

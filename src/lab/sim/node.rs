@@ -514,9 +514,6 @@ impl SimNode {
     }
 
     /// Checks that the scrub finds a flipped bit by its second pass. The first pass may already have been beyond it.
-    ///
-    /// # Errors
-    /// It did not.
     pub(crate) fn check_scrub(&self) -> Result<(), Violation> {
         let (Some(flipped_bit), Some(process)) = (&self.flipped_bit, &self.process) else {
             return Ok(());

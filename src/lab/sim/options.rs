@@ -227,9 +227,6 @@ fn list<T: fmt::Display>(kept: &BTreeSet<T>) -> String {
 }
 
 /// Reads a list of numbers or operations, as [`Options::flags`] writes it.
-///
-/// # Errors
-/// The first invalid item.
 pub fn parse_list<T>(text: &str) -> Result<BTreeSet<T>, String>
 where
     T: FromStr + Ord,

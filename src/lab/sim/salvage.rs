@@ -26,9 +26,6 @@ pub(super) struct Replay {
 }
 
 /// Runs the faults of one seed, and returns counts of what was checked.
-///
-/// # Errors
-/// The first violation.
 pub fn run(options: &Options) -> Result<Counts, Violation> {
     let mut world = World::new(options, Transcript::default());
     let (mut rng, mut counts) = (Rng::with_seed(options.seed), Counts::default());

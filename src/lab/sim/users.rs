@@ -151,9 +151,6 @@ impl UsersVersion {
     }
 
     /// Checks that a node has admitted or denied a request as the client's permission demands.
-    ///
-    /// # Errors
-    /// It has not.
     pub(crate) fn check_verdict(&self, client: usize, op: &RequestOp, is_admitted: bool) -> Result<(), Violation> {
         let permission = self.permissions[client];
         // Anyone may end a watch of their own.
@@ -168,9 +165,6 @@ impl UsersVersion {
     }
 
     /// Checks that a client may receive changes.
-    ///
-    /// # Errors
-    /// It may not.
     pub(crate) fn check_changes(&self, client: usize) -> Result<(), Violation> {
         let permission = self.permissions[client];
         if permission.may_read() {

@@ -189,9 +189,6 @@ impl World {
     }
 
     /// Runs to the end.
-    ///
-    /// # Errors
-    /// The first violation.
     pub fn run(mut self) -> Result<Report, Violation> {
         let transcript = self.shared.transcript.clone();
         let ran = self.run_to_the_end();

@@ -115,9 +115,6 @@ impl Folder {
     }
 
     /// Like [`Folder::create`], with further host names in every node's certificate.
-    ///
-    /// # Errors
-    /// As [`Folder::create`].
     pub fn create_with_hosts(
         path: &Path,
         cluster: &str,
@@ -223,9 +220,6 @@ impl Folder {
     }
 
     /// All nodes and users with a folder.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
     pub fn holders(&self) -> Result<Vec<Holder>, CertsError> {
         let mut holders: Vec<Holder> = self.nodes().collect();
         let mut users = Vec::new();
@@ -467,9 +461,6 @@ fn list_of<'a>(members: impl Iterator<Item = &'a Member>) -> String {
 }
 
 /// Checks a host for a certificate: an IP address, or a DNS name that may begin with `*.`. Returns it in lower case.
-///
-/// # Errors
-/// A message for the user.
 pub fn parse_host(host: &str) -> Result<String, String> {
     if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(address.to_string());

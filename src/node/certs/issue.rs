@@ -35,9 +35,6 @@ pub struct Authority {
 
 impl Authority {
     /// Makes a CA.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
     pub fn create(cluster: &str, now: SystemTime) -> Result<(Authority, Pair), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut parameters = parameters(&name_of(cluster, &key), now, CA_LIFETIME);
@@ -89,9 +86,6 @@ impl Authority {
     }
 
     /// Makes the certificate of a user.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
     pub fn user(&self, user: &str, now: SystemTime) -> Result<Pair, Error> {
         let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(Who::User(user.into()), Vec::new(), usages, now)

@@ -22,18 +22,12 @@ use synod_platform::{is_signal_from_kernel, is_signal_ignored};
 static CAUGHT: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
 /// Lets [`die`] end the process by `signal`, which the caller handles.
-///
-/// # Errors
-/// The system refuses the handler.
 pub fn remember(signal: i32) -> io::Result<()> {
     let number = usize::try_from(signal).unwrap_or_default();
     flag::register_usize(signal, CAUGHT.clone(), number).map(|_| ())
 }
 
 /// Returns a flag that the first SIGINT or SIGTERM sets. The second one ends the process immediately.
-///
-/// # Errors
-/// The system refuses the handler.
 pub fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
@@ -46,9 +40,6 @@ pub fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
 }
 
 /// Returns a flag that each SIGINT sets. The process goes on.
-///
-/// # Errors
-/// The system refuses the handler.
 pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
     let interrupted = Arc::new(AtomicBool::new(false));
     flag::register(SIGINT, interrupted.clone())?;
@@ -56,9 +47,6 @@ pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
 }
 
 /// Lets SIGINT and SIGTERM run `clean_up` on a thread of its own before they end the process.
-///
-/// # Errors
-/// The system refuses the handler or the thread.
 pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let (mut reader, writer) = UnixStream::pair()?;
     for signal in [SIGINT, SIGTERM] {
@@ -77,9 +65,6 @@ pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()>
 
 /// Calls `on_signal` for each of these signals, on a thread of its own. They no longer end the process. Signals that the
 /// process ignores since its start stay ignored.
-///
-/// # Errors
-/// The system refuses a handler or the thread.
 pub fn on_each(signals: &[i32], on_signal: impl FnMut(i32) + Send + 'static) -> io::Result<()> {
     let mut received = Signals::new(signals.iter().filter(|signal| !is_signal_ignored(**signal)))?;
     let wait = move || received.forever().for_each(on_signal);

@@ -159,9 +159,6 @@ pub enum ServerError {
 impl Server {
     /// Listens; dialling begins with the first turn. At most `sockets_max` connections of all kinds are accepted.
     /// `seed` is random and secret.
-    ///
-    /// # Errors
-    /// [`ServerError`].
     #[expect(clippy::disallowed_methods, reason = "the loop reads the clock, so that the machine need not")]
     pub fn new(config: &Config, sockets_max: usize, seed: [u8; 32]) -> Result<Server, ServerError> {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
@@ -215,9 +212,6 @@ impl Server {
     }
 
     /// Receives the signals of this process, and watches the launcher if the flags ask for it. Tests do not call this.
-    ///
-    /// # Errors
-    /// [`ServerError`].
     pub fn take_signals(&mut self, mut signals: Signals) -> Result<(), ServerError> {
         let registry = self.poll.registry();
         signals.register(registry, SIGNALS).map_err(ServerError::System)?;

@@ -12,9 +12,6 @@ const TEXT_BYTES_MAX: usize = 64;
 const EXPONENT_MAX: i32 = 40;
 
 /// The sum of two decimal numbers in its shortest form.
-///
-/// # Errors
-/// [`ActionError::NotADecimal`], [`ActionError::Overflow`].
 pub fn add(one: &[u8], other: &[u8]) -> Result<String, ActionError> {
     let term = |text| parse(text).ok_or(ActionError::NotADecimal);
     let sum = term(one)? + term(other)?; // with 37 digits each, the sum is below 2^127

@@ -206,17 +206,11 @@ fn count_and_commands(entry: &Entry) -> Option<&[u8]> {
 }
 
 /// The content of an entry. With borrowed byte strings for applying it, since the store copies what it keeps.
-///
-/// # Errors
-/// As [`commands`].
 pub fn content<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<EntryContent<B>, DecodeError> {
     decode(entry).map(|(_, content)| content)
 }
 
 /// The stamp and the content of an entry: all that the state machine applies.
-///
-/// # Errors
-/// As [`commands`].
 pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryContent<B>), DecodeError> {
     let mut reader = Reader::new(&entry.body);
     let (kind, format, time) = take_head(&mut reader)?;

@@ -166,9 +166,6 @@ impl<'a> Reader<'a> {
     }
 
     /// Eight bytes with a counter, at most [`COUNT_MAX`].
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`].
     pub fn count(&mut self, field: &'static str) -> Result<u64, DecodeError> {
         match self.u64(field)? {
             value if value <= COUNT_MAX => Ok(value),
@@ -177,9 +174,6 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte, 0 or 1.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`].
     pub fn flag(&mut self, field: &'static str) -> Result<bool, DecodeError> {
         match self.u8(field)? {
             0 => Ok(false),
@@ -189,35 +183,23 @@ impl<'a> Reader<'a> {
     }
 
     /// Text after a length of one byte, at most `max` bytes long.
-    ///
-    /// # Errors
-    /// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`], [`DecodeError::NotUtf8`].
     pub fn text8(&mut self, max: usize, field: &'static str) -> Result<String, DecodeError> {
         self.str8(max, field).map(str::to_owned)
     }
 
     /// Like [`Reader::text8`], but borrows the text.
-    ///
-    /// # Errors
-    /// Those of [`Reader::text8`].
     pub fn str8(&mut self, max: usize, field: &'static str) -> Result<&'a str, DecodeError> {
         let length = self.u8(field)?;
         self.str(usize::from(length), max, field)
     }
 
     /// Text after a length of two bytes, at most `max` bytes long.
-    ///
-    /// # Errors
-    /// Those of [`Reader::text8`].
     pub fn text16(&mut self, max: usize, field: &'static str) -> Result<String, DecodeError> {
         let length = self.u16(field)?;
         self.text(usize::from(length), max, field)
     }
 
     /// Text of `length` bytes, at most `max`.
-    ///
-    /// # Errors
-    /// Those of [`Reader::text8`].
     pub fn text(&mut self, length: usize, max: usize, field: &'static str) -> Result<String, DecodeError> {
         self.str(length, max, field).map(str::to_owned)
     }

@@ -198,9 +198,6 @@ pub(super) fn take_roster(from: &mut Reader<'_>) -> Result<Vec<RosterEntry>, Dec
 }
 
 /// A count of one byte. At most [`MEMBERS_MAX`], and the remaining bytes suffice for this number of items.
-///
-/// # Errors
-/// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`].
 pub(super) fn take_member_count(
     from: &mut Reader<'_>,
     item_bytes: usize,

@@ -150,9 +150,6 @@ impl RecordKind {
     }
 
     /// The kind with this byte.
-    ///
-    /// # Errors
-    /// [`DecodeError::Unknown`].
     pub fn from_byte(byte: u8) -> Result<RecordKind, DecodeError> {
         let known = RecordKind::ALL.into_iter().find(|kind| kind.byte() == byte);
         known.ok_or(DecodeError::Unknown { field: "record kind", byte })
@@ -279,9 +276,6 @@ impl Record {
 
 /// Length and CRC of the body that follows this head; `None` for kinds without one. The length is bounded and may be
 /// allocated.
-///
-/// # Errors
-/// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`].
 pub fn body_of_head(kind: RecordKind, head: &[u8]) -> Result<Option<BodyRef>, DecodeError> {
     let mut from = Reader::copying(head);
     match kind {
@@ -299,9 +293,6 @@ pub fn body_of_head(kind: RecordKind, head: &[u8]) -> Result<Option<BodyRef>, De
 
 /// The slot in this head, and the ballot at which the entry was accepted, if any. Available even if the body is
 /// damaged. `None` for kinds without a body.
-///
-/// # Errors
-/// [`DecodeError::Truncated`], [`DecodeError::OutOfRange`].
 pub fn entry_of_head(kind: RecordKind, head: &[u8]) -> Result<Option<(Slot, Option<Ballot>)>, DecodeError> {
     let mut from = Reader::copying(head);
     match kind {

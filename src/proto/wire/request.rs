@@ -374,9 +374,6 @@ impl Code {
     }
 
     /// The code with this byte.
-    ///
-    /// # Errors
-    /// [`DecodeError::Unknown`].
     pub fn from_byte(byte: u8) -> Result<Code, DecodeError> {
         let known = Code::ALL.into_iter().find(|code| code.byte() == byte);
         known.ok_or(DecodeError::Unknown { field: "code", byte })
@@ -511,9 +508,6 @@ impl Request {
 
 impl RequestOp {
     /// Checks only sizes and ranges, before there is a session.
-    ///
-    /// # Errors
-    /// As [`Request::check`].
     pub fn check(&self) -> Result<(), (Code, String)> {
         match self {
             RequestOp::Status

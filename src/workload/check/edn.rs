@@ -25,9 +25,6 @@ use std::io::{self, BufRead, Write};
 use syntax::FormReader;
 
 /// Reads a history in either format, JSON lines or EDN.
-///
-/// # Errors
-/// Those of [`history::read`].
 pub fn read_either(input: impl BufRead) -> Result<History, ReadError> {
     history::build(lines(input)?)
 }
@@ -47,9 +44,6 @@ pub fn to_edn(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError>
 }
 
 /// Converts a history in either format to JSON lines.
-///
-/// # Errors
-/// Those of [`to_edn`].
 pub fn to_jsonl(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError> {
     convert(input, |event, time| writeln!(out, "{}", synod_command::text::escape::json(event.to_json(time))))
 }

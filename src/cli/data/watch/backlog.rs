@@ -37,9 +37,6 @@ struct Queue {
 
 impl Backlog {
     /// Receives what `next` returns, until that is an error. It waits for a limited time.
-    ///
-    /// # Errors
-    /// The system cannot start a thread.
     pub(super) fn of(
         mut next: impl FnMut(Duration) -> Result<Option<KeyChange>, Error> + Send + 'static,
     ) -> io::Result<Backlog> {

@@ -87,9 +87,6 @@ impl ReadLeaseLength {
 
     /// `one-lease-length-per-cluster`: whether the HELLO of a peer with leases of `theirs` is accepted. `they_founded`,
     /// `we_founded`: whether that peer, and this node, know the cluster as founded.
-    ///
-    /// # Errors
-    /// In words, what differs.
     pub(super) fn check(self, theirs: u32, they_founded: bool, we_founded: bool) -> Result<(), String> {
         let takes_over = they_founded && self.fixed_ms.is_none() && self.asked_ms == 0;
         let is_taken_over = we_founded && !they_founded && theirs == 0;

@@ -59,9 +59,6 @@ impl<F> FileBytes<'_, F> {
 
 impl LogWalk {
     /// Reads the next segment.
-    ///
-    /// # Errors
-    /// [`Ended`].
     pub fn segment<F: File>(&mut self, file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
         let window = Window::new(file, path)?;
         let mut bytes = FileBytes { window, shift: 0 };
@@ -105,9 +102,6 @@ impl LogWalk {
     }
 
     /// Reads units without a segment, at the position that the first of them states.
-    ///
-    /// # Errors
-    /// [`Ended`].
     pub fn bare_units<F: File>(&mut self, file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
         let mut window = Window::new(file, path)?;
         match UnitHeader::parse(window.read(0, UNIT_HEADER_BYTES)?) {
@@ -127,9 +121,6 @@ impl LogWalk {
 
     /// Ends the walk after the last segment. `can_be_torn`: this was the last segment of its log, so a fault at its end
     /// may be a torn tail.
-    ///
-    /// # Errors
-    /// [`Ended`].
     pub fn finish(mut self, can_be_torn: bool, give: Give<'_>) -> Result<(), Ended> {
         let is_one_unit = self.pending.windows(2).all(|two| two[0].unit == two[1].unit);
         if can_be_torn && is_one_unit {

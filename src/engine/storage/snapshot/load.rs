@@ -17,9 +17,6 @@ pub struct Loading<F> {
 
 impl<F: File> Loading<F> {
     /// Opens the file `name`. Its content is added to `empty` ([`Loader::new`]).
-    ///
-    /// # Errors
-    /// As [`SnapshotReader::open`].
     pub fn begin<Fs: Files<File = F>>(files: &Fs, name: &str, empty: State) -> Result<Loading<F>, OpenError> {
         Ok(Loading::of(SnapshotReader::open(files, name)?, empty))
     }
@@ -58,9 +55,6 @@ impl<F: File> Loading<F> {
     }
 
     /// Loads the rest.
-    ///
-    /// # Errors
-    /// As [`Loading::step`].
     pub fn finish(mut self) -> Result<(Header, State), OpenError> {
         loop {
             if let Some(state) = self.step()? {

@@ -30,9 +30,6 @@ impl Restart {
 
 impl<Fs: Files> Storage<Fs> {
     /// Loads the newest undamaged snapshot into a copy of `empty` ([`Loading::begin`]).
-    ///
-    /// # Errors
-    /// [`OpenError::NewerFormat`], [`OpenError::Failed`].
     pub(crate) fn newest_snapshot(&self, empty: &State) -> Result<Restart, OpenError> {
         let mut restart = Restart::default();
         for slot in list(&self.files)? {
@@ -100,17 +97,11 @@ impl<Fs: Files> Storage<Fs> {
     }
 
     /// The slots of all snapshots in the directory, the newest first.
-    ///
-    /// # Errors
-    /// [`StorageError::Failed`].
     pub fn snapshots(&self) -> Result<Vec<Slot>, StorageError> {
         Ok(list(&self.files)?)
     }
 
     /// The size of a snapshot's file in bytes.
-    ///
-    /// # Errors
-    /// [`StorageError::Failed`].
     pub fn snapshot_bytes(&self, slot: Slot) -> Result<u64, StorageError> {
         let name = snapshot_name(slot);
         let length = self.files.open(&name).and_then(|file| file.length());

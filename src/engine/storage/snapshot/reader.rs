@@ -59,9 +59,6 @@ impl Block<'_> {
 
 impl<F: File> SnapshotReader<F> {
     /// Opens a file and reads its header.
-    ///
-    /// # Errors
-    /// [`OpenError::Damage`], [`OpenError::NewerFormat`], [`OpenError::Failed`].
     pub fn open<Fs: Files<File = F>>(files: &Fs, name: &str) -> Result<SnapshotReader<F>, OpenError> {
         SnapshotReader::open_with(files, name, Retry::Wait)
     }
@@ -78,9 +75,6 @@ impl<F: File> SnapshotReader<F> {
     }
 
     /// Reads a file that is already open. Errors refer to it as `path`.
-    ///
-    /// # Errors
-    /// As [`SnapshotReader::open`].
     pub fn over(file: F, path: &str) -> Result<SnapshotReader<F>, OpenError> {
         SnapshotReader::begin(file, path.to_owned(), Retry::Wait)
     }

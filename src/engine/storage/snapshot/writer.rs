@@ -35,9 +35,6 @@ pub struct SnapshotWriter<F> {
 
 impl<F: File> SnapshotWriter<F> {
     /// Begins a new file with its header.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn begin<Fs: Files<File = F>>(files: &Fs, header: &Header) -> Result<SnapshotWriter<F>, Failure> {
         let name = temporary_name(header.summary.slot);
         let file = files.create(&name);
@@ -47,9 +44,6 @@ impl<F: File> SnapshotWriter<F> {
     /// Begins by overwriting the withdrawn snapshot `spare`, which has `length` bytes. Most of the file is allocated
     /// already. So its syncs record only data, and the syncs of other files do not wait until the space of the old file
     /// is freed.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(crate) fn begin_over<Fs: Files<File = F>>(
         files: &Fs,
         header: &Header,
@@ -126,9 +120,6 @@ impl<F: File> SnapshotWriter<F> {
     }
 
     /// Writes the current block, if it has items, and begins the next.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn write_block(&mut self) -> Result<(), Failure> {
         if self.block_items == 0 {
             return Ok(());
@@ -151,9 +142,6 @@ impl<F: File> SnapshotWriter<F> {
     }
 
     /// Writes the last block and the trailer. [`SnapshotWriter::sync`] and [`publish`](super::publish) must follow.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn finish(&mut self) -> Result<(), Failure> {
         self.write_block()?;
         let mut bytes = Vec::with_capacity(TRAILER_BYTES);
@@ -170,9 +158,6 @@ impl<F: File> SnapshotWriter<F> {
 
     /// Cuts at most `bytes_max` of the reused file that follow the trailer, and returns whether none are left. Called
     /// between [`SnapshotWriter::finish`] and the last sync.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub fn cut(&mut self, bytes_max: u64) -> Result<bool, Failure> {
         if self.length > self.written {
             let length = self.length.saturating_sub(bytes_max).max(self.written);

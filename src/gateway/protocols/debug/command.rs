@@ -171,9 +171,6 @@ const HELP_END: [(&str, &str); 3] = [
 ];
 
 /// Parses a line. `None`: it has only blanks or a comment.
-///
-/// # Errors
-/// [`ParseError`], which is a single line.
 pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
     let words = split_line(line)?;
     let json = match words.first() {
@@ -206,9 +203,6 @@ fn parse_on(line: &[u8], json: bool) -> Result<Command, ParseError> {
 }
 
 /// Checks that `line` is one command that the page may have a node run: a data command or a fault.
-///
-/// # Errors
-/// [`ParseError`], which is a single line.
 pub(crate) fn parse_for_page(line: &[u8]) -> Result<(), ParseError> {
     if line.contains(&b'\n') {
         return Err(ParseError::usage("a command is one line"));

@@ -14,9 +14,6 @@ pub struct Unbalanced;
 type Rest<'a> = Peekable<Iter<'a, u8>>;
 
 /// Splits a line into words.
-///
-/// # Errors
-/// [`Unbalanced`].
 pub fn split(line: &[u8]) -> Result<Vec<Bytes>, Unbalanced> {
     let mut words = Vec::new();
     let mut rest = line.iter().peekable();

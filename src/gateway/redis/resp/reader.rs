@@ -75,9 +75,6 @@ enum State {
 
 impl Reader {
     /// Takes the next request from the input. `None`: the rest of it has not arrived.
-    ///
-    /// # Errors
-    /// [`ProtocolError`].
     pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Request>, ProtocolError> {
         loop {
             match self.state {

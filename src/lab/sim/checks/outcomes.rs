@@ -104,9 +104,6 @@ impl Checks {
     }
 
     /// A client learns that an operation of this name has run.
-    ///
-    /// # Errors
-    /// It has not.
     pub(crate) fn on_confirmed(&mut self, name: &Bytes) -> CheckResult {
         if self.operations.ran.contains_key(name) {
             return Ok(());
