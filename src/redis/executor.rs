@@ -3,7 +3,7 @@
 use crate::context::{Caches, Context, Halt};
 use crate::error::{self, Error};
 use crate::options::Options;
-use crate::program::{Body, Outcome, Program, Unit};
+use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::reply::{Protocol, Reply};
 use crate::table;
 use bytes::Bytes;
@@ -81,7 +81,7 @@ impl Executor {
     fn run_units(
         &mut self,
         program: &Program,
-        units: impl Iterator<Item = impl Borrow<Unit>>,
+        units: impl Iterator<Item = impl Borrow<RedisUnit>>,
         view: &mut dyn View,
     ) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
@@ -101,7 +101,13 @@ impl Executor {
     }
 
     /// `None`: the unit must run later, or in a program of its own. `reply_bytes`: the reply of the units before it.
-    fn run_unit(&mut self, program: &Program, unit: &Unit, reply_bytes: usize, view: &mut dyn View) -> Option<Outcome> {
+    fn run_unit(
+        &mut self,
+        program: &Program,
+        unit: &RedisUnit,
+        reply_bytes: usize,
+        view: &mut dyn View,
+    ) -> Option<Outcome> {
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
@@ -133,7 +139,12 @@ impl Executor {
     }
 }
 
-fn run_body(program: &Program, unit: &Unit, executor: &mut Executor, view: &mut dyn View) -> Result<Outcome, Halt> {
+fn run_body(
+    program: &Program,
+    unit: &RedisUnit,
+    executor: &mut Executor,
+    view: &mut dyn View,
+) -> Result<Outcome, Halt> {
     if let Body::Transaction { watched, .. } = &unit.body
         && !watched.is_empty()
     {

@@ -39,12 +39,12 @@ pub struct Program {
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text.
     pub scripts: Vec<(Bytes, Bytes)>,
     /// The units, in order.
-    pub units: Vec<Unit>,
+    pub units: Vec<RedisUnit>,
 }
 
 /// Work that is done atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unit {
+pub struct RedisUnit {
     /// The selected database, below [`database::COUNT`].
     pub db: u8,
     /// What to run.
@@ -81,7 +81,7 @@ pub enum Outcome {
     NeedsScript(Bytes),
 }
 
-impl Unit {
+impl RedisUnit {
     /// An upper bound of the bytes that the unit adds to a program.
     pub fn encoded_bytes(&self) -> usize {
         let of_words = |words: &Vec<Bytes>| 4 + words.iter().map(|word| 4 + word.len()).sum::<usize>();
@@ -98,7 +98,7 @@ impl Unit {
 impl Program {
     /// The bytes that the engine carries.
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(16 + self.units.iter().map(Unit::encoded_bytes).sum::<usize>());
+        let mut bytes = Vec::with_capacity(16 + self.units.iter().map(RedisUnit::encoded_bytes).sum::<usize>());
         let out = &mut Writer::new(&mut bytes);
         out.u8(FORMAT);
         out.flag(self.protocol == Protocol::Resp3);
@@ -129,7 +129,7 @@ impl Program {
     /// The caller stops at the first error.
     pub(crate) fn decode_head(
         bytes: &Bytes,
-    ) -> Result<(Program, impl Iterator<Item = Result<Unit, DecodeError>>), DecodeError> {
+    ) -> Result<(Program, impl Iterator<Item = Result<RedisUnit, DecodeError>>), DecodeError> {
         let mut reader = Reader::new(bytes);
         let from = &mut reader;
         take_format(from)?;
@@ -216,7 +216,7 @@ impl Outcome {
     }
 }
 
-fn put_unit(unit: &Unit, out: &mut Writer<'_>) {
+fn put_unit(unit: &RedisUnit, out: &mut Writer<'_>) {
     out.u8(unit.db);
     match &unit.body {
         Body::Command(words) => {
@@ -236,7 +236,7 @@ fn put_unit(unit: &Unit, out: &mut Writer<'_>) {
     }
 }
 
-fn take_unit(from: &mut Reader<'_>) -> Result<Unit, DecodeError> {
+fn take_unit(from: &mut Reader<'_>) -> Result<RedisUnit, DecodeError> {
     let db = from.u8("database")?;
     if db >= database::COUNT {
         return Err(DecodeError::Unknown { field: "database", byte: db });
@@ -249,7 +249,7 @@ fn take_unit(from: &mut Reader<'_>) -> Result<Unit, DecodeError> {
         },
         byte => return Err(DecodeError::Unknown { field: "unit", byte }),
     };
-    Ok(Unit { db, body })
+    Ok(RedisUnit { db, body })
 }
 
 fn take_format(from: &mut Reader<'_>) -> Result<(), DecodeError> {
@@ -302,7 +302,10 @@ mod tests {
             protocol: Protocol::Resp3,
             user: Some(User { name: "app".into(), readable: vec!["a/".into()], writable: vec![Bytes::new()] }),
             scripts: vec![("hash".into(), "return 1".into())],
-            units: vec![Unit { db: 15, body: Body::Command(words.clone()) }, Unit { db: 0, body: transaction }],
+            units: vec![
+                RedisUnit { db: 15, body: Body::Command(words.clone()) },
+                RedisUnit { db: 0, body: transaction },
+            ],
         };
         let bytes = program.encode();
         assert_eq!(Program::decode(&bytes), Ok(program));

@@ -22,7 +22,7 @@ use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
 use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
-use synod_redis::program::{Body, Outcome, Program, Unit};
+use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::spec::is;
 use synod_redis::{ScanOptions, check_flush, cursor_after, database};
 
@@ -297,7 +297,7 @@ impl Scan {
         // Pages do not show types, so a program reads them.
         self.options.kind.as_ref().filter(|_| !keys.is_empty())?;
         let commands = keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
-        let units = vec![Unit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
+        let units = vec![RedisUnit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
         Some(RequestOp::ReadProgram(Program { units, ..Program::default() }.encode()))
     }
 

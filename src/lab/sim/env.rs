@@ -34,7 +34,7 @@ use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{self as paxos, Message, NodeId};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
-use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
+use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_READ_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
@@ -446,7 +446,7 @@ impl SimEnvironment {
                 text: format!("{from} forwards {} to {}, an older build", request.op.name(), self.node),
             }));
         }
-        let known = self.build.features | FEATURE_LEASES; // older builds without them take no part in a cluster that has them
+        let known = self.build.features | FEATURE_READ_LEASES; // older builds without them take no part in a cluster that has them
         let frame_type = FrameType::of(frame);
         let is_answer = role == Role::To(from) && frame_type.is_short_answer();
         let needed = frame::needs(frame) | if is_answer { FEATURE_ANSWERS } else { 0 };

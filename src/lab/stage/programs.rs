@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_engine::kv::{Effect, Effects, Op};
 use synod_paxos::NodeId;
 use synod_proto::wire::RequestOp;
-use synod_redis::program::{Body, Outcome, Program, Unit};
+use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 
 /// The work that a program counts as. It may run Lua scripts, or write large values.
 const PROGRAM_STEPS: u64 = 5_000;
@@ -26,7 +26,7 @@ impl Stage {
             }
             _ => commands.map(Body::Command).collect(),
         };
-        let units = bodies.into_iter().map(|body| Unit { db: 0, body }).collect();
+        let units = bodies.into_iter().map(|body| RedisUnit { db: 0, body }).collect();
         let program = Program { units, ..Program::default() };
         self.send_request(node, RequestOp::Write(Op::Program(program.encode())));
         Ok(())

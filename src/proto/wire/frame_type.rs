@@ -154,7 +154,7 @@ impl FrameType {
         match self {
             FrameType::Recover | FrameType::RecoverAnswer | FrameType::Forgotten => hello::FEATURE_RECOVERY,
             FrameType::SnapshotOffer | FrameType::SnapshotAsk | FrameType::SnapshotChunk => hello::FEATURE_SNAPSHOTS,
-            FrameType::Release => hello::FEATURE_LEASES,
+            FrameType::Release => hello::FEATURE_READ_LEASES,
             FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
             FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
             FrameType::Progress => hello::FEATURE_PROGRESS,

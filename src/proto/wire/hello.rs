@@ -27,7 +27,9 @@ pub const FEATURE_RECOVERY: u64 = 1;
 pub const FEATURE_SNAPSHOTS: u64 = 2;
 /// Feature bit: the cluster of the node has leases. Its HELLO then has their length after the roster. It is offered
 /// only in such clusters, and excludes builds without leases from them: those would not wait for a lease to expire.
-pub const FEATURE_LEASES: u64 = 4;
+pub const FEATURE_READ_LEASES: u64 = 4;
+#[doc(hidden)] // its released name
+pub use FEATURE_READ_LEASES as FEATURE_LEASES;
 /// Feature bit: the node answers READ_POSITION. If the leader lacks it, reads are forwarded to the leader instead.
 pub const FEATURE_READ_POSITIONS: u64 = 8;
 /// Feature bit: the node accepts short answers on the connections that it opened. Other nodes are answered on a
@@ -126,7 +128,7 @@ pub struct NodeHello {
     /// The roster that it has stored; empty if none.
     pub roster: Vec<RosterEntry>,
     /// Length of all leases of the cluster, milliseconds; 0: there are none. Part of HELLO only with
-    /// [`FEATURE_LEASES`].
+    /// [`FEATURE_READ_LEASES`].
     pub lease_ms: u32,
     /// The version of the protocol in force, as far as the sender has applied the log. Part of HELLO from version 2 on.
     pub version: u16,
@@ -313,7 +315,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     put_nodes(&hello.listed, out);
     hello.base.put(out);
     put_roster(&hello.roster, out);
-    if of.features & FEATURE_LEASES != 0 {
+    if of.features & FEATURE_READ_LEASES != 0 {
         out.u32(hello.lease_ms);
     }
     if of.version_max >= VERSION_WITH_MORE {
@@ -374,7 +376,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
 }
 
 fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeError> {
-    if features & FEATURE_LEASES == 0 {
+    if features & FEATURE_READ_LEASES == 0 {
         return Ok(0);
     }
     match from.u32("lease_ms")? {

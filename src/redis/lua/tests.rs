@@ -2,7 +2,7 @@
 
 use super::{Clocks, sha1_hex};
 use crate::Executor;
-use crate::program::{Body, Outcome, Program, Unit};
+use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::reply::Protocol;
 use crate::rights::User;
 use bytes::Bytes;
@@ -31,7 +31,7 @@ impl Store {
             protocol: Protocol::Resp2,
             user: self.user.clone(),
             scripts: self.scripts.clone(),
-            units: vec![Unit { db: 0, body: Body::Command(words) }],
+            units: vec![RedisUnit { db: 0, body: Body::Command(words) }],
         };
         self.programs.run(|view| self.executor.run_program(&program, view)).remove(0)
     }
@@ -203,7 +203,7 @@ fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
     let mut store = Store::default();
     let mut steps = |script: &str| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
-        let units = vec![Unit { db: 0, body }];
+        let units = vec![RedisUnit { db: 0, body }];
         let (program, log) = (Program { units, ..Program::default() }, &store.programs);
         let terms = Terms { unit_steps: 200_000, ..Terms::after(&log.state, log.now, 0) };
         let mut run = Run::new(&log.state, Overlay::default(), terms);
@@ -221,7 +221,7 @@ fn a_short_attempt_leaves_a_large_allocation_or_compilation_to_a_longer_one() {
     let mut store = Store::default();
     let mut finishes = |script: &str, steps| {
         let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
-        let units = vec![Unit { db: 0, body }];
+        let units = vec![RedisUnit { db: 0, body }];
         let (program, log) = (Program { units, ..Program::default() }, &store.programs);
         let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
         run.limit_attempt(steps);

@@ -11,7 +11,7 @@ pub use server::{Connection, Server};
 pub use value::Value;
 
 use crate::Executor;
-use crate::program::{Body, Outcome, Program, Unit};
+use crate::program::{Body, Outcome, Program, RedisUnit};
 use bytes::Bytes;
 use synod_engine::kv::testing::Programs;
 
@@ -34,7 +34,7 @@ pub fn words(line: &str) -> Vec<Bytes> {
 impl Store {
     /// Runs one program with these units.
     pub fn run(&mut self, bodies: Vec<Body>) -> Vec<Outcome> {
-        self.program.units = bodies.into_iter().map(|body| Unit { db: self.db, body }).collect();
+        self.program.units = bodies.into_iter().map(|body| RedisUnit { db: self.db, body }).collect();
         self.log.run(|view| self.executor.run_program(&self.program, view))
     }
 

@@ -5,7 +5,7 @@ use crate::machine::io::Settings;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use synod_paxos::{Incarnation, LogTime, NodeId, Start};
-use synod_proto::wire::hello::{Base, FEATURE_LEASES, RedisAddresses};
+use synod_proto::wire::hello::{Base, FEATURE_READ_LEASES, RedisAddresses};
 use synod_proto::wire::message::ErrorCode;
 
 /// The part of HELLO that describes this node.
@@ -55,7 +55,7 @@ impl NodeInfo {
     pub(super) fn own_features(&self) -> u64 {
         match self.lease.ms() {
             0 => self.features,
-            _ => self.features | FEATURE_LEASES,
+            _ => self.features | FEATURE_READ_LEASES,
         }
     }
 

@@ -15,7 +15,7 @@ use synod_proto::kv::{Answer, Done, Op};
 use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::error::{self, Error};
-use synod_redis::program::{self, Body, Program, Unit};
+use synod_redis::program::{self, Body, Program, RedisUnit};
 use synod_redis::reply::{Protocol, Reply};
 use synod_redis::rights::User;
 use synod_redis::spec::Spec;
@@ -174,7 +174,7 @@ impl Batch {
     pub fn push(&mut self, db: u8, command: RedisCommand) {
         self.writes.push(command.spec.is_write());
         let body = Body::Command(self.take_words(command));
-        self.program.units.push(Unit { db, body });
+        self.program.units.push(RedisUnit { db, body });
     }
 
     /// Adds a transaction that runs only if the watched keys have not changed.
@@ -184,7 +184,7 @@ impl Batch {
             watched: watched.iter().map(|watched| (watched.key.clone(), watched.revision)).collect(),
             commands: commands.into_iter().map(|command| self.take_words(command)).collect(),
         };
-        self.program.units.push(Unit { db, body });
+        self.program.units.push(RedisUnit { db, body });
     }
 
     fn take_words(&mut self, command: RedisCommand) -> Vec<Bytes> {

@@ -6,7 +6,7 @@ use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Action, Answer, Op, Query, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 use synod_redis::database;
-use synod_redis::program::{Body, Unit};
+use synod_redis::program::{Body, RedisUnit};
 use synod_redis::reply::{OK, Reply};
 use synod_redis::spec::is;
 
@@ -19,7 +19,7 @@ pub(super) enum Native {
 
 impl Native {
     /// The request for units that are all GET, or all SET without options.
-    pub(super) fn of(units: &[Unit]) -> Option<(Native, RequestOp)> {
+    pub(super) fn of(units: &[RedisUnit]) -> Option<(Native, RequestOp)> {
         let put = |(key, value)| Action::Put { key, value, ttl: Ttl::Never };
         if let [unit] = units {
             let put = |(key, value)| Op::Put { key, value, if_absent: false, want_previous: false };
@@ -34,7 +34,7 @@ impl Native {
     }
 
     /// One reply for each unit. `None`: the answer belongs to another kind of request.
-    pub(super) fn replies(self, units: &[Unit], answer: Answer) -> Option<Vec<Ended>> {
+    pub(super) fn replies(self, units: &[RedisUnit], answer: Answer) -> Option<Vec<Ended>> {
         Some(match (self, answer) {
             (Native::Gets, Answer::Found(found)) => vec![Ended::Reply(Reply::Bulk(found.value))],
             (Native::Gets, Answer::NotFound) => vec![Ended::Reply(Reply::Null)],
@@ -58,21 +58,21 @@ pub(super) fn valid_key(db: u8, name: &Bytes) -> Option<Bytes> {
     Some(database::stored_key(db, name)).filter(|key| !name.is_empty() && key.len() <= KEY_BYTES_MAX)
 }
 
-fn words(unit: &Unit) -> &[Bytes] {
+fn words(unit: &RedisUnit) -> &[Bytes] {
     match &unit.body {
         Body::Command(words) => words,
         Body::Transaction { .. } => &[],
     }
 }
 
-fn get(unit: &Unit) -> Option<Bytes> {
+fn get(unit: &RedisUnit) -> Option<Bytes> {
     match words(unit) {
         [name, key] if is(name, "get") => valid_key(unit.db, key),
         _ => None,
     }
 }
 
-fn set(unit: &Unit) -> Option<(Bytes, Bytes)> {
+fn set(unit: &RedisUnit) -> Option<(Bytes, Bytes)> {
     match words(unit) {
         [name, key, value] if is(name, "set") => Some((valid_key(unit.db, key)?, value.clone())),
         _ => None,

@@ -20,7 +20,7 @@ use synod_paxos::time::Time;
 use synod_proto::wire::{Outcome, Served};
 use synod_redis::database;
 use synod_redis::layout::Kind;
-use synod_redis::program::{Body, Program, Unit};
+use synod_redis::program::{Body, Program, RedisUnit};
 use synod_redis::spec::is;
 
 /// A longer timeout is as good as none, and might overflow the clock.
@@ -124,7 +124,7 @@ impl Session {
         let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, .. }) = self.blocked.as_deref() else {
             return;
         };
-        let units = vec![Unit { db: self.db, body: Body::Command(words.clone()) }];
+        let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
         let command = waiters::Command {
             program: Program { units, ..Program::default() },
             keys: spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect(),

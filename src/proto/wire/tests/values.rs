@@ -291,7 +291,7 @@ fn with_its_fields(version_max: u16, features: u64, mut kind: HelloKind) -> Hell
         *secret = None;
     }
     if let HelloKind::Node(node) = &mut kind {
-        if features & hello::FEATURE_LEASES != 0 {
+        if features & hello::FEATURE_READ_LEASES != 0 {
             node.lease_ms = 500;
         }
         if version_max < 3 {

@@ -21,7 +21,7 @@ use synod_proto::kv::query::KEYS_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Op, Page, Query, Test, Txn};
 use synod_proto::wire::RequestOp;
 use synod_redis::error::{self, Error};
-use synod_redis::program::{Body, Outcome, Program, Unit};
+use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::reply::{Protocol, Reply};
 use synod_redis::table;
 
@@ -84,7 +84,7 @@ impl State {
     }
 
     /// How many of the units the first request concerns, and that request. `None`: the first unit has too many keys.
-    pub(super) fn begin(&mut self, units: &[Unit], unix_ms: u64) -> Option<(usize, RequestOp)> {
+    pub(super) fn begin(&mut self, units: &[RedisUnit], unix_ms: u64) -> Option<(usize, RequestOp)> {
         let mut keys: Vec<Bytes> = self.watched.iter().map(|watched| watched.key.clone()).collect();
         let mut part = 0;
         for named in units.iter().map(named_keys) {
@@ -106,8 +106,8 @@ impl State {
     }
 
     /// The units as one transaction, if they need nothing else.
-    fn direct(&mut self, units: &[Unit]) -> Option<Txn> {
-        let is_command = |unit: &Unit| matches!(unit.body, Body::Command(_));
+    fn direct(&mut self, units: &[RedisUnit]) -> Option<Txn> {
+        let is_command = |unit: &RedisUnit| matches!(unit.body, Body::Command(_));
         // Commands between WATCH and EXEC read the watched keys, to notice one that comes and goes.
         if self.has_watched_keys() && units.iter().any(is_command) {
             return None;
@@ -190,21 +190,21 @@ fn without_units(program: &Program) -> Program {
     }
 }
 
-fn commands(unit: &Unit) -> &[Vec<Bytes>] {
+fn commands(unit: &RedisUnit) -> &[Vec<Bytes>] {
     match &unit.body {
         Body::Command(words) => std::slice::from_ref(words),
         Body::Transaction { commands, .. } => commands,
     }
 }
 
-fn named_keys(unit: &Unit) -> Vec<Bytes> {
+fn named_keys(unit: &RedisUnit) -> Vec<Bytes> {
     let named =
         commands(unit).iter().flat_map(|words| table::find(words).map(|spec| spec.keys(words)).unwrap_or_default());
     named.filter_map(|named| valid_key(0, named.key)).collect()
 }
 
 fn direct_replies(
-    units: &[Unit],
+    units: &[RedisUnit],
     forms: Vec<(Form, usize)>,
     answers: Vec<ActionAnswer>,
     protocol: Protocol,
@@ -216,7 +216,7 @@ fn direct_replies(
         reply.write(protocol, &mut bytes);
         Bytes::from(bytes)
     };
-    let of_unit = |unit: &Unit| match &unit.body {
+    let of_unit = |unit: &RedisUnit| match &unit.body {
         Body::Command(_) => Outcome::Reply(encode(replies.next().unwrap_or(Reply::Null))),
         Body::Transaction { commands, .. } => {
             Outcome::Committed(replies.by_ref().take(commands.len()).map(encode).collect())
