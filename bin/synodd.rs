@@ -38,6 +38,7 @@ fn main() -> ExitCode {
         Err(error) => return fail(error.exit_code(), &error),
     };
     node.set_redis_timeout(arguments.redis_timeout);
+    node.set_redis_bytes(arguments.redis_bytes);
     node.set_join(arguments.join.map(|join| join.addresses).unwrap_or_default());
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);

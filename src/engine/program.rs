@@ -16,6 +16,8 @@ use synod_paxos::LogTime;
 
 /// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns.
 pub const UNIT_STEPS: u64 = 10_000_000;
+/// Default limit of a unit's changes, and of its request: `--redis-bytes`.
+pub const UNIT_BYTES: usize = 64 << 20;
 /// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
 pub const STEP_NANOS_MAX: u64 = 25;
 /// Bytes that can be copied, compared or hashed in one step.

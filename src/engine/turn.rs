@@ -172,6 +172,11 @@ impl<F: Files> Turn<F> {
         &self.machine
     }
 
+    /// See [`Machine::set_unit_bytes`].
+    pub fn set_unit_bytes(&mut self, bytes: usize) {
+        self.machine.set_unit_bytes(bytes);
+    }
+
     /// See [`Machine::set_executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
         self.machine.set_executor(executor);

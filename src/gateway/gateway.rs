@@ -76,6 +76,11 @@ impl Gateway {
         self.shared.redis.shared.timeout = Some(timeout);
     }
 
+    /// Sets the size limit of a Redis command, transaction or script.
+    pub fn set_redis_bytes(&mut self, bytes: usize) {
+        self.shared.redis.shared.unit_bytes = Some(bytes);
+    }
+
     /// Sets the addresses of `--join`, for `config` and for the host names that HTTP requests may use.
     pub fn set_join(&mut self, addresses: Vec<String>) {
         self.shared.join = addresses;

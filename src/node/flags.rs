@@ -74,6 +74,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout, display_order = 15)]
     pub redis_timeout: Duration,
 
+    /// Size limit of one Redis command, transaction or script, from 4MiB to 1GiB: for its request, and for its changes with
+    /// its reply. A script may use four times as much memory. Keep it equal on all nodes
+    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes, display_order = 15)]
+    pub redis_bytes: usize,
+
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
     #[command(flatten)]
     pub flags: Flags,
@@ -94,6 +99,11 @@ impl Arguments {
         };
         flags.check_for(&own)
     }
+}
+
+fn redis_bytes(text: &str) -> Result<usize, String> {
+    let bytes = units::parse_size_in_memory(text).map_err(|error| error.to_string())?;
+    (4 << 20..=1 << 30).contains(&bytes).then_some(bytes).ok_or("it must be 4MiB to 1GiB".into())
 }
 
 fn redis_timeout(text: &str) -> Result<Duration, String> {
@@ -749,6 +759,18 @@ mod tests {
         for (given, words) in [("60s", "at most 59s"), ("99ms", "at least 100ms"), ("10", "unit")] {
             let error = timeout(&["--redis-timeout", given]).unwrap_err();
             assert!(error.contains("--redis-timeout") && error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_size_limit_of_a_redis_unit_has_a_default_and_bounds() {
+        let parse = |extra: &[&str]| {
+            let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
+            Arguments::try_parse_from(words.iter().chain(extra)).map(|parsed| parsed.redis_bytes).ok()
+        };
+        assert_eq!(parse(&[]), Some(synod_engine::program::UNIT_BYTES));
+        for (given, bytes) in [("4095KiB", None), ("4MiB", Some(4 << 20)), ("1GiB", Some(1 << 30)), ("1025MiB", None)] {
+            assert_eq!(parse(&["--redis-bytes", given]), bytes, "{given}");
         }
     }
 

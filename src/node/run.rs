@@ -122,6 +122,12 @@ impl Node {
         self.server.set_redis_timeout(timeout);
     }
 
+    /// Sets `--redis-bytes`.
+    pub fn set_redis_bytes(&mut self, bytes: usize) {
+        self.turn.set_unit_bytes(bytes);
+        self.server.set_redis_bytes(bytes);
+    }
+
     /// Sets the addresses of `--join`, before the first turn. [`Config::members`] is empty then.
     pub fn set_join(&mut self, addresses: Vec<String>) {
         self.server.set_join(addresses);

@@ -84,9 +84,7 @@ fn upgrade(from: Release) {
     check();
 
     stop(&mut cluster, 2);
-    if from.protocol < NEWEST {
-        assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
-    }
+    assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
     start(&mut cluster, 2, &present);
     succeed(&finish_upgrade(&mut cluster, &present));
     check();
@@ -101,11 +99,7 @@ fn upgrade(from: Release) {
     let has_code = |line: &&String| codes.iter().any(|code| line.contains(code));
     assert_eq!(cluster.log().iter().find(has_code), None);
 
-    if from.protocol < NEWEST {
-        refuse_release(&mut cluster, &release, &present);
-    } else {
-        cluster.ids().into_iter().for_each(|id| restart(&mut cluster, id, &release));
-    }
+    refuse_release(&mut cluster, &release, &present);
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(Load::finish_in_time);
     check();

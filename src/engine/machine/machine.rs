@@ -123,6 +123,16 @@ impl Machine {
         self.clients.runner.set_executor(executor);
     }
 
+    /// Sets the size limit of a unit, `--redis-bytes`.
+    pub fn set_unit_bytes(&mut self, bytes: usize) {
+        self.clients.runner.unit_bytes = bytes;
+    }
+
+    /// The size limit of a unit.
+    pub fn unit_bytes(&self) -> usize {
+        self.clients.runner.unit_bytes
+    }
+
     /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].
     ///
     /// # Errors

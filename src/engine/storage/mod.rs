@@ -163,7 +163,8 @@ impl<Fs: Files> Storage<Fs> {
         let format = match version {
             ..=1 => DISK_FORMAT_OF_VERSION_1,
             2 => DISK_FORMAT_OF_VERSION_2,
-            3.. => DISK_FORMAT,
+            3 => format::DISK_FORMAT_OF_VERSION_3,
+            4.. => DISK_FORMAT,
         };
         if self.identity.format >= format {
             return Ok(());

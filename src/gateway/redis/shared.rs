@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
-use synod_engine::program::View;
+use synod_engine::program::{UNIT_BYTES, View};
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
@@ -51,6 +51,8 @@ pub struct Shared {
     pub(super) signals: BTreeMap<u64, Vec<Signal>>,
     /// `--redis-timeout`; `None`: [`TIMEOUT`].
     pub(crate) timeout: Option<Duration>,
+    /// `--redis-bytes`; `None`: [`UNIT_BYTES`].
+    pub(crate) unit_bytes: Option<usize>,
     /// Whether the cluster ran programs in the last turn.
     had_programs: bool,
 }
@@ -90,6 +92,11 @@ impl Counts {
 }
 
 impl Shared {
+    /// The size limit of a command, transaction or script.
+    pub(crate) fn unit_bytes(&self) -> usize {
+        self.unit_bytes.unwrap_or(UNIT_BYTES)
+    }
+
     /// An executor with this node's settings. The gateway's own one gets the same.
     pub fn executor(&mut self, clocks: Option<Clocks>) -> Executor {
         self.scripts.clocks = clocks;

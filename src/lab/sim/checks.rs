@@ -346,7 +346,7 @@ impl Checks {
         counts.marks("configurations", self.newest_configuration().number - 1);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
-        counts.marks("clusters of version 3", u64::from(self.version() == 3));
+        counts.marks("clusters of version 3", u64::from(self.version() >= 3));
     }
 
     /// End of the chosen prefix.

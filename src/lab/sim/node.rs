@@ -46,11 +46,15 @@ pub(super) struct Build {
 /// The feature bits of the last build of version 2: all that are older than `FEATURE_CLOCKS`.
 const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
 
+/// The feature bits of the last build of version 3.
+const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
+
 /// The newest build and older ones. The last build of each older version has that version as its index.
-const BUILDS: [Build; 7] = [
+const BUILDS: [Build; 8] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     old_build(0),
     Build { version: 2, features: FEATURES_OF_VERSION_2 },
+    Build { version: 3, features: FEATURES_OF_VERSION_3 },
     old_build(hello::FEATURE_LOG_TIME),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_ANSWERS),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_READ_POSITIONS),

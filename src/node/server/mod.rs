@@ -243,6 +243,10 @@ impl Server {
         }
     }
 
+    pub(crate) fn set_redis_bytes(&mut self, bytes: usize) {
+        self.gateway.set_redis_bytes(bytes);
+    }
+
     pub(crate) fn set_redis_timeout(&mut self, timeout: Duration) {
         self.gateway.set_redis_timeout(timeout);
     }

@@ -16,11 +16,13 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 /// Lowest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MIN: u16 = 1;
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION_MAX: u16 = 3;
+pub const PROTOCOL_VERSION_MAX: u16 = 4;
 /// From this version on, HELLO may have further fields at the end.
 const VERSION_WITH_MORE: u16 = 2;
 /// From this version on, the members can change.
 pub const VERSION_WITH_CONFIG: u16 = 3;
+/// From this version on, a change may exceed one entry.
+pub const VERSION_WITH_CHAINS: u16 = 4;
 /// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
 pub const FEATURE_RECOVERY: u64 = 1;
 /// Feature bit: the node can fetch a snapshot. Others are offered none.

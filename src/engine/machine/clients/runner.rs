@@ -9,7 +9,7 @@ use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitTimes};
 use crate::machine::io::Settings;
-use crate::program::{Executor, Origin};
+use crate::program::{Executor, Origin, UNIT_BYTES};
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_paxos::LogTime;
@@ -24,6 +24,8 @@ const PROGRAM_BYTES_PER_STEP: usize = 8;
 pub(in crate::machine) struct Runner {
     executor: Option<Box<dyn Executor>>,
     unit_steps: u64,
+    /// `--redis-bytes`.
+    pub(in crate::machine) unit_bytes: usize,
     /// This node's wall clock in this turn.
     unix_ms: u64,
     random: fastrand::Rng,
@@ -65,6 +67,7 @@ impl Runner {
         Runner {
             executor: None,
             unit_steps: settings.unit_steps,
+            unit_bytes: UNIT_BYTES,
             unix_ms: 0,
             random: fastrand::Rng::with_seed(settings.seed),
             slow: SlowQueue::new(settings),

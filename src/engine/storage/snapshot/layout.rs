@@ -10,7 +10,7 @@ use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 /// First bytes of every snapshot.
 pub const SNAPSHOT_MAGIC: &[u8; 8] = b"SYNODSNP";
 /// The newest format that this build reads. A snapshot has the format of the version of the protocol in force.
-pub const SNAPSHOT_FORMAT: u32 = 3;
+pub const SNAPSHOT_FORMAT: u32 = 4;
 /// The format without a [`Timeline`].
 const FORMAT_2: u32 = 2;
 /// The format without clients of version 2.
@@ -100,7 +100,7 @@ impl Header {
     }
 
     /// Length of the header: the prefix, a cluster id, the eight numbers of the summary, the configuration, in format 2
-    /// clients and version, in format 3 also the timeline and the date, the crc.
+    /// clients and version, from format 3 on also the timeline and the date, the crc.
     fn encoded_bytes(&self) -> usize {
         let more = match self.format() {
             FORMAT_1 => 0,

@@ -192,11 +192,12 @@ fn this_build_writes_the_present_formats_byte_for_byte() {
 }
 
 /// The states in the golden snapshots.
-fn snapshots() -> [(u32, State); 3] {
+fn snapshots() -> [(u32, State); 4] {
     [
         (1, snapshot::tests::state(3, 20)),
         (2, snapshot::tests::state_of_version_2(3, 20)),
-        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_3(3, 20)),
+        (3, snapshot::tests::state_of_version_3(3, 20)),
+        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_4(3, 20)),
     ]
 }
 

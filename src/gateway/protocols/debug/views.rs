@@ -223,6 +223,7 @@ pub(super) fn config(context: &Context<'_>) -> Value {
         "http_hosts": config.http_hosts,
         "users": config.users.as_ref().map(|path| path.to_string_lossy()),
         "redis_listen": config.redis_listen,
+        "redis_bytes": context.shared.redis.shared.unit_bytes(),
         "redis_steps": config.redis_steps,
         "redis_timeout": format_duration(context.shared.redis.shared.timeout()),
         "redis_scripts": config.redis_scripts,

@@ -28,6 +28,7 @@ use std::time::Duration;
 use synod_engine::machine::{Machine, Quota};
 use synod_gateway::Port;
 use synod_paxos::time::Time;
+use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{self, Frame, RequestOp, frame};
 
@@ -160,7 +161,7 @@ impl Service<'_> {
 
     /// Every resident meets a refusal, and goes on.
     fn meet(&mut self, refusal: &'static Refusal) -> Result<(), Violation> {
-        let is_upgraded = self.world.shared.checks.borrow().version() == PROTOCOL_VERSION_MAX;
+        let is_upgraded = self.world.shared.checks.borrow().version() >= TIMELINE_VERSION;
         if refusal.cause == Cause::OldVersion && is_upgraded {
             return Ok(());
         }
