@@ -6,8 +6,8 @@ use super::arguments::decimal;
 use super::body::Framing;
 use super::response::{ApiError, Delivery, EventSource};
 use crate::access::{Identity, SecretHash};
-use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, Target, foreign_site};
-use httparse::{Header, Request, Status};
+use crate::protocols::http::head::{self, HeadError, Hosts, NO_HEADERS, Target};
+use httparse::Header;
 
 /// A complete head.
 #[derive(Debug)]
@@ -53,39 +53,28 @@ pub(in crate::protocols) fn is_for_api(input: &[u8]) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// The head that `input` begins with. `None`: it is incomplete.
-///
-/// # Errors
-/// The refusal, after which the connection must close.
+/// The head that `input` begins with. `None`: it is incomplete. After a refusal, the connection must close.
 pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a>>, ApiError> {
-    let visible = &input[..input.len().min(HEAD_BYTES_MAX)];
-    let mut all = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut request = Request::new(&mut all);
-    let bytes = match request.parse(visible) {
-        Ok(Status::Complete(bytes)) => bytes,
-        Ok(Status::Partial) if visible.len() < HEAD_BYTES_MAX => return Ok(None),
-        Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(ApiError::head_too_large()),
-        Err(_) if crate::first_line::is_tls(input) => {
-            return Err(ApiError::bad_request("this node has no TLS: use http://"));
+    let mut all = NO_HEADERS;
+    let parsed = head::Head::parse(input, hosts, &mut all).map_err(|error| match error {
+        HeadError::Syntax(_) if crate::first_line::is_tls(input) => {
+            ApiError::bad_request("this node has no TLS: use http://")
         }
-        Err(error) => {
-            let message = format!("this is the HTTP API port, and this is not an HTTP/1.1 request: {error}");
-            return Err(ApiError::bad_request(message));
+        HeadError::Syntax(error) => {
+            ApiError::bad_request(format!("this is the HTTP API port, and this is not an HTTP/1.1 request: {error}"))
         }
+        HeadError::TooLarge => ApiError::head_too_large(),
+        HeadError::Header | HeadError::HostMissing => ApiError::bad_request(error.message()),
+        HeadError::HostForeign | HeadError::OriginForeign => ApiError::foreign_site(error.message()),
+    });
+    let Some(head::Head { bytes, method, target: Target { path, query, .. }, is_http_1_1, headers }) = parsed? else {
+        return Ok(None);
     };
-    let Target { path, query, .. } = Target::of(request.path.unwrap_or_default());
-    if let Some((is_forbidden, words)) = foreign_site(&request, hosts) {
-        return Err(match is_forbidden {
-            true => ApiError::foreign_site(words),
-            false => ApiError::bad_request(words),
-        });
-    }
-    let headers = Headers::of(request.headers)?;
+    let headers = Headers::of(headers)?;
     // A foreign page sends no Origin for an image or a script, and could learn from the status whether a key exists.
     if headers.fetch_site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
-        return Err(ApiError::foreign_site("web pages of other sites get nothing here"));
+        return Err(ApiError::foreign_site(HeadError::OriginForeign.message()));
     }
-    let (method, is_http_1_1) = (request.method.unwrap_or_default(), request.version == Some(1));
     let expects_continue = headers.expect.is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
     Ok(Some(Head {
         bytes,

@@ -7,17 +7,15 @@ use crate::client::State;
 use crate::context::Context;
 use crate::limits::FRAME_TIMEOUT;
 use crate::protocols::http::date::DateHeader;
-use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX};
+use crate::protocols::http::head::{HEAD_BYTES_MAX, HEADERS_MAX, NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
-use std::io::Write;
 use synod_client::Cause;
 use synod_proto::kv::ActionError;
 use synod_proto::wire::Code;
 
 pub(super) const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
-/// No browser may cache, sniff, run or embed a response.
-pub(super) const COMMON_HEADERS: &str = "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
-     Content-Security-Policy: default-src 'none'; frame-ancestors 'none'\r\nCross-Origin-Resource-Policy: same-origin\r\n";
+/// No page of another site may embed a response.
+pub(super) const NO_EMBEDDING: &str = "Cross-Origin-Resource-Policy: same-origin\r\n";
 const JSON: &str = "application/json";
 const UNKNOWN: &str = "504 Gateway Timeout";
 
@@ -57,8 +55,6 @@ pub(super) struct Response {
     status: &'static str,
     /// `None`: it has no body, and announces none.
     content_type: Option<&'static str>,
-    /// The version of the key, for `ETag`.
-    version: Option<u64>,
     /// Further headers, each with its line end.
     headers: String,
     body: Bytes,
@@ -77,7 +73,7 @@ pub(super) struct ApiError {
 
 impl Response {
     fn new(content_type: &'static str, body: Bytes) -> Response {
-        Response { status: "200 OK", content_type: Some(content_type), version: None, headers: String::new(), body }
+        Response { status: "200 OK", content_type: Some(content_type), headers: String::new(), body }
     }
 
     /// An object with the fields that `fill` writes.
@@ -102,13 +98,12 @@ impl Response {
     }
 
     pub(super) fn created(self) -> Response {
-        let status = "201 Created";
-        Response { status, ..self }
+        Response { status: "201 Created", ..self }
     }
 
+    /// With the version of its key as the `ETag`.
     pub(super) fn with_version(self, version: u64) -> Response {
-        let version = Some(version);
-        Response { version, ..self }
+        Response { headers: format!("ETag: \"{version}\"\r\n"), ..self }
     }
 
     pub(super) fn body_bytes(&self) -> usize {
@@ -144,24 +139,16 @@ impl Response {
     }
 
     fn head(&self, delivery: Delivery, date: Option<DateHeader>) -> Vec<u8> {
-        let mut head = Vec::with_capacity(384);
-        let close = if delivery.is_last { "Connection: close\r\n" } else { "" };
-        for part in ["HTTP/1.1 ", self.status, "\r\n", &self.headers, COMMON_HEADERS, close] {
-            head.extend_from_slice(part.as_bytes());
-        }
-        // Writing to memory cannot fail.
-        if let Some(date) = date {
-            let _ = write!(head, "{date}");
-        }
-        if let Some(version) = self.version {
-            let _ = write!(head, "ETag: \"{version}\"\r\n");
-        }
-        if let Some(content_type) = self.content_type {
-            let length = self.body.len();
-            let _ = write!(head, "Content-Type: {content_type}\r\nContent-Length: {length}\r\n");
-        }
-        head.extend_from_slice(b"\r\n");
-        head
+        let head = ResponseHead {
+            status: self.status,
+            date,
+            headers: &[&self.headers, NO_EMBEDDING],
+            content_type: self.content_type,
+            content_length: self.content_type.map(|_| self.body.len()),
+            policy: NOTHING_RUNS,
+            is_last: delivery.is_last,
+        };
+        head.encode().into_bytes()
     }
 }
 
@@ -178,14 +165,12 @@ impl ApiError {
     }
 
     fn with_header(self, name: &str, value: &str) -> ApiError {
-        let headers = format!("{name}: {value}\r\n");
-        ApiError { headers, ..self }
+        ApiError { headers: format!("{name}: {value}\r\n"), ..self }
     }
 
     /// The state at this revision is the reason.
     pub(super) fn at(self, revision: u64) -> ApiError {
-        let revision = Some(revision);
-        ApiError { revision, ..self }
+        ApiError { revision: Some(revision), ..self }
     }
 
     pub(super) fn write(&self, object: &mut Object<'_>) {

@@ -6,9 +6,10 @@
 use super::arguments::{Arguments, decimal};
 use super::call::{Call, Facts, Freshness, Progress};
 use super::json::Object;
-use super::response::{ApiError, COMMON_HEADERS, Delivery, Response};
+use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
 use crate::context::Context;
 use crate::protocols::http::date::DateHeader;
+use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
 use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent, TypedValue};
 use synod_proto::wire::{Outcome, Served};
@@ -147,12 +148,16 @@ impl Stream {
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
         let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };
-        let date = DateHeader(context.unix_us());
-        let head = format!(
-            "HTTP/1.1 200 OK\r\n{date}{COMMON_HEADERS}Content-Type: text/event-stream\r\n{chunked}X-Accel-Buffering: no\r\n\
-             Connection: close\r\n\r\n"
-        );
-        context.write(&mut head.into_bytes());
+        let head = ResponseHead {
+            status: "200 OK",
+            date: Some(DateHeader(context.unix_us())),
+            headers: &[NO_EMBEDDING, chunked, "X-Accel-Buffering: no\r\n"],
+            content_type: Some("text/event-stream"),
+            content_length: None,
+            policy: NOTHING_RUNS,
+            is_last: true,
+        };
+        context.write(&mut head.encode().into_bytes());
     }
 
     fn send(&self, context: &mut Context<'_>, mut events: Vec<u8>) {

@@ -1,8 +1,10 @@
 //! HTTP for probes, scrapers and the web UI: one request on each connection, and one response.
 //!
+//! * `head`: what all ports that speak HTTP share.
 //! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers.
 
 pub(super) mod date;
+pub(super) mod head;
 pub mod request;
 
 use super::debug;

@@ -19,27 +19,19 @@
 
 pub mod standalone;
 
+pub use super::head::{HEAD_BYTES_MAX, Hosts};
+
+use super::head::{Head, HeadError, NO_HEADERS, NOTHING_RUNS, ResponseHead};
 use crate::access::Right;
-use crate::config::split_port;
 use crate::limits::TRACE_EVENTS_DEFAULT;
 use crate::monitor::event_log::EVENTS_MAX;
-use httparse::{Header, Request, Status};
+use httparse::Header;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::fmt::Write;
-use std::net::{Ipv4Addr, Ipv6Addr};
 use synod_proto::wire::Secret;
 use synod_proto::wire::frame::DEBUG_LINE_BYTES_MAX;
 
-/// Longest request line with all headers, bytes. Browsers send the cookies of all programs on a host, whatever their port.
-pub const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Maximum number of headers of a request.
-pub(crate) const HEADERS_MAX: usize = 100;
 /// Longest body of a request: the id of a node, and a command.
 const BODY_BYTES_MAX: usize = DEBUG_LINE_BYTES_MAX;
-/// The policy for everything but the page.
-const NOTHING_RUNS: &str = "default-src 'none'; frame-ancestors 'none'";
-const METHOD: &str = "405 Method Not Allowed";
 /// The version of Prometheus' text format.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -110,133 +102,62 @@ pub struct Response {
     body: Cow<'static, str>,
 }
 
-/// The host names under which a node answers HTTP. IP addresses and `localhost` always count: no name server of a
-/// stranger can give them another meaning.
-#[derive(Clone, Debug, Default)]
-pub struct Hosts(BTreeSet<String>);
-
-/// The target in a request line.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Target<'a> {
-    /// Host and port of the absolute form, which proxies may pass on. They take the place of `Host`.
-    authority: Option<&'a str>,
-    pub(crate) path: &'a str,
-    pub(crate) query: &'a str,
-}
-
-impl<'a> Target<'a> {
-    pub(crate) fn of(target: &'a str) -> Target<'a> {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
-        let (authority, path) = match path.split_once("://") {
-            Some((scheme, rest)) if is_http(scheme) => {
-                let (authority, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
-                (Some(authority), path)
-            }
-            _ => (None, path),
-        };
-        Target { authority, path, query }
-    }
-}
-
-/// Why a request gets no page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Refusal {
-    Incomplete,
-    Malformed,
-    TooLarge,
-    HostMissing,
-    HostForeign,
-    OriginForeign,
-    Method,
-    NoPost,
-    NotThePage,
-    LengthMissing,
-    Path,
-}
-
 /// The request that `input` begins with, or the refusal to send. `None`: the request is not complete. `has_ended`: no more
 /// bytes will come.
 pub fn parse(input: &[u8], has_ended: bool, site: Site<'_>) -> Option<Result<HttpRequest, String>> {
-    let head = &input[..input.len().min(HEAD_BYTES_MAX)];
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut request = Request::new(&mut headers);
-    let found = match request.parse(head) {
-        Ok(Status::Complete(head_bytes)) => ask(&request, &input[head_bytes..], site),
-        Ok(Status::Partial) if head.len() == HEAD_BYTES_MAX => Err(Refusal::TooLarge),
-        Ok(Status::Partial) => Ok(None),
-        Err(httparse::Error::TooManyHeaders) => Err(Refusal::TooLarge),
-        Err(_) => Err(Refusal::Malformed),
-    };
-    let found = match found {
-        Ok(None) if has_ended && !input.is_empty() => Err(Refusal::Incomplete),
-        found => found,
-    };
-    let is_head = request.method == Some("HEAD");
-    found.map_err(|refusal| refusal.response().encode(is_head)).transpose()
+    read(input, has_ended, site.hosts, Response::from, |head, rest| ask(head, rest, site))
 }
 
-/// What a request with a complete head asks for. `Ok(None)`: its body is not complete.
-fn ask(request: &Request<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Refusal> {
-    let Target { path, query, .. } = Target::of(request.path.unwrap_or_default());
-    check_site(request, site.hosts)?;
-    let page = match path {
-        "/do" if !site.is_public => Page::Command,
-        _ if !matches!(request.method, Some("GET" | "HEAD")) => return Err(Refusal::Method),
+/// Parses a head, and passes it to `ask` with the bytes after it. `ask` returns `None` while the body is incomplete.
+fn read<'a, T>(
+    input: &'a [u8],
+    has_ended: bool,
+    hosts: &Hosts,
+    refuse: fn(HeadError) -> Response,
+    ask: impl FnOnce(&Head<'_, 'a>, &'a [u8]) -> Result<Option<T>, Response>,
+) -> Option<Result<T, String>> {
+    let mut headers = NO_HEADERS;
+    let head = Head::parse(input, hosts, &mut headers).map_err(refuse);
+    let found = match head.and_then(|head| head.map_or(Ok(None), |head| ask(&head, &input[head.bytes..]))) {
+        Ok(None) if has_ended && !input.is_empty() => Err(Response::bad_request("the request is not complete")),
+        found => found,
+    };
+    found.map_err(|refusal| refusal.encode(input.trim_ascii_start().starts_with(b"HEAD "))).transpose()
+}
+
+fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Response> {
+    let wrong_method = |headers, words| Err(Response { headers, ..Response::text("405 Method Not Allowed", words) });
+    let page = match head.target.path {
+        "/do" if !site.is_public && head.method == "POST" => Page::Command,
+        "/do" if !site.is_public => return wrong_method("Allow: POST\r\n", "only POST"),
+        _ if !matches!(head.method, "GET" | "HEAD") => {
+            return wrong_method("Allow: GET, HEAD\r\n", "only GET and HEAD");
+        }
         "/" => Page::Index,
         "/metrics" => Page::Metrics,
         "/livez" => Page::Live,
         "/readyz" => Page::Ready,
-        "/trace.json" if !site.is_public => Page::Trace { events: events(query) },
-        _ => return Err(Refusal::Path),
+        "/trace.json" if !site.is_public => Page::Trace { events: events(head.target.query) },
+        _ => return Err(Response::text("404 Not Found", "no such page; / lists them")),
     };
-    let body = match page {
-        Page::Command => command_body(request, rest)?,
-        _ => Some(&[][..]),
-    };
-    Ok(body.map(|body| HttpRequest {
-        page,
-        secret: secret_of(request.headers),
-        is_head: request.method == Some("HEAD"),
-        body: body.to_vec(),
-    }))
+    let length = body_length(head)?;
+    if length > BODY_BYTES_MAX {
+        return Err(HeadError::TooLarge.into());
+    }
+    let (secret, is_head) = (secret_of(head.headers), head.method == "HEAD");
+    Ok(rest.get(..length).map(|body| HttpRequest { page, secret, is_head, body: body.to_vec() }))
 }
 
-/// Checks `http-host-is-known`.
-fn check_site(request: &Request<'_, '_>, hosts: &Hosts) -> Result<(), Refusal> {
-    let Target { authority, path, .. } = Target::of(request.path.unwrap_or_default());
-    let origin = single(request.headers, "origin")?;
-    let is_probe = request.version == Some(0) && origin.is_none() && matches!(path, "/livez" | "/readyz" | "/metrics");
-    match authority.or(single(request.headers, "host")?) {
-        None if is_probe => Ok(()),
-        None => Err(Refusal::HostMissing),
-        Some(host) if !hosts.contain(host) => Err(Refusal::HostForeign),
-        Some(host) if origin.is_some_and(|origin| !is_same_site(origin, host)) => Err(Refusal::OriginForeign),
-        Some(_) => Ok(()),
+/// Only a POST has a body. Checks `page-sends-its-header`.
+fn body_length(head: &Head<'_, '_>) -> Result<usize, Response> {
+    if head.method != "POST" {
+        return Ok(0);
     }
-}
-
-/// Why a request breaks `http-host-is-known`, and whether it is forbidden and not only malformed.
-pub(crate) fn foreign_site(request: &Request<'_, '_>, hosts: &Hosts) -> Option<(bool, &'static str)> {
-    let refusal = check_site(request, hosts).err()?;
-    let (_, _, words) = refusal.parts();
-    Some((matches!(refusal, Refusal::HostForeign | Refusal::OriginForeign), words))
-}
-
-/// The body of a POST of the page. `None`: it is not complete.
-fn command_body<'a>(request: &Request<'_, '_>, rest: &'a [u8]) -> Result<Option<&'a [u8]>, Refusal> {
-    if request.method != Some("POST") {
-        return Err(Refusal::NoPost);
+    if head.single("x-synod")? != Some("page") {
+        return Err(Response::forbidden("this is for the page of this node, which sends the header X-Synod: page"));
     }
-    if single(request.headers, "x-synod")? != Some("page") {
-        return Err(Refusal::NotThePage);
-    }
-    let length = single(request.headers, "content-length")?.ok_or(Refusal::LengthMissing)?;
-    match length.parse() {
-        Ok(length) if length <= BODY_BYTES_MAX => Ok(rest.get(..length)),
-        Ok(_) => Err(Refusal::TooLarge),
-        Err(_) => Err(Refusal::Malformed),
-    }
+    let missing = || Response::text("411 Length Required", "the request has no Content-Length");
+    head.single("content-length")?.ok_or_else(missing)?.parse().map_err(|_| HeadError::Header.into())
 }
 
 /// The number of events in a query such as `events=200`. Everything else counts as none.
@@ -255,86 +176,14 @@ fn secret_of(headers: &[Header<'_>]) -> Option<Secret> {
     scheme.eq_ignore_ascii_case("bearer").then_some(secret)
 }
 
-/// The value of a header that occurs once at most.
-fn single<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, Refusal> {
-    let mut values = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
-    let first = values.next();
-    if values.next().is_some() {
-        return Err(Refusal::Malformed);
-    }
-    let text = first.map(|header| std::str::from_utf8(header.value));
-    text.transpose().map_err(|_| Refusal::Malformed)
-}
-
-/// Whether a page from `origin` belongs to the site `host`.
-fn is_same_site(origin: &str, host: &str) -> bool {
-    let site = origin.strip_prefix("http://").or(origin.strip_prefix("https://"));
-    site == Some(host)
-}
-
-impl Hosts {
-    /// These names, each without a port.
-    pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Hosts {
-        Hosts(names.into_iter().chain(["localhost"]).map(normal).collect())
-    }
-
-    /// The names in these addresses `host:port`, and further `names`.
-    pub fn of_addresses<'a>(
-        addresses: impl IntoIterator<Item = &'a str>,
-        names: impl IntoIterator<Item = &'a str>,
-    ) -> Hosts {
-        let hosts = addresses.into_iter().filter_map(split_port).map(|(host, _)| host);
-        Hosts::new(hosts.chain(names))
-    }
-
-    /// Whether the header `Host`, which may have a port, names this node.
-    fn contain(&self, host: &str) -> bool {
-        let name = match host.rsplit_once(':') {
-            Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-            _ => host,
+impl From<HeadError> for Response {
+    fn from(error: HeadError) -> Response {
+        let status = match error {
+            HeadError::Syntax(_) | HeadError::Header | HeadError::HostMissing => "400 Bad Request",
+            HeadError::HostForeign | HeadError::OriginForeign => "403 Forbidden",
+            HeadError::TooLarge => "431 Request Header Fields Too Large",
         };
-        let v6 = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
-        match v6 {
-            Some(v6) => v6.parse::<Ipv6Addr>().is_ok(),
-            None => name.parse::<Ipv4Addr>().is_ok() || self.0.contains(&normal(name)),
-        }
-    }
-}
-
-/// Names have no case, and may end in the dot of the root.
-fn normal(name: &str) -> String {
-    name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
-}
-
-impl Refusal {
-    fn response(self) -> Response {
-        let (status, headers, words) = self.parts();
-        Response { headers, ..Response::text(status, words) }
-    }
-
-    /// The status, further headers, and the message.
-    fn parts(self) -> (&'static str, &'static str, &'static str) {
-        match self {
-            Refusal::Incomplete => ("400 Bad Request", "", "the request is not complete"),
-            Refusal::Malformed => ("400 Bad Request", "", "this is no request of HTTP/1.0 or HTTP/1.1"),
-            Refusal::TooLarge => {
-                ("431 Request Header Fields Too Large", "", "the request has too many bytes or headers")
-            }
-            Refusal::HostMissing => ("400 Bad Request", "", "the request has no Host"),
-            Refusal::HostForeign => (
-                "403 Forbidden",
-                "",
-                "this Host is not known here: use an IP address, or start the node with --http-host NAME",
-            ),
-            Refusal::OriginForeign => ("403 Forbidden", "", "web pages of other sites get nothing here"),
-            Refusal::Method => (METHOD, "Allow: GET, HEAD\r\n", "only GET and HEAD"),
-            Refusal::NoPost => (METHOD, "Allow: POST\r\n", "only POST"),
-            Refusal::NotThePage => {
-                ("403 Forbidden", "", "this is for the page of this node, which sends the header X-Synod: page")
-            }
-            Refusal::LengthMissing => ("411 Length Required", "", "the request has no Content-Length"),
-            Refusal::Path => ("404 Not Found", "", "no such page; / lists them"),
-        }
+        Response::text(status, error.message())
     }
 }
 
@@ -394,19 +243,16 @@ impl Response {
 
     /// The bytes of the response, after which the connection closes. The response to a HEAD has no body.
     pub fn encode(self, is_head: bool) -> String {
-        let Response { status, content_type, policy, headers, body } = self;
-        let mut bytes = String::with_capacity(body.len() + policy.len() + 256);
-        // Writing to a String cannot fail.
-        let _ = write!(
-            bytes,
-            "HTTP/1.1 {status}\r\n{headers}Content-Type: {content_type}\r\nContent-Length: {}\r\nContent-Security-Policy: \
-             {policy}\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n",
-            body.len()
-        );
-        if !is_head {
-            bytes.push_str(&body);
-        }
-        bytes
+        let head = ResponseHead {
+            status: self.status,
+            date: None,
+            headers: &[self.headers],
+            content_type: Some(self.content_type),
+            content_length: Some(self.body.len()),
+            policy: &self.policy,
+            is_last: true,
+        };
+        head.encode() + if is_head { "" } else { &self.body }
     }
 }
 

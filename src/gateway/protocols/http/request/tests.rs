@@ -1,6 +1,7 @@
 //! Requests as bytes, and the responses to them.
 
 use super::*;
+use crate::protocols::http::head::HEADERS_MAX;
 
 fn hosts() -> Hosts {
     Hosts::of_addresses(["db-1.example:7001", "[::1]:7002", "10.0.0.3:7003"], ["Metrics."])
