@@ -11,6 +11,7 @@ use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
+use crate::redis::session::ClientInfo;
 use crate::rights;
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -37,8 +38,8 @@ pub(crate) struct Context<'a> {
 
 /// The clients other than the one that is being served.
 pub(crate) trait OtherClients {
-    /// The id and description of each that has one, for CLIENT LIST. `user` names the user of a client.
-    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<(u64, String)>;
+    /// Those that CLIENT LIST shows. `user` names the user of a client.
+    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<ClientInfo>;
 }
 
 /// The outcome of a request that did not reach the machine.

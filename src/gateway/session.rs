@@ -7,6 +7,7 @@ use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::Node;
 use crate::port::Port;
+use crate::redis::session::ClientInfo;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -93,8 +94,8 @@ pub(crate) trait Session: Debug + Send {
         Right::Nothing
     }
 
-    /// The session's line in CLIENT LIST, if it has one.
-    fn describe(&self, _now: Time, _user: &str) -> Option<String> {
+    /// `None`: CLIENT LIST does not show this kind of session.
+    fn describe(&self, _now: Time, _user: &str) -> Option<ClientInfo> {
         None
     }
 }

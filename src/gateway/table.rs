@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::context::{Context, OtherClients};
 use crate::driver::Driver;
+use crate::redis::session::ClientInfo;
 use crate::session::Session;
 use crate::shared::Shared;
 use foldhash::fast::FixedState;
@@ -99,8 +100,8 @@ impl Table {
 }
 
 impl OtherClients for Table {
-    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<(u64, String)> {
-        let line = |other: &Connection| Some((other.client.id, other.session.describe(now, &user(&other.client))?));
+    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<ClientInfo> {
+        let line = |other: &Connection| other.session.describe(now, &user(&other.client));
         self.sorted().into_iter().filter_map(line).collect()
     }
 }

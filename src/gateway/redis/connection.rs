@@ -12,7 +12,7 @@ use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED
 use crate::local_client::{LocalClient, Next, Task};
 use crate::redis::questions::Question;
 use crate::redis::sentinel::{Sentinel, Switch, View};
-use crate::redis::session::{self, Ask, Facts};
+use crate::redis::session::{self, Ask, ClientInfo, Facts};
 use crate::redis::subscribers::Position;
 use crate::reply_size::answer_size;
 use crate::session::{Session, Step};
@@ -194,8 +194,8 @@ impl Session for RedisSession {
         self.commands.held_bytes()
     }
 
-    fn describe(&self, now: Time, user: &str) -> Option<String> {
-        Some(self.commands.describe(now, user))
+    fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
+        Some(self.commands.client_info(now, user))
     }
 }
 
@@ -241,8 +241,8 @@ impl Session for SentinelSession {
         Some(REDIS_READER_PATIENCE)
     }
 
-    fn describe(&self, now: Time, user: &str) -> Option<String> {
-        Some(self.0.session().describe(now, user))
+    fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
+        Some(self.0.session().client_info(now, user))
     }
 }
 
@@ -345,7 +345,7 @@ impl session::Node for NodeView<'_> {
         self.facts.clone()
     }
 
-    fn other_clients(&self) -> Vec<(u64, String)> {
+    fn other_connections(&self) -> Vec<ClientInfo> {
         self.others.describe(self.now, &|client| {
             let user = self.users.and_then(|users| users.user(&client.identity));
             user.map_or("default", |user| &user.name).into()

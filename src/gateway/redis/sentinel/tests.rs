@@ -27,10 +27,6 @@ impl Node for TestNode {
     fn facts(&self) -> Facts {
         Facts::default()
     }
-
-    fn other_clients(&self) -> Vec<(u64, String)> {
-        vec![]
-    }
 }
 
 fn talk_as(node: &TestNode, sentinel: &mut Sentinel, view: &View, lines: &str) -> String {

@@ -1,76 +1,72 @@
 //! CLIENT LIST, KILL and UNBLOCK. They concern the connections of this node, and for a user who is no admin only that
 //! user's own.
-//!
-//! Connections are selected by the fields of their lines. Names have no spaces, so none can pass for another field.
 
 use super::transaction::Transaction;
-use super::{Context, Session};
+use super::{ClientInfo, Context, Session};
 use crate::redis::command::KillFilter;
 use crate::redis::error::Error;
 use crate::redis::resp::reply::{OK, Reply};
 use crate::redis::shared::Signal;
 use synod_paxos::time::Time;
 
-fn has_field(line: &str, field: &str) -> bool {
-    line.split(' ').any(|present| present == field)
-}
-
-fn is_subscriber(line: &str) -> bool {
-    has_field(line, "flags=P")
-}
-
 impl Session {
-    /// The connections that the user may see, with their lines.
-    fn visible_clients(&self, context: &Context<'_>) -> Vec<(u64, String)> {
-        let mut lines = context.node.other_clients();
-        if !context.is_admin() {
-            let own_user = format!("user={}", context.user());
-            lines.retain(|(_, line)| has_field(line, &own_user));
-        }
-        lines.push((self.id, self.describe(context.now, context.user())));
-        lines
+    /// The connections that the user may see.
+    fn visible_clients(&self, context: &Context<'_>) -> Vec<ClientInfo> {
+        let mut clients = context.node.other_connections();
+        clients.retain(|client| context.is_admin() || client.user == context.user());
+        clients.push(self.client_info(context.now, context.user()));
+        clients
     }
 
     pub(super) fn list_clients(&self, ids: Option<&[u64]>, flag: Option<&str>, context: &Context<'_>) -> Reply {
-        let mut lines = self.visible_clients(context);
-        lines.retain(|(id, _)| ids.is_none_or(|ids| ids.contains(id)));
-        lines.retain(|(_, line)| flag.is_none_or(|flag| flag == if is_subscriber(line) { "P" } else { "N" }));
-        Reply::Text(lines.into_iter().map(|(_, line)| line + "\n").collect())
+        let mut clients = self.visible_clients(context);
+        clients.retain(|client| ids.is_none_or(|ids| ids.contains(&client.id)));
+        clients.retain(|client| flag.is_none_or(|flag| flag == if client.is_subscriber { "P" } else { "N" }));
+        Reply::Text(clients.into_iter().map(|client| client.line + "\n").collect())
     }
 
     pub(super) fn kill_clients(&mut self, filter: &KillFilter, context: &mut Context<'_>) -> Reply {
         // A node has one Redis port, so only the port of a local address matters.
         let own_port = format!(":{}", context.node.facts().port);
-        let has = |line: &str, field: &str| {
-            has_field(line, field) || field.starts_with("laddr=") && field.ends_with(&own_port)
+        let has = |client: &ClientInfo, field: &str| match field.split_once('=') {
+            Some(("id", id)) => id.parse() == Ok(client.id),
+            Some(("addr", address)) => address == client.address,
+            Some(("laddr", address)) => address.ends_with(&own_port),
+            Some(("user", user)) => user == client.user,
+            _ => false, // no connection is of the type master or replica
         };
-        let mut lines = self.visible_clients(context);
-        lines.retain(|(id, line)| {
-            (filter.includes_caller || *id != self.id)
-                && filter.fields.iter().all(|field| has(line, field))
-                && filter.is_subscriber.is_none_or(|wanted| wanted == is_subscriber(line))
+        let mut clients = self.visible_clients(context);
+        clients.retain(|client| {
+            (filter.includes_caller || client.id != self.id)
+                && filter.fields.iter().all(|field| has(client, field))
+                && filter.is_subscriber.is_none_or(|wanted| wanted == client.is_subscriber)
         });
-        for (id, _) in &lines {
+        for ClientInfo { id, .. } in &clients {
             match *id == self.id {
                 true => self.has_ended = true, // after this reply
                 false => context.shared.killed.push(*id),
             }
         }
         match filter.is_old_form {
-            true if lines.is_empty() => Error::new("ERR No such client").into(),
+            true if clients.is_empty() => Error::new("ERR No such client").into(),
             true => OK,
-            false => Reply::count(lines.len()),
+            false => Reply::count(clients.len()),
         }
     }
 
     pub(super) fn unblock_client(&self, id: u64, is_error: bool, context: &mut Context<'_>) -> Reply {
-        let is_visible = || context.is_admin() || self.visible_clients(context).iter().any(|(other, _)| *other == id);
+        let is_visible = || context.is_admin() || self.visible_clients(context).iter().any(|other| other.id == id);
         let is_blocked = context.shared.blocked.contains(&id) && is_visible();
         if is_blocked {
             let error = is_error.then(|| Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
             context.shared.signal(id, Signal::Unblock(error));
         }
         Reply::yes(is_blocked)
+    }
+
+    pub(crate) fn client_info(&self, now: Time, user: &str) -> ClientInfo {
+        let (address, is_subscriber) = (self.address.clone(), !self.subscriptions.is_empty());
+        ClientInfo { id: self.id, address, user: user.into(), is_subscriber, line: self.describe(now, user) }
     }
 
     /// The line of this connection in CLIENT LIST. `user`: the name of its user.

@@ -18,8 +18,25 @@ pub trait Node {
     fn has_programs(&self) -> bool;
     /// What INFO shows.
     fn facts(&self) -> Facts;
-    /// The other connections of this kind: their numbers, and a line for each.
-    fn other_clients(&self) -> Vec<(u64, String)>;
+    /// The other connections of this kind.
+    fn other_connections(&self) -> Vec<ClientInfo> {
+        Vec::new()
+    }
+    /// Their numbers, and a line for each.
+    fn other_clients(&self) -> Vec<(u64, String)> {
+        self.other_connections().into_iter().map(|other| (other.id, other.line)).collect()
+    }
+}
+
+/// What CLIENT LIST and CLIENT KILL know of a connection.
+#[derive(Clone, Debug)]
+pub struct ClientInfo {
+    pub(super) id: u64,
+    pub(super) address: String,
+    pub(super) user: String,
+    pub(super) is_subscriber: bool,
+    /// Its line in CLIENT LIST.
+    pub(super) line: String,
 }
 
 /// What INFO shows of a node.

@@ -28,7 +28,7 @@ mod tests;
 mod transaction;
 
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
-pub use context::{Context, Facts, Node};
+pub use context::{ClientInfo, Context, Facts, Node};
 pub(super) use info::{REDIS_VERSION, chosen_sections};
 
 use super::command::table::{self, Spec};

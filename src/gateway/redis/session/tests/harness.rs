@@ -1,6 +1,6 @@
 //! A store in memory, and clients whose sessions use it.
 
-use super::super::{Ask, Context, Facts, Node, Session, Shared};
+use super::super::{Ask, ClientInfo, Context, Facts, Node, Session, Shared};
 use crate::access::{Identity, Users};
 use crate::redis::subscribers::Position;
 use bytes::{Bytes, BytesMut};
@@ -18,7 +18,7 @@ use synod_redis::Executor;
 #[derive(Default)]
 pub(super) struct TestNode {
     pub(super) users: Option<Users>,
-    pub(super) other_clients: Vec<(u64, String)>,
+    pub(super) other_clients: Vec<ClientInfo>,
     unix_ms: u64,
     position: Position,
     has_programs: bool,
@@ -47,7 +47,7 @@ impl Node for TestNode {
         Facts { nodes: 3, has_leader: !self.is_starting, has_had_leader: !self.is_starting, ..Facts::default() }
     }
 
-    fn other_clients(&self) -> Vec<(u64, String)> {
+    fn other_connections(&self) -> Vec<ClientInfo> {
         self.other_clients.clone()
     }
 }
