@@ -66,24 +66,32 @@ pub fn container(name: &[u8]) -> Option<&'static str> {
     container.as_bytes().eq_ignore_ascii_case(name).then_some(container)
 }
 
-/// The row of a request.
-///
-/// # Errors
-/// The command or subcommand is unknown, or the number of words is wrong.
+/// Why a request has no row. Each has the error reply to a client.
+pub(crate) enum NoRow {
+    Unknown(Error),
+    Unsupported(Error),
+    Arity(Error),
+}
+
+/// The row of a request. Fails if the command or subcommand is unknown, or the number of words is wrong.
 pub fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
+    look_up(words).map_err(|(NoRow::Unknown(error) | NoRow::Unsupported(error) | NoRow::Arity(error))| error)
+}
+
+pub(crate) fn look_up(words: &[Bytes]) -> Result<&'static Spec, NoRow> {
     let name = words.first().map_or(&[][..], |name| name);
     let spec = match by_name(name).filter(|_| !name.contains(&b'|')) {
         Some(spec) => spec,
         None => {
             let container = container(name).ok_or_else(|| unknown(words))?;
-            let subcommand = words.get(1).ok_or_else(|| Error::arity(container))?;
+            let subcommand = words.get(1).ok_or_else(|| NoRow::Arity(Error::arity(container)))?;
             let found = by_name(&[container.as_bytes(), b"|", subcommand].concat());
-            found.ok_or_else(|| Error::unknown_subcommand(container, subcommand))?
+            found.ok_or_else(|| NoRow::Unknown(Error::unknown_subcommand(container, subcommand)))?
         }
     };
     let minimum = usize::from(spec.arity.unsigned_abs());
     if words.len() < minimum || spec.arity > 0 && words.len() > minimum {
-        return Err(Error::arity(spec.name));
+        return Err(NoRow::Arity(Error::arity(spec.name)));
     }
     Ok(spec)
 }
@@ -106,15 +114,17 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("stopping a node by command (send it SIGTERM)", "shutdown"),
 ];
 
-fn unknown(words: &[Bytes]) -> Error {
+fn unknown(words: &[Bytes]) -> NoRow {
     let name = words.first().map_or(&[][..], |name| name);
     for (feature, commands) in UNSUPPORTED {
         if let Some(command) = commands.split(' ').find(|command| is(name, command)) {
             // Clients that probe for a feature look for the beginning of this text.
-            return Error::new(format!("ERR unknown command '{command}': Synod does not support {feature}"));
+            return NoRow::Unsupported(Error::new(format!(
+                "ERR unknown command '{command}': Synod does not support {feature}"
+            )));
         }
     }
-    Error::unknown_command(words)
+    NoRow::Unknown(Error::unknown_command(words))
 }
 
 impl Spec {

@@ -9,7 +9,7 @@ use crate::database;
 use crate::error::Error;
 use crate::reply::{Protocol, Reply};
 use crate::spec::{Spec, is};
-use crate::table;
+use crate::table::{self, NoRow};
 use bytes::Bytes;
 use mlua::Value;
 use synod_engine::program::Allowance;
@@ -83,13 +83,11 @@ impl Host<'_, '_> {
     }
 
     fn find(&self, words: &[Bytes]) -> Result<&'static Spec, Error> {
-        let spec = table::find(words).map_err(|error| match &*error.0 {
+        let spec = table::look_up(words).map_err(|why| match why {
             _ if is_connection_command(&words[0]) => NOT_ALLOWED,
-            text if text.starts_with("ERR wrong number") => {
-                Error::new("ERR Wrong number of args calling Redis command from script")
-            }
-            text if text.contains("Synod does not support") => error.clone(),
-            _ => Error::new("ERR Unknown Redis command called from script"),
+            NoRow::Arity(_) => Error::new("ERR Wrong number of args calling Redis command from script"),
+            NoRow::Unsupported(error) => error,
+            NoRow::Unknown(_) => Error::new("ERR Unknown Redis command called from script"),
         })?;
         if !spec.is_allowed_in_scripts() {
             return Err(NOT_ALLOWED);
