@@ -206,6 +206,7 @@ impl Context<'_> {
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
         let (shared, security) = (&self.shared, node.host.security());
         let mut status = status::json(node.machine, &shared.monitor.storage, &security, self.now, &shared.faults);
+        status::add_usage(&mut status, node.host.usage());
         status::add_users(&mut status, &security, self.authorize(Right::Admin).is_ok());
         status
     }

@@ -1,6 +1,6 @@
 //! The interface between the gateway and the owner of the sockets: what the gateway may look at, and what it asks for.
 
-use crate::monitor::status::SecurityStatus;
+use crate::monitor::status::{SecurityStatus, Usage};
 use crate::port::Port;
 use std::collections::BTreeMap;
 use synod_engine::connections::Peer;
@@ -34,6 +34,11 @@ pub trait Host {
 
     /// The state of TLS and of the users file.
     fn security(&self) -> SecurityStatus;
+
+    /// What the process uses. A simulated node has none of its own.
+    fn usage(&self) -> Usage {
+        Usage::default()
+    }
 }
 
 /// Numbers of sockets by kind.

@@ -3,13 +3,12 @@
 
 use crate::faults::Faults;
 use serde_json::{Value, json};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
 use synod_engine::machine::{DamageFinding, Machine, Memory, Status, is_quota_lowered};
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId};
-use synod_platform::process;
 
 /// How the connections of a node are protected.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +33,17 @@ pub struct SecurityStatus {
     pub plain_seen: Option<Time>,
     /// Peers with which TLS has failed, and why.
     pub failures: Vec<(NodeId, String)>,
+}
+
+/// The resources of a node's process. `None`: the system does not report it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// Of all threads, user and system.
+    pub cpu_time: Duration,
+    /// Resident memory.
+    pub resident_bytes: Option<u64>,
+    /// The lowest of RAM, cgroup limits and resource limits.
+    pub memory_limit_bytes: Option<u64>,
 }
 
 /// The status of a node. Ballots are written as in logs, and as `null` for none.
@@ -84,8 +94,6 @@ pub fn json(
         "free_bytes": status.free_bytes,
         "faults": faults.names(now),
         "uptime_ms": millis(status.uptime),
-        "cpu_us": u64::try_from(process::cpu_time().as_micros()).unwrap_or(u64::MAX),
-        "resident_bytes": process::resident_bytes(),
         "followers": followers(&status),
     });
     for more in [
@@ -102,6 +110,12 @@ pub fn json(
         }
     }
     fields
+}
+
+/// Adds what only the host knows.
+pub(crate) fn add_usage(status: &mut Value, usage: Usage) {
+    status["cpu_us"] = u64::try_from(usage.cpu_time.as_micros()).unwrap_or(u64::MAX).into();
+    status["resident_bytes"] = usage.resident_bytes.into();
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.

@@ -10,11 +10,12 @@ use crate::users_file::UsersFile;
 use std::collections::BTreeMap;
 use synod_engine::connections::{Connections, Peer, Role, Security};
 use synod_engine::machine::Machine;
-use synod_gateway::monitor::status::SecurityStatus;
+use synod_gateway::monitor::status::{SecurityStatus, Usage};
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, Host, Node, SocketCounts};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_platform::process;
 use synod_proto::wire::Frame;
 
 /// The parts of the server that the gateway may look at.
@@ -100,6 +101,11 @@ impl Host for Sockets<'_> {
             peers: self.count(|link| link.peer().is_some()),
             tls: self.count(|link| link.connection.tls().is_some()),
         }
+    }
+
+    fn usage(&self) -> Usage {
+        let (cpu_time, resident_bytes) = (process::cpu_time(), process::resident_bytes());
+        Usage { cpu_time, resident_bytes, memory_limit_bytes: synod_platform::memory_limit() }
     }
 
     fn security(&self) -> SecurityStatus {

@@ -5,14 +5,13 @@
 
 use super::{Gauges, Histogram, Metrics};
 use crate::config::Config;
-use crate::monitor::status::SecurityStatus;
+use crate::monitor::status::{SecurityStatus, Usage};
 use crate::redis::session::COUNTED_ERRORS;
 use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
 use synod_engine::machine::{Status, is_quota_lowered};
 use synod_paxos::Ballot;
-use synod_platform::process as usage;
 use synod_proto::wire::Code;
 use synod_proto::wire::message::ErrorCode;
 
@@ -30,7 +29,7 @@ pub struct Observation<'a> {
     pub started_unix_ms: u64,
 }
 
-/// The text of `/metrics`.
+/// The text of `/metrics`, without what only the host knows.
 pub fn render(now: &Observation<'_>) -> String {
     let mut page = Page::default();
     process(&mut page, now);
@@ -61,15 +60,20 @@ fn process(page: &mut Page, now: &Observation<'_>) {
         "Beginning of the SHA-256 of the users file in force; 0: none. It must be equal on all nodes.",
         now.gauges.users_file,
     );
-    let cpu = usage::cpu_time().as_secs_f64();
+}
+
+/// The rest of `/metrics`.
+pub(crate) fn render_usage(usage: Usage) -> String {
+    let (mut page, cpu) = (Page::default(), usage.cpu_time.as_secs_f64());
     page.counter("process_cpu_seconds_total", "CPU time of all threads, user and system.", cpu);
-    if let Some(bytes) = usage::resident_bytes() {
+    if let Some(bytes) = usage.resident_bytes {
         page.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
-    if let Some(bytes) = synod_platform::memory_limit() {
+    if let Some(bytes) = usage.memory_limit_bytes {
         let help = "Memory that the process may use: the lowest of RAM, cgroup limits and resource limits.";
         page.gauge("synod_memory_limit_bytes", help, bytes);
     }
+    page.0
 }
 
 fn agreement(page: &mut Page, now: &Observation<'_>) {

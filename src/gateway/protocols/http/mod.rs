@@ -232,7 +232,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
     let (shared, status) = (&context.shared, node.machine.status(context.now));
     let readiness = Readiness::of(node.machine, &status, context.now);
     if page == Page::Metrics {
-        return Response::metrics(prometheus::render(&Observation {
+        let text = prometheus::render(&Observation {
             config: &shared.config,
             status: &status,
             storage: &shared.monitor.storage,
@@ -241,7 +241,8 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             security: &node.host.security(),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
-        }));
+        });
+        return Response::metrics(text + &prometheus::render_usage(node.host.usage()));
     }
     let (is_ok, part) = match page {
         Page::Live => (readiness.alive.holds, &readiness.alive),
