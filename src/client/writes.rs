@@ -1,7 +1,7 @@
 //! The names under which writes run at most once.
 //!
 //! In a cluster of version 2, a write is named by the id of this client, a number, and the log time until which it may run.
-//! In a cluster of version 1, it has a number in a session, which is opened through the log first.
+//! In a cluster of version 1 (release 0.1.0), it has a number in a session, which is opened through the log first.
 //!
 //! Not here: the operations that open and close the session ([`super::machine`]).
 

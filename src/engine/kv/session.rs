@@ -1,4 +1,5 @@
 //! The sessions of version 1 of the protocol: exactly-once writes of clients that open a session.
+//! Clients, clusters and logs of release 0.1.0 need them.
 //!
 //! A session is named by the client's random id *and* the slot that opened it. With the id alone, a late copy of OPEN
 //! could create an empty table, and a late copy of a write would run again. Invariants:

@@ -257,6 +257,6 @@ pub(crate) fn ballot(ballot: Ballot) -> Value {
 }
 
 /// Whole milliseconds.
-pub(crate) fn millis(span: std::time::Duration) -> u64 {
+pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

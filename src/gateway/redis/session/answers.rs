@@ -12,7 +12,6 @@ use crate::redis::notifications::Flags;
 use crate::redis::questions::Question;
 use crate::redis::resp::Protocol;
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::UPGRADE_NEEDED;
 use bytes::Bytes;
 
 /// The settings that clients ask for.
@@ -59,7 +58,6 @@ impl Session {
             ConnectionCommand::Ping { message } => self.pong(message),
             ConnectionCommand::Echo { message } => Reply::Bulk(message),
             ConnectionCommand::Accepted => OK,
-            ConnectionCommand::Select(1..) if !context.node.has_programs() => UPGRADE_NEEDED.into(),
             ConnectionCommand::Select(db) => {
                 self.db = db;
                 OK

@@ -5,7 +5,7 @@ use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, blocking, overload, s
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
-use crate::redis::run::{self, Ended, Failure, Next, RedisCommand, Split};
+use crate::redis::run::{Ended, Failure, Next, RedisCommand, Split};
 use bytes::Bytes;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome};
@@ -60,18 +60,8 @@ impl Session {
             && Split::of(command, context.node.has_programs()).is_none()
     }
 
-    /// Whether a command cannot run before `synod finish-upgrade`.
-    pub(super) fn needs_programs(&self, command: &RedisCommand) -> bool {
-        !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
-    }
-
     pub(super) fn run_data(&mut self, mut command: RedisCommand, context: &mut Context<'_>) -> Option<Ask> {
         let has_programs = context.node.has_programs();
-        if !has_programs && self.needs_programs(&command) {
-            self.break_transaction();
-            self.reply(&run::UPGRADE_NEEDED.into(), context);
-            return None;
-        }
         if let Err(error) = scripts::resolve(&mut command, context) {
             return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
         }

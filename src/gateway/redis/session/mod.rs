@@ -26,18 +26,19 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod version2;
 
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
 pub(super) use info::{REDIS_VERSION, chosen_sections};
 
 use super::command::table::{self, Spec};
-use super::command::{Command, ConnectionCommand, ReplyMode, TransactionCommand};
+use super::command::{Command, ConnectionCommand, ReplyMode};
 use super::error::{self, Error};
 use super::keyspace::Task;
 use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-use super::run::{Batch, Failure, RedisCommand, Watched};
+use super::run::{Batch, Failure, RedisCommand, UPGRADE_NEEDED, Watched};
 use super::shared::Signal;
 use super::subscribers::Position;
 use blocking::Blocked;
@@ -344,27 +345,7 @@ impl Session {
 
     /// What must be done before a request can run.
     fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
-        let has_programs = context.node.has_programs();
-        // A node learns the cluster's version from its peers. Until its first leader, it may not have met any. A new
-        // cluster changes its version before the first write.
-        let is_unsure =
-            || !has_programs && (!context.node.facts().has_had_leader || context.node.position().revision == 0);
-        let must_catch_up = match item {
-            // Scripts and commands that need programs always ask, because the upgrade may have ended just now. GET and
-            // SET never do: their replies do not depend on the version.
-            Item::Data(command) if !has_programs => {
-                let is_get_or_set = matches!(command.spec.name, "get" | "set");
-                self.needs_programs(command) || scripts::is_call(command) || !is_get_or_set && is_unsure()
-            }
-            Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,
-            Item::Command(_, Command::Transaction(TransactionCommand::Watch { .. })) => is_unsure(),
-            // Otherwise a subscriber could get messages from before its subscription.
-            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {
-                (has_programs || is_unsure()) && self.transaction.is_none()
-            }
-            _ => false,
-        };
-        match must_catch_up && self.prepared.cluster_position.is_none() {
+        match self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
             true => Some(Work::CatchUp),
             false => {
                 let missing = self.prepared.asked.next_missing(item.script_hashes()?, context.shared);
@@ -384,6 +365,10 @@ impl Session {
                 Work::Peers(question) => self.ask_peers(question),
                 _ => self.catch_up(context),
             });
+        }
+        if self.needs_upgrade(&item, context) {
+            self.refuse(&item, UPGRADE_NEEDED, context);
+            return None;
         }
         match item {
             Item::Data(command) => self.run_data(command, context),

@@ -5,7 +5,7 @@ use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
 use crate::redis::command::{ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::{Failure, RedisCommand, UPGRADE_NEEDED, Watched};
+use crate::redis::run::{Failure, RedisCommand, Watched};
 use bytes::Bytes;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
@@ -121,7 +121,6 @@ impl Session {
             ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => {
                 transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
             }
-            ConnectionCommand::Select(1..) if !context.node.has_programs() => transaction.refuse(UPGRADE_NEEDED),
             ConnectionCommand::Select(db) if context.node.has_programs() => {
                 transaction.db = Some(db);
                 transaction.queue_both(command, ("select", db.into()), self.request_bytes)
@@ -201,11 +200,6 @@ impl Session {
         self.watched = Vec::new();
         self.is_watch_broken = false;
         self.has_failed_watch = false;
-    }
-
-    /// Whether the leader finds the changes of watched keys. Without programs, this node compares their versions.
-    pub(super) fn watches_by_revision(&self, context: &Context<'_>) -> bool {
-        context.node.has_programs() || self.has_met_collection
     }
 
     /// `None`: all keys are watched already. `self.watched` is sorted by key.

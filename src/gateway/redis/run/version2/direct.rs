@@ -1,4 +1,6 @@
 //! Commands that equal actions of a native transaction. Without programs, this keeps INCR and SET NX fast on a hot key.
+//!
+//! Only clusters of release 0.1.0 or 0.2.0 need this file.
 
 use crate::redis::run::native::valid_key;
 use bytes::Bytes;

@@ -1,4 +1,6 @@
 //! A copy of some string keys, on which commands and scripts run at the client's node before `synod finish-upgrade`.
+//!
+//! Only clusters of release 0.1.0 or 0.2.0 need this file.
 
 use bytes::Bytes;
 use fastrand::Rng;
