@@ -233,4 +233,20 @@ mod tests {
         assert!(is_shown("synod_engine::turn") && is_shown("synod_gateway::admission"));
         assert!(!is_shown("synod_paxos::replica") && !is_shown("synod_engine::storage::wal") && !is_shown("mio"));
     }
+
+    #[test]
+    fn released_filters_select_code_that_has_moved_to_another_package() {
+        for (filter, released, today) in [
+            ("synod::command=debug", "synod_gateway::command::lexer", "synod_command::lexer"),
+            ("synod=debug", "synod_gateway::text", "synod_command::text"),
+            ("synod=debug", "synod_lab::workload::runner", "synod_workload::runner"),
+            ("synod::redis=debug", "synod_gateway::redis::session", "synod_redis::lua::host"),
+        ] {
+            let logger = Builder::new().parse_filters(filter).build();
+            for target in [released, today].map(public_target) {
+                let line = Metadata::builder().level(Level::Debug).target(&target).build();
+                assert!(logger.enabled(&line), "{filter} misses {target}");
+            }
+        }
+    }
 }
