@@ -3,13 +3,13 @@
 //! Each fault opens a connection to a node that is idle, so the node reacts in the turn that starts at once. The check
 //! compares the frames that the node sends on this connection with those that the protocol demands.
 
+use super::cluster::Cluster;
 use super::connections::shown_by;
-use super::env::{self, Arrival};
+use super::env::Arrival;
 use super::faults::Fault;
 use super::network::Host;
 use super::report::Violation;
-use super::sockets::Out;
-use super::world::World;
+use super::sockets::{Out, decode};
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_engine::connections::Channel;
@@ -24,53 +24,50 @@ const OTHER_CLUSTER: &str = "another";
 /// No build supports this protocol version.
 const OLD_VERSION: u16 = 0;
 
-impl World {
-    /// Opens a connection with a bad handshake to a node. The HELLO is that of a client or of node `other`.
-    pub(super) fn greet_badly(
-        &mut self,
-        kind: Fault,
-        (node, other): (usize, usize),
-        rng: &mut Rng,
-    ) -> Result<(), Violation> {
-        let now = self.now;
-        let sim_node = &mut self.nodes[node];
-        let Some(process) = sim_node.process.as_mut().filter(|process| {
-            let busy_until = sim_node.busy_until.max(sim_node.paused_until);
-            // The second HELLO would wait until the gateway reads again.
-            let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
-            busy_until <= now && !process.env.has_arrivals() && !is_paused
-        }) else {
-            return Ok(());
-        };
-        let from = (node != other && kind != Fault::RepeatedHello && rng.bool()).then_some(NodeId(other as u16 + 1));
-        let hello = bad_hello(kind, from, process.turn.machine().identity(), rng);
-        let connection = self.shared.numbers.get() + 1;
-        self.shared.numbers.set(connection);
-        process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown(kind, from, rng)), now);
-        process.env.arrive(Arrival::Frame(connection, hello), now);
-        if kind == Fault::CutOffHello {
-            process.env.arrive(Arrival::Closed(connection), now);
-        }
-        self.fault(kind);
-        self.log_at(Host::Node(node), || format!("fault: {} from {}", kind.name(), name_of(from)));
-        self.shared.counts.borrow_mut().turns += 1;
-        let exit = self.nodes[node].run_turn(now)?;
-        let process = self.nodes[node].process.as_ref();
-        // A process that ended sends nothing, and the turn may have missed the last arrival.
-        if let Some(process) = process.filter(|process| exit.is_none() && !process.env.has_arrivals()) {
-            let sent = frames_on(connection, process.env.left());
-            let checked = check(kind, &sent, process.env.has(connection));
-            let checked = checked.map_err(|text| Violation {
-                rule: match kind {
-                    Fault::Impostor => "node-shows-its-certificate",
-                    _ => "hello-before-messages",
-                },
-                text: format!("{} after {}: {text}", self.nodes[node].id, kind.name()),
-            });
-            self.shared.checks.borrow().unless_ignored(checked)?;
-        }
-        self.after_turn(node, exit)
+/// Opens a connection with a bad handshake to a node. The HELLO is that of a client or of node `other`.
+pub(super) fn greet_badly(
+    cluster: &mut Cluster,
+    kind: Fault,
+    (node, other): (usize, usize),
+    rng: &mut Rng,
+) -> Result<(), Violation> {
+    let now = cluster.now;
+    let sim_node = &mut cluster.nodes[node];
+    let Some(process) = sim_node.process.as_mut().filter(|process| {
+        let busy_until = sim_node.busy_until.max(sim_node.paused_until);
+        // The second HELLO would wait until the gateway reads again.
+        let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
+        busy_until <= now && !process.env.has_arrivals() && !is_paused
+    }) else {
+        return Ok(());
+    };
+    let from = (node != other && kind != Fault::RepeatedHello && rng.bool()).then_some(NodeId(other as u16 + 1));
+    let hello = bad_hello(kind, from, process.turn.machine().identity(), rng);
+    let connection = cluster.shared.next_connection();
+    process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown(kind, from, rng)), now);
+    process.env.arrive(Arrival::Frame(connection, hello), now);
+    if kind == Fault::CutOffHello {
+        process.env.arrive(Arrival::Closed(connection), now);
     }
+    cluster.fault(kind);
+    cluster.log_at(Host::Node(node), || format!("fault: {} from {}", kind.name(), name_of(from)));
+    cluster.shared.counts.borrow_mut().turns += 1;
+    let exit = cluster.nodes[node].run_turn(now)?;
+    let process = cluster.nodes[node].process.as_ref();
+    // A process that ended sends nothing, and the turn may have missed the last arrival.
+    if let Some(process) = process.filter(|process| exit.is_none() && !process.env.has_arrivals()) {
+        let sent = frames_on(connection, process.env.left());
+        let checked = check(kind, &sent, process.env.has(connection));
+        let checked = checked.map_err(|text| Violation {
+            rule: match kind {
+                Fault::Impostor => "node-shows-its-certificate",
+                _ => "hello-before-messages",
+            },
+            text: format!("{} after {}: {text}", cluster.nodes[node].id, kind.name()),
+        });
+        cluster.shared.checks.borrow().unless_ignored(checked)?;
+    }
+    cluster.after_turn(node, exit)
 }
 
 fn name_of(from: Option<NodeId>) -> String {
@@ -118,7 +115,7 @@ fn frames_on<'a>(connection: u64, left: impl Iterator<Item = &'a Out>) -> Vec<Fr
         Out::Frame(on, bytes) if *on == connection => Some(bytes.clone()),
         _ => None,
     });
-    bytes.flat_map(env::decode).map(|(_, frame)| frame).collect()
+    bytes.flat_map(decode).map(|(_, frame)| frame).collect()
 }
 
 /// Whether a node did what it must: it sends its own HELLO and the reason as an ERROR, and closes the connection. If

@@ -45,6 +45,7 @@ pub(super) use outcomes::name_of;
 pub(super) use quota::KnownQuotas;
 pub(super) use read_leases::check_read_leases;
 pub(super) use replies::ExpectedReply;
+pub(super) use salvage::Replay;
 pub(super) use time::ClockErrors;
 pub(super) use watches::WatchPosition;
 

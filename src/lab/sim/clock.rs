@@ -1,8 +1,10 @@
 //! A node's monotonic clock: it has its own origin and rate, and may jump forward, as after a suspended machine wakes
 //! up. Also the true date, from which wall clocks differ.
 
+use fastrand::Rng;
 use std::cell::Cell;
 use std::time::Duration;
+use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_gateway::redis::Clocks;
 use synod_paxos::time::Time;
 
@@ -33,6 +35,12 @@ pub(super) const SCRIPT_CLOCKS: Clocks = Clocks {
 /// The true Unix time at a simulated time, in milliseconds.
 pub(super) fn true_unix_ms(now: Time) -> u64 {
     FIRST_UNIX_MS + now.0 / MILLION
+}
+
+/// A clock error within the bound that leases allow, in millionths.
+pub(super) fn clock_off_by(rng: &mut Rng) -> i32 {
+    let most = CLOCK_RATE_BOUND_PPM.cast_signed();
+    rng.i32(-most..=most)
 }
 
 /// A clock, as a function of simulated time.

@@ -3,18 +3,17 @@
 //! As with TCP, an end that closes a connection notifies the other end if the network lets it. An end that sends on a
 //! connection which the other side does not know gets a reset. In all other cases the pings of the nodes time out.
 
-use super::env::{self, Arrival};
+use super::cluster::Cluster;
+use super::env::Arrival;
 use super::faults::Fault;
-use super::network::Host;
+use super::network::{Connection, Host};
 use super::queue::Event;
 use super::report::Violation;
-use super::sockets::certificate;
+use super::sockets::{certificate, decode};
 use super::transcript::Transit;
-use super::world::World;
 use super::{narrate, users};
 use bytes::Bytes;
 use std::time::Duration;
-use synod_client::machine::Input as ClientInput;
 use synod_engine::connections::{Channel, DialFailure};
 use synod_gateway::Port;
 use synod_paxos::NodeId;
@@ -27,28 +26,28 @@ const RETRANSMIT_EVERY: Duration = Duration::from_millis(200);
 /// Offset of the type byte in a frame.
 const TYPE_AT: usize = 8;
 
-/// A connection.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Connection {
-    pub(super) dialler: Host,
-    pub(super) acceptor: usize,
-    /// Arrival time of the last frame in each direction: to the acceptor, to the dialler.
-    last: [Time; 2],
-    /// End of a stall in each direction. Frames sent before it arrive after it.
-    stalled_until: [Time; 2],
-    /// Any port but the binary one carries a byte stream instead of frames.
-    port: Port,
-    /// In each direction: bytes of a stream or a frame to a watching client were lost. As with TCP, nothing later arrives.
-    has_gap: [bool; 2],
+/// What happens to a connection of a client.
+#[derive(Debug)]
+pub(super) enum ClientEvent {
+    Connected,
+    /// No process listens at the port.
+    Refused,
+    Bytes(Bytes),
+    Lost,
 }
 
-impl Connection {
-    /// Delays everything sent in one direction until `until`.
-    pub(super) fn stall(&mut self, to_acceptor: bool, until: Time) {
-        let stalled_until = &mut self.stalled_until[usize::from(!to_acceptor)];
-        *stalled_until = until.max(*stalled_until);
-    }
+/// A [`ClientEvent`] with its receiver.
+#[derive(Debug)]
+pub(super) struct ToClient {
+    pub client: usize,
+    pub connection: u64,
+    /// The key of the connection in the client's `connections`.
+    pub endpoint: usize,
+    pub event: ClientEvent,
 }
+
+/// The result of an event of a connection. `None`: no client has to learn of it.
+type Delivered = Result<Option<ToClient>, Violation>;
 
 /// What whoever connects shows.
 pub(super) fn shown_by(dialler: Host) -> Channel {
@@ -58,19 +57,41 @@ pub(super) fn shown_by(dialler: Host) -> Channel {
     })))
 }
 
-impl World {
-    pub(super) fn dial(&mut self, connection: u64, dialler: Host, acceptor: usize, at: Time) {
+impl Cluster {
+    /// A client dials a port of a node.
+    pub(super) fn connect(&mut self, client: usize, endpoint: usize, to: (usize, Port)) -> u64 {
+        let connection = self.shared.next_connection();
+        self.clients[client].connections.insert(endpoint, connection);
+        self.dial(connection, Host::Client(client), to, self.now);
+        connection
+    }
+
+    /// A client closes its connection to an endpoint, if it has one.
+    pub(super) fn disconnect(&mut self, client: usize, endpoint: usize) {
+        if let Some(connection) = self.clients[client].connections.remove(&endpoint) {
+            self.close_connection(connection, Host::Client(client), self.now);
+        }
+    }
+
+    /// A client closes all its connections.
+    pub(super) fn disconnect_all(&mut self, client: usize) {
+        for connection in std::mem::take(&mut self.clients[client].connections).into_values() {
+            self.close_connection(connection, Host::Client(client), self.now);
+        }
+    }
+
+    /// The connection of a client that has at most one.
+    pub(super) fn connection_of(&self, client: usize) -> Option<u64> {
+        self.clients[client].connections.values().next().copied()
+    }
+
+    pub(super) fn dial(&mut self, connection: u64, dialler: Host, (acceptor, port): (usize, Port), at: Time) {
         let made = Connection {
             dialler,
             acceptor,
             last: [Time::ZERO; 2],
             stalled_until: [Time::ZERO; 2],
-            port: match dialler {
-                Host::Client(_) if self.sockets.contains_key(&connection) => self.sockets[&connection].port,
-                Host::Client(client) if self.redis.contains(client) => Port::Redis,
-                Host::Client(client) if self.http.contains(client) => Port::Api,
-                Host::Client(_) | Host::Node(_) => Port::Binary,
-            },
+            port,
             has_gap: [false; 2],
         };
         self.connections.insert(connection, made);
@@ -107,7 +128,7 @@ impl World {
         let counts = &mut self.shared.counts.borrow_mut();
         let mut delivery = self.network.delivery((from, to), frame_type, counts);
         if let (Host::Node(sender), None) = (from, &self.liveness_phase)
-            && self.redis.gap.loses(sender, &bytes, at)
+            && self.gap.loses(sender, &bytes, at)
         {
             counts.fault(Fault::Loss);
             delivery.delays = [None, None];
@@ -178,57 +199,30 @@ impl World {
         self.queue.push(at, Event::Connected { connection, refused });
     }
 
-    pub(super) fn on_connected(&mut self, connection: u64, refused: bool) -> Result<(), Violation> {
+    pub(super) fn on_connected(&mut self, connection: u64, refused: bool) -> Delivered {
         let Some((acceptor, dialler)) = self.ends(connection, false) else {
-            return Ok(());
+            return Ok(None);
         };
         if !self.network.reaches(acceptor, dialler) {
-            return Ok(());
+            return Ok(None);
         }
         if !self.is_open_at(connection, dialler) {
             self.close_connection(connection, dialler, self.now);
-            return Ok(());
+            return Ok(None);
         }
+        let (arrival, event) = match refused {
+            true => (Arrival::DialFailed(connection, DialFailure::Refused), ClientEvent::Refused),
+            false => (Arrival::Connected(connection), ClientEvent::Connected),
+        };
         match dialler {
-            Host::Node(node) if refused => self.arrive(node, Arrival::DialFailed(connection, DialFailure::Refused)),
-            Host::Node(node) => self.arrive(node, Arrival::Connected(connection)),
-            Host::Client(_) if self.sockets.contains_key(&connection) => match refused {
-                true => self.close_at(connection, dialler),
-                false => Ok(()),
-            },
-            Host::Client(client) if self.redis.contains(client) => match refused {
-                true => self.close_at(connection, dialler),
-                false => self.continue_conversation(client),
-            },
-            Host::Client(client) if self.http.contains(client) => {
-                if refused {
-                    return self.close_at(connection, dialler);
-                }
-                self.send_http_request(client);
-                Ok(())
-            }
-            Host::Client(client) => {
-                let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
-                    return Ok(());
-                };
-                if refused {
-                    self.clients[client].connections.remove(&endpoint);
-                    let detail = String::new();
-                    return self.client_input(client, ClientInput::Refused { endpoint, detail });
-                }
-                self.client_input(client, ClientInput::Connected { endpoint })
-            }
+            Host::Node(node) => self.arrive(node, arrival).map(|()| None),
+            Host::Client(client) => Ok(self.tell(client, connection, event)),
         }
     }
 
-    pub(super) fn on_frame(
-        &mut self,
-        (connection, to_acceptor): (u64, bool),
-        bytes: Bytes,
-        sent: Time,
-    ) -> Result<(), Violation> {
+    pub(super) fn on_frame(&mut self, (connection, to_acceptor): (u64, bool), bytes: Bytes, sent: Time) -> Delivered {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
-            return Ok(());
+            return Ok(None);
         };
         let Connection { port, has_gap, .. } = self.connections[&connection];
         let direction = usize::from(!to_acceptor);
@@ -243,7 +237,7 @@ impl World {
         };
         let (is_heard, is_watcher) = match to {
             Host::Node(node) => (self.nodes[node].has_power, false),
-            Host::Client(client) => (true, self.is_watcher(client)),
+            Host::Client(client) => (true, self.watchers.contains(&client)),
         };
         if !is_heard || has_gap[direction] || !self.network.reaches(from, to) {
             told(Transit::Lost(if is_heard { "cut off" } else { "no power there" }));
@@ -257,78 +251,56 @@ impl World {
                 let again = Event::Frame { connection, to_acceptor, bytes, sent };
                 self.queue.push(self.now + RETRANSMIT_EVERY, again);
             }
-            return Ok(());
+            return Ok(None);
         }
         if !self.is_open_at(connection, to) {
             told(Transit::Lost("connection gone"));
             self.close_connection(connection, to, self.now);
-            return Ok(());
+            return Ok(None);
         }
         told(Transit::Arrived(sent));
-        if let (Host::Client(_), Some(socket)) = (to, self.sockets.get_mut(&connection)) {
-            socket.input.extend_from_slice(&bytes);
-            return Ok(());
-        }
         match to {
-            Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)),
-            Host::Client(client) if port == Port::Redis => self.on_redis_bytes(client, &bytes),
-            Host::Client(client) if port == Port::Api => self.on_http_bytes(client, &bytes),
-            Host::Client(client) => {
-                for (request_id, frame) in env::decode(bytes) {
-                    let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
-                        return Ok(());
-                    };
-                    self.check_watch_reply(client, connection, request_id, &frame)?;
-                    let input = ClientInput::Frame { endpoint, request_id, frame };
-                    self.client_input(client, input)?;
-                }
-                Ok(())
-            }
+            Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)).map(|()| None),
+            Host::Client(client) => Ok(self.tell(client, connection, ClientEvent::Bytes(bytes))),
         }
     }
 
-    pub(super) fn on_closed(&mut self, connection: u64, to_acceptor: bool) -> Result<(), Violation> {
+    pub(super) fn on_closed(&mut self, connection: u64, to_acceptor: bool) -> Delivered {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
-            return Ok(());
+            return Ok(None);
         };
-        if self.network.reaches(from, to) {
-            self.close_at(connection, to)?;
-        }
+        let told = if self.network.reaches(from, to) { self.close_at(connection, to)? } else { None };
         if !self.is_open_at(connection, from) && !self.is_open_at(connection, to) {
             self.connections.remove(&connection);
         }
-        Ok(())
+        Ok(told)
     }
 
     /// An end learns that a connection is closed.
-    pub(super) fn close_at(&mut self, connection: u64, end: Host) -> Result<(), Violation> {
+    pub(super) fn close_at(&mut self, connection: u64, end: Host) -> Delivered {
         match end {
-            Host::Node(node) if self.is_open_at(connection, end) => self.arrive(node, Arrival::Closed(connection)),
-            Host::Node(_) => Ok(()),
-            Host::Client(client) => {
-                let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
-                    return Ok(());
-                };
-                self.clients[client].connections.remove(&endpoint);
-                if self.sockets.contains_key(&connection) {
-                    return Ok(());
-                }
-                if self.redis.contains(client) {
-                    return self.end_conversation(client);
-                }
-                if self.http.contains(client) {
-                    self.on_http_lost(client);
-                    return Ok(());
-                }
-                let detail = String::new();
-                self.client_input(client, ClientInput::Lost { endpoint, detail })
-            }
+            _ if !self.is_open_at(connection, end) => Ok(None),
+            Host::Node(node) => self.arrive(node, Arrival::Closed(connection)).map(|()| None),
+            Host::Client(client) => Ok(self.tell(client, connection, ClientEvent::Lost)),
         }
+    }
+
+    /// Updates the client's end of a connection. The service phase polls its sockets, so they need no event.
+    fn tell(&mut self, client: usize, connection: u64, event: ClientEvent) -> Option<ToClient> {
+        let endpoint = self.clients[client].endpoint_of(connection)?;
+        let socket = self.sockets.get_mut(&connection);
+        let is_polled = socket.is_some();
+        match (&event, socket) {
+            (ClientEvent::Refused | ClientEvent::Lost, _) => _ = self.clients[client].connections.remove(&endpoint),
+            (ClientEvent::Bytes(bytes), Some(input)) => input.extend_from_slice(bytes),
+            _ => {}
+        }
+        (!is_polled).then_some(ToClient { client, connection, endpoint, event })
     }
 }
 
 /// The first frame as text, unless it is not worth a line.
 fn text_of(bytes: &Bytes) -> Option<String> {
-    let frames = env::decode(bytes.clone());
+    let frames = decode(bytes.clone());
     frames.first().and_then(|(_, frame)| narrate::frame(frame))
 }

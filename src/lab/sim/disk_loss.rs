@@ -3,23 +3,21 @@
 //! A node with such a fault must recover before its votes count. A majority of the voters keeps its durable state at every
 //! moment, because nothing could be recovered without it.
 
-mod foreign_backup;
+pub(super) mod foreign_backup;
 
+use super::cluster::Cluster;
 use super::faults::Fault;
 use super::network::Host;
-use super::node::{FlippedBit, SimNode, StopCause};
+use super::node::{DirectoryCopy, FlippedBit, SimNode, StopCause};
 use super::queue::Event;
-use super::world::World;
 use fastrand::Rng;
-use std::fmt;
 use std::time::Duration;
 use synod_engine::storage::Files;
 use synod_engine::storage::segment::segment_of;
-use synod_engine::storage::sim::SimDisk;
 use synod_engine::storage::snapshot::snapshot_of;
 use synod_engine::storage::unit::{UNIT_HEADER_BYTES, UnitHeader};
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Start};
 
 /// Offset of the first unit in a segment.
 const UNITS_BEGIN: usize = 4096;
@@ -34,176 +32,137 @@ const BACK_US: u64 = 20_000;
 /// leader, microseconds.
 const APART_US: u64 = 1_500_000;
 
-/// A copy of a data directory, with its flipped bit and the start in which it was taken.
-pub(super) struct DirectoryCopy {
-    disk: SimDisk,
-    flipped_bit: Option<FlippedBit>,
-    start: Start,
+/// Whether one more node may lose its durable state.
+fn may_lose_disk(cluster: &Cluster, node: usize) -> bool {
+    let checks = cluster.shared.checks.borrow();
+    let SimNode { id, flipped_bit, .. } = &cluster.nodes[node];
+    let keeps_majority = |(voters, mut intact): (Vec<NodeId>, Vec<NodeId>)| {
+        intact.retain(|voter| voter != id);
+        !voters.contains(id) || 2 * cluster.without_flipped_bits(&intact) > voters.len()
+    };
+    let is_well = flipped_bit.is_none() && !checks.has_lost_state(*id) && checks.is_founded(*id);
+    is_well && cluster.are_founders_founded() && checks.intact_voters().into_iter().all(keeps_majority)
 }
 
-impl DirectoryCopy {
-    fn of(node: &SimNode) -> DirectoryCopy {
-        DirectoryCopy { disk: node.disk.fork(), flipped_bit: node.flipped_bit.clone(), start: node.start }
+/// Flips a bit at rest, in the log or in the newest snapshot. If the node runs, its scrub must find it; if the node
+/// is down, its next start must. The last unit is spared: a start cannot tell damage there from a torn write.
+///
+/// Half of the time the block becomes unreadable instead: for good, or for a few reads, which is no damage.
+pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    if !may_lose_disk(cluster, node) {
+        return;
     }
+    if rng.bool() {
+        cluster.stop_process(node, StopCause::PowerLost);
+    }
+    let is_of_snapshot = rng.bool();
+    let sim_node = &mut cluster.nodes[node];
+    let names = sim_node.disk.list().unwrap_or_default();
+    let newest = names.iter().rfind(|name| snapshot_of(name).is_some());
+    let oldest = names.iter().find(|name| name.ends_with(".log"));
+    let (Some(name), begin) = (match newest.filter(|_| is_of_snapshot) {
+        Some(name) => (Some(name), 0),
+        None => (oldest, UNITS_BEGIN),
+    }) else {
+        return;
+    };
+    let contents = sim_node.disk.contents(name).unwrap_or_default();
+    let end = match begin {
+        0 => contents.len(),
+        _ => last_unit(segment_of(name).unwrap_or_default(), &contents),
+    };
+    if end <= begin {
+        return;
+    }
+    let (offset, bit) = (rng.usize(begin..end), rng.u8(0..8));
+    let byte = match rng.u8(0..4) {
+        0 => {
+            sim_node.disk.make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
+            return cluster.shared.counts.borrow_mut().mark("passing read error");
+        }
+        1 => {
+            sim_node.disk.make_unreadable(name, offset as u64, u64::MAX);
+            sim_node.has_lost_block = true;
+            cluster.shared.counts.borrow_mut().mark("unreadable block");
+            None
+        }
+        _ => {
+            sim_node.disk.flip_bit(name, offset as u64, bit);
+            Some(contents[offset] ^ (1 << bit))
+        }
+    };
+    sim_node.flipped_bit = Some(FlippedBit { name: name.clone(), offset, byte, passes: sim_node.scrub_passes() });
+    cluster.fault(Fault::BitRot);
+}
 
-    /// Restores the copy. The capacity of the disk stays as it is.
-    fn restore_into(self, node: &mut SimNode) {
-        self.disk.set_capacity(node.disk.capacity());
-        (node.disk, node.flipped_bit) = (self.disk, self.flipped_bit);
+/// Removes the directory.
+pub(super) fn wipe(cluster: &mut Cluster, node: usize) {
+    if may_lose_disk(cluster, node) {
+        cluster.fault(Fault::EmptyDirectory);
+        cluster.stop_process(node, StopCause::PowerLost);
+        lose(cluster, node);
     }
 }
 
-impl fmt::Debug for DirectoryCopy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "copy of start {}", self.start)
+/// Lets only `beside` hear the leader, and makes `beside` lose its directory soon afterwards. The leader has then
+/// counted a vote that no other node has seen. The other links heal one by one.
+pub(super) fn isolate_leader_with_one(cluster: &mut Cluster, beside: usize, rng: &mut Rng) {
+    let Some(leader) = cluster.leader().filter(|leader| *leader != beside) else {
+        return;
+    };
+    for deaf in (0..cluster.nodes.len()).filter(|node| ![leader, beside].contains(node)) {
+        let until = cluster.time_within(APART_US, rng);
+        cluster.cut(leader, deaf, until);
     }
+    let at = cluster.time_within(BESIDE_US, rng);
+    let until = at + Duration::from_micros(rng.u64(0..=APART_US));
+    let loses = Event::LosesDirectory { node: beside, leader, until };
+    cluster.queue.push(at, loses);
 }
 
-impl World {
-    /// Whether one more node may lose its durable state.
-    fn may_lose_disk(&self, node: usize) -> bool {
-        let checks = self.shared.checks.borrow();
-        let SimNode { id, flipped_bit, .. } = &self.nodes[node];
-        let keeps_majority = |(voters, mut intact): (Vec<NodeId>, Vec<NodeId>)| {
-            intact.retain(|voter| voter != id);
-            !voters.contains(id) || 2 * self.without_flipped_bits(&intact) > voters.len()
-        };
-        let is_well = flipped_bit.is_none() && !checks.has_lost_state(*id) && checks.is_founded(*id);
-        is_well && self.are_founders_founded() && checks.intact_voters().into_iter().all(keeps_majority)
+/// Empties the directory of the node that alone heard the leader. It restarts soon, and the two stay cut off from
+/// each other.
+pub(super) fn lose_vote(cluster: &mut Cluster, node: usize, leader: usize, until: Time) {
+    if cluster.liveness_phase.is_some() || !cluster.nodes[node].is_up() || !may_lose_disk(cluster, node) {
+        return;
     }
+    cluster.fault(Fault::LostVote);
+    cluster.stop_process_for(node, StopCause::PowerLost, BACK_US);
+    lose(cluster, node);
+    cluster.cut(leader, node, until);
+    cluster.cut(node, leader, until);
+}
 
-    /// Whether every founder knows that the cluster is founded, or knew it before it lost its disk.
-    pub(super) fn are_founders_founded(&self) -> bool {
-        let checks = self.shared.checks.borrow();
-        let knew = |node: &NodeId| checks.has_lost_state(*node) || checks.is_founded(*node);
-        checks.founders().iter().all(knew)
-    }
+/// Empties the directory of a node that is down.
+pub(super) fn lose(cluster: &mut Cluster, node: usize) {
+    cluster.log_at(Host::Node(node), || "has lost its directory".into());
+    cluster.nodes[node].disk.wipe();
+    cluster.shared.checks.borrow_mut().on_disk_loss(cluster.nodes[node].id);
+}
 
-    /// How many of these nodes have no flipped bit.
-    pub(super) fn without_flipped_bits(&self, nodes: &[NodeId]) -> usize {
-        let is_whole = |node: &&NodeId| self.nodes[usize::from(node.0) - 1].flipped_bit.is_none();
-        nodes.iter().filter(is_whole).count()
+/// Takes a copy of the directory, or restores the one that was taken. A copy that some peer might not recognise as
+/// old is not restored: nothing protects against that (`docs/safety.md`, "Known limits").
+pub(super) fn restore_copy(cluster: &mut Cluster, node: usize) {
+    let sim_node = &cluster.nodes[node];
+    if sim_node.has_foreign_data {
+        return; // what is there is no copy of its own
     }
-
-    /// Flips a bit at rest, in the log or in the newest snapshot. If the node runs, its scrub must find it; if the node
-    /// is down, its next start must. The last unit is spared: a start cannot tell damage there from a torn write.
-    ///
-    /// Half of the time the block becomes unreadable instead: for good, or for a few reads, which is no damage.
-    pub(super) fn flip_bit_at_rest(&mut self, node: usize, rng: &mut Rng) {
-        if !self.may_lose_disk(node) {
-            return;
-        }
-        if rng.bool() {
-            self.stop_process(node, StopCause::PowerLost);
-        }
-        let is_of_snapshot = rng.bool();
-        let sim_node = &mut self.nodes[node];
-        let names = sim_node.disk.list().unwrap_or_default();
-        let newest = names.iter().rfind(|name| snapshot_of(name).is_some());
-        let oldest = names.iter().find(|name| name.ends_with(".log"));
-        let (Some(name), begin) = (match newest.filter(|_| is_of_snapshot) {
-            Some(name) => (Some(name), 0),
-            None => (oldest, UNITS_BEGIN),
-        }) else {
-            return;
-        };
-        let contents = sim_node.disk.contents(name).unwrap_or_default();
-        let end = match begin {
-            0 => contents.len(),
-            _ => last_unit(segment_of(name).unwrap_or_default(), &contents),
-        };
-        if end <= begin {
-            return;
-        }
-        let (offset, bit) = (rng.usize(begin..end), rng.u8(0..8));
-        let byte = match rng.u8(0..4) {
-            0 => {
-                sim_node.disk.make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
-                return self.shared.counts.borrow_mut().mark("passing read error");
-            }
-            1 => {
-                sim_node.disk.make_unreadable(name, offset as u64, u64::MAX);
-                sim_node.has_lost_block = true;
-                self.shared.counts.borrow_mut().mark("unreadable block");
-                None
-            }
-            _ => {
-                sim_node.disk.flip_bit(name, offset as u64, bit);
-                Some(contents[offset] ^ (1 << bit))
-            }
-        };
-        sim_node.flipped_bit = Some(FlippedBit { name: name.clone(), offset, byte, passes: sim_node.scrub_passes() });
-        self.fault(Fault::BitRot);
+    let Some(copy) = &sim_node.copy else {
+        cluster.nodes[node].copy = Some(DirectoryCopy::of(sim_node));
+        return;
+    };
+    let is_known_as_old = cluster.shared.checks.borrow().is_known_as_old(sim_node.id, copy.start);
+    if !is_known_as_old || !may_lose_disk(cluster, node) {
+        return;
     }
-
-    /// Removes the directory.
-    pub(super) fn wipe(&mut self, node: usize) {
-        if self.may_lose_disk(node) {
-            self.fault(Fault::EmptyDirectory);
-            self.stop_process(node, StopCause::PowerLost);
-            self.lose(node);
-        }
+    cluster.fault(Fault::OldCopy);
+    cluster.stop_process(node, StopCause::PowerLost);
+    cluster.log_at(Host::Node(node), || "comes back with an old copy of its directory".into());
+    let sim_node = &mut cluster.nodes[node];
+    if let Some(copy) = sim_node.copy.take() {
+        copy.restore_into(sim_node);
     }
-
-    /// Lets only `beside` hear the leader, and makes `beside` lose its directory soon afterwards. The leader has then
-    /// counted a vote that no other node has seen. The other links heal one by one.
-    pub(super) fn isolate_leader_with_one(&mut self, beside: usize, rng: &mut Rng) {
-        let Some(leader) = self.leader().filter(|leader| *leader != beside) else {
-            return;
-        };
-        for deaf in (0..self.nodes.len()).filter(|node| ![leader, beside].contains(node)) {
-            let until = self.time_within(APART_US, rng);
-            self.cut(leader, deaf, until);
-        }
-        let at = self.time_within(BESIDE_US, rng);
-        let until = at + Duration::from_micros(rng.u64(0..=APART_US));
-        let loses = Event::LosesDirectory { node: beside, leader, until };
-        self.queue.push(at, loses);
-    }
-
-    /// Empties the directory of the node that alone heard the leader. It restarts soon, and the two stay cut off from
-    /// each other.
-    pub(super) fn lose_vote(&mut self, node: usize, leader: usize, until: Time) {
-        if self.liveness_phase.is_some() || !self.nodes[node].is_up() || !self.may_lose_disk(node) {
-            return;
-        }
-        self.fault(Fault::LostVote);
-        self.stop_process_for(node, StopCause::PowerLost, BACK_US);
-        self.lose(node);
-        self.cut(leader, node, until);
-        self.cut(node, leader, until);
-    }
-
-    pub(super) fn lose(&mut self, node: usize) {
-        self.log_at(Host::Node(node), || "has lost its directory".into());
-        self.nodes[node].disk.wipe();
-        self.shared.checks.borrow_mut().on_disk_loss(self.nodes[node].id);
-    }
-
-    /// Takes a copy of the directory, or restores the one that was taken. A copy that some peer might not recognise as
-    /// old is not restored: nothing protects against that (`docs/safety.md`, "Known limits").
-    pub(super) fn restore_copy(&mut self, node: usize) {
-        let sim_node = &self.nodes[node];
-        if sim_node.has_foreign_data {
-            return; // what is there is no copy of its own
-        }
-        let Some(copy) = &sim_node.copy else {
-            self.nodes[node].copy = Some(DirectoryCopy::of(sim_node));
-            return;
-        };
-        let is_known_as_old = self.shared.checks.borrow().is_known_as_old(sim_node.id, copy.start);
-        if !is_known_as_old || !self.may_lose_disk(node) {
-            return;
-        }
-        self.fault(Fault::OldCopy);
-        self.stop_process(node, StopCause::PowerLost);
-        self.log_at(Host::Node(node), || "comes back with an old copy of its directory".into());
-        let sim_node = &mut self.nodes[node];
-        if let Some(copy) = sim_node.copy.take() {
-            copy.restore_into(sim_node);
-        }
-        self.shared.checks.borrow_mut().on_disk_loss(sim_node.id);
-    }
+    cluster.shared.checks.borrow_mut().on_disk_loss(sim_node.id);
 }
 
 /// Offset of the last unit of a segment; 0 if there is none. Units of an earlier use of the file may follow it.
@@ -225,6 +184,7 @@ mod tests {
     use super::*;
     use synod_engine::machine::Settings;
     use synod_engine::storage::scrub::Pace;
+    use synod_engine::storage::sim::SimDisk;
 
     fn node() -> SimNode {
         let clock = Clock::new(Time::ZERO, Time::ZERO, 0);

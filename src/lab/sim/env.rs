@@ -3,23 +3,23 @@
 //! It never waits: the world runs a turn when something is due, and everything that arrived is in the inbox. Frames
 //! that the turn sends are queued until it flushes, and carry the time at which they leave: after a sync on the loop, that
 //! is later by its duration. Connections follow the node's own protocol ([`Sockets`]), and clients talk to its gateway
-//! ([`SimGateway`]). [`Checks`] compares every claim with what the disk holds at that moment.
+//! ([`SimGateway`]). The checker compares every claim with what the disk holds at that moment.
 
-use super::checks::{Checks, ExpectedReply, KnownQuotas};
+use super::checks::{ExpectedReply, KnownQuotas};
 use super::clock::{Clock, SCRIPT_CLOCKS, STEP_NANOS, true_unix_ms};
 use super::gateway::SimGateway;
 use super::heap::Heap;
 use super::narrate;
 use super::network::Host;
 use super::node::Build;
-use super::report::{Counts, Violation};
-use super::sockets::{Out, Sockets};
+use super::report::Violation;
+use super::shared::{Shared, counter_of};
+use super::sockets::{Out, Sockets, decode};
 use super::syncs::Syncs;
-use super::transcript::{LineKind, Transcript};
+use super::transcript::LineKind;
 use super::users::{self, UsersVersion};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use fastrand::Rng;
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
@@ -32,8 +32,8 @@ use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, 
 use synod_engine::storage::sim::{SimDisk, SimFile};
 use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{self as paxos, Message, NodeId};
-use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
+use synod_paxos::{Message, NodeId};
+use synod_proto::wire::frame::{self, FrameType};
 use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_READ_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::request::Detail;
@@ -58,31 +58,6 @@ pub(super) enum Arrival {
     MemoryShortage(usize, Duration),
     /// A changed users file.
     Users(Rc<UsersVersion>),
-}
-
-/// State that all environments of a world share.
-#[derive(Clone)]
-pub(super) struct Shared {
-    /// Number of the last connection.
-    pub numbers: Rc<Cell<u64>>,
-    /// The checker.
-    pub checks: Rc<RefCell<Checks>>,
-    /// Counters of events.
-    pub counts: Rc<RefCell<Counts>>,
-    /// The transcript of the run.
-    pub transcript: Transcript,
-}
-
-impl Shared {
-    /// Writes the chosen and applied entries that the checker has seen into the transcript.
-    pub(crate) fn log_check_events(&self, now: Time) {
-        for (node, words) in self.checks.borrow_mut().take_events() {
-            match node {
-                Some(node) => self.transcript.detail(now, Host::of(node), || Some(words)),
-                None => self.transcript.push(now, || LineKind::Event { host: None, text: words }),
-            }
-        }
-    }
 }
 
 /// The poll of a turn may miss input that arrived within this time before it.
@@ -508,54 +483,7 @@ impl SimEnvironment {
         let local = self.local();
         let checked = self.shared.checks.borrow_mut().on_note(node, note, now, local);
         self.report(checked);
-        self.shared.counts.borrow_mut().mark(match note {
-            Note::Founded { .. } => "founded",
-            Note::WaitsFor { .. } | Note::HasNoCluster { .. } => "waits to be founded",
-            Note::Removed { .. } => "is no member",
-            Note::DiskHangs => "waits for its disk",
-            Note::MemoryShort { .. } => "is short of memory",
-            Note::MemoryAvailable => "has enough memory again",
-            Note::LostMemory { .. } => "knows that memory is lost",
-            Note::CountedDowntime { .. } => "counts downtime",
-            Note::SnapshotTaken { .. } => "takes a snapshot",
-            Note::SnapshotPutOff { .. } => "puts a snapshot off",
-            Note::WaitsForMemory { .. } => "waits for peers to remember",
-            Note::LogTruncated { .. } => "truncates its log",
-            Note::OffersSnapshot { .. } => "sends a snapshot",
-            Note::FetchesSnapshot { .. } => "fetches a snapshot",
-            Note::SnapshotInstalled { .. } => "installs a snapshot",
-            Note::SnapshotRefused { .. } => "refuses a snapshot",
-            Note::DamageFound(_) => "finds damage",
-            Note::DamageRepaired { .. } => "repairs damage",
-            Note::Paxos(note) => match note {
-                paxos::Note::StartsPreVote { .. } => "asks before a campaign",
-                paxos::Note::StartsPhase1 { .. } => "campaigns",
-                paxos::Note::Leads { .. } => "leads",
-                paxos::Note::Follows { .. } => "follows",
-                paxos::Note::StepsDown { .. } => "steps down",
-                paxos::Note::LostElection { .. } => "loses an election",
-                paxos::Note::LeaderLost { .. } => "loses its leader",
-                paxos::Note::VoteMissing { .. } => "peer is forgetful",
-                paxos::Note::PeerFault { .. } => "peer breaks a rule",
-                paxos::Note::Switches(_) => "switches",
-                paxos::Note::DigestsDiffer { .. } => "differs from a peer",
-                paxos::Note::DigestsAgree { .. } => "agrees with a quorum again",
-                paxos::Note::Diverged { .. } => "differs from a quorum",
-                paxos::Note::Recovers { .. } => "recovers its memory",
-                paxos::Note::RecoveryLearns { .. } => "was shown what it forgot",
-                paxos::Note::Recovered { .. } => "votes again",
-                paxos::Note::AcceptorFailed => "acceptor fails",
-                paxos::Note::AcceptorRestarted { .. } => "acceptor is back",
-                paxos::Note::CatchesUp { .. } => "catches up",
-                paxos::Note::HandsOver { .. } => "hands over",
-                paxos::Note::DiskTrails { .. } => "leads with a slow disk",
-                paxos::Note::Duels { .. } => "duels",
-                paxos::Note::Grants { .. } => "grants leases",
-                paxos::Note::BoundByLease { .. } => "is bound by a lease",
-                paxos::Note::HoldsLease { .. } => "reads by a lease",
-                paxos::Note::LeaseRanOut { .. } => "has a lease run out",
-            },
-        });
+        self.shared.counts.borrow_mut().mark(counter_of(note));
     }
 }
 
@@ -727,17 +655,4 @@ impl Environment<SimFile> for SimEnvironment {
             _ => {}
         }
     }
-}
-
-/// The frames in `bytes`, as they left their sender, with their request ids.
-pub(super) fn decode(bytes: Bytes) -> Vec<(u64, Frame)> {
-    let mut buffer = BytesMut::from(bytes);
-    let mut frames = Vec::new();
-    while !buffer.is_empty() {
-        let next = frame::next_frame(&mut buffer, FRAME_BYTES_MAX).expect("the network does not change frames");
-        let (header, body) = next.expect("frames arrive whole");
-        let frame = frame::decode(header, body).expect("what a node encodes can be decoded");
-        frames.push((header.request_id, frame));
-    }
-    frames
 }

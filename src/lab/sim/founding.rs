@@ -4,6 +4,7 @@
 //!
 //! A *store* is a founded cluster id. It lives as long as a directory records it.
 
+use super::disk_loss;
 use super::faults::FaultSet;
 use super::joining::{entry_of, request};
 use super::network::Conditions;
@@ -63,9 +64,9 @@ impl Run {
         let options =
             Options { nodes: Some(size), faults: FaultSet::NONE, fault_duration: NEVER, ..Options::new(seed) };
         let mut world = World::with_clients(&options, transcript, Vec::new());
-        world.network.conditions = Conditions::healthy(&mut rng);
+        world.cluster.network.conditions = Conditions::healthy(&mut rng);
         let has_full_lists = rng.bool();
-        for node in &mut world.nodes {
+        for node in &mut world.cluster.nodes {
             let all = (1..=size as u16).map(NodeId);
             let mut join = Vec::from_iter(all.filter(|_| has_full_lists || rng.bool()));
             join.extend(join.is_empty().then_some(node.id));
@@ -88,7 +89,7 @@ impl Run {
     }
 
     fn make_move(&mut self) -> Result<(), Violation> {
-        let (size, now) = (self.stores.len(), self.world.now);
+        let (size, now) = (self.stores.len(), self.world.cluster.now);
         let (node, other) = (self.rng.usize(..size), self.rng.usize(..size));
         match self.rng.u8(0..20) {
             0..=2 => {
@@ -105,12 +106,12 @@ impl Run {
                 let chosen = self.rng.choice(self.commands.values()).cloned();
                 chosen.map_or(Ok(()), |roster| self.send_to_some(&roster))?;
             }
-            12 => self.world.stop_process_for(node, StopCause::Killed, 100_000),
-            13 => self.world.stop_process_for(node, StopCause::PowerLost, 100_000),
-            14 => self.world.nodes[node].disk.cut_power_after(self.rng.u64(1..=4)),
+            12 => self.world.cluster.stop_process_for(node, StopCause::Killed, 100_000),
+            13 => self.world.cluster.stop_process_for(node, StopCause::PowerLost, 100_000),
+            14 => self.world.cluster.nodes[node].disk.cut_power_after(self.rng.u64(1..=4)),
             15 if node != other => {
                 let until = now + Duration::from_millis(self.rng.u64(..1_500));
-                self.world.cut(node, other, until);
+                self.world.cluster.cut(node, other, until);
             }
             16 => self.lose_disk(node),
             17 => {
@@ -125,9 +126,9 @@ impl Run {
 
     /// A command sees these nodes, if all of them run.
     fn begin_command(&mut self, nodes: &[usize]) -> Option<Vec<RosterEntry>> {
-        let entries = nodes.iter().map(|node| entry_of(&self.world.nodes[*node]));
+        let entries = nodes.iter().map(|node| entry_of(&self.world.cluster.nodes[*node]));
         let roster: Vec<RosterEntry> = entries.collect::<Option<_>>()?;
-        let id = cluster_id(&self.world.nodes[0].settings.cluster_name, &roster);
+        let id = cluster_id(&self.world.cluster.nodes[0].settings.cluster_name, &roster);
         self.commands.insert(id, roster.clone());
         Some(roster)
     }
@@ -144,33 +145,33 @@ impl Run {
 
     fn send(&mut self, to: NodeId, roster: &[RosterEntry], is_trial: bool) -> Result<(), Violation> {
         let bytes = request(roster, is_trial);
-        self.world.send_as_operator(usize::from(to.0) - 1, "`synod init`", bytes)?;
+        self.world.cluster.send_as_operator(usize::from(to.0) - 1, "`synod init`", bytes)?;
         self.check()
     }
 
     fn lose_disk(&mut self, node: usize) {
-        self.world.stop_process_for(node, StopCause::PowerLost, 100_000);
-        self.world.lose(node);
-        self.world.nodes[node].was_founded = false; // or it might start without `--read-lease`
+        self.world.cluster.stop_process_for(node, StopCause::PowerLost, 100_000);
+        disk_loss::lose(&mut self.world.cluster, node);
+        self.world.cluster.nodes[node].was_founded = false; // or it might start without `--read-lease`
         let had_store = self.stores[node].take().is_some();
         let is_last = had_store && self.stores.iter().all(Option::is_none);
         self.counts.marks("stores lost", is_last.into());
     }
 
     fn pass(&mut self, span: Duration) -> Result<(), Violation> {
-        let until = self.world.now + span;
-        while self.world.queue.next_at().is_some_and(|at| at <= until) {
+        let until = self.world.cluster.now + span;
+        while self.world.cluster.queue.next_at().is_some_and(|at| at <= until) {
             self.world.step()?;
             self.check()?;
         }
-        self.world.now = until;
+        self.world.cluster.now = until;
         Ok(())
     }
 
     /// Checks the stores that nodes have joined since the last call.
     fn check(&mut self) -> Result<(), Violation> {
         for node in 0..self.stores.len() {
-            let machine = self.world.nodes[node].machine().filter(|machine| machine.is_founded());
+            let machine = self.world.cluster.nodes[node].machine().filter(|machine| machine.is_founded());
             let Some(id) = machine.map(|machine| machine.cluster_id()) else {
                 continue;
             };
@@ -189,10 +190,10 @@ impl Run {
     /// Now and then the first founded node is cut off at once, so that others miss the end of the founding.
     fn hide_founding(&mut self, node: usize) {
         if self.rng.u8(..3) == 0 {
-            let until = self.world.now + Duration::from_millis(self.rng.u64(..3_000));
+            let until = self.world.cluster.now + Duration::from_millis(self.rng.u64(..3_000));
             for other in (0..self.stores.len()).filter(|other| *other != node) {
-                self.world.cut(node, other, until);
-                self.world.cut(other, node, until);
+                self.world.cluster.cut(node, other, until);
+                self.world.cluster.cut(other, node, until);
             }
         }
     }
@@ -226,23 +227,23 @@ impl Run {
     /// command for all nodes founds one.
     fn finish(&mut self) -> Result<(), Violation> {
         for node in 0..self.stores.len() {
-            self.world.nodes[node].disk.spare();
-            self.world.stop_process_for(node, StopCause::Killed, 100_000);
+            self.world.cluster.nodes[node].disk.spare();
+            self.world.cluster.stop_process_for(node, StopCause::Killed, 100_000);
         }
         self.pass(Duration::from_secs(5))?;
         let all = Vec::from_iter(0..self.stores.len());
         let living = self.stores.iter().flatten().next().map(|id| self.commands[id].clone());
         let roster = living.or_else(|| self.begin_command(&all)).expect("all nodes run");
-        let until = self.world.now + PATIENCE;
+        let until = self.world.cluster.now + PATIENCE;
         loop {
             let is_waiting = |entry: &&RosterEntry| {
                 let node = usize::from(entry.node.0) - 1;
-                self.stores[node].is_none() && entry_of(&self.world.nodes[node]) == Some(**entry)
+                self.stores[node].is_none() && entry_of(&self.world.cluster.nodes[node]) == Some(**entry)
             };
             let Some(waiting) = roster.iter().find(is_waiting).map(|entry| entry.node) else {
                 return Ok(());
             };
-            if self.world.now >= until {
+            if self.world.cluster.now >= until {
                 let text = format!("{waiting} is not founded {PATIENCE:?} after the faults");
                 return Err(Violation { rule: "liveness", text });
             }

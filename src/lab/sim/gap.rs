@@ -3,7 +3,7 @@
 //! Random loss almost never does that. It needs all copies of one ACCEPT to be lost, a later one to arrive, and the leader
 //! to fail before it repeats the first.
 
-use super::env;
+use super::sockets::decode;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -45,7 +45,7 @@ impl Gap {
             Gap::Open { leader, .. } | Gap::Silent { leader, .. } if leader != from => return false,
             _ => {}
         }
-        let Some((_, Frame::Paxos(message))) = env::decode(bytes.clone()).pop() else {
+        let Some((_, Frame::Paxos(message))) = decode(bytes.clone()).pop() else {
             return false;
         };
         match (*self, slot_with_effects(&message)) {

@@ -8,17 +8,19 @@
 mod counter;
 
 use super::client::{Mix, SimClient};
+use super::cluster::Cluster;
+use super::connections::ClientEvent;
 use super::network::Host;
 use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
-use super::world::World;
 use counter::{Counter, Verdict};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use synod_gateway::Port;
 use synod_paxos::time::Time;
 
 /// The client number in the [`OpId`]s of the first HTTP client.
@@ -70,10 +72,6 @@ pub(super) fn hosts(options: &Options, prng: Prng) -> Vec<SimClient> {
 }
 
 impl HttpClients {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     pub(super) fn contains(&self, client: usize) -> bool {
         self.0.contains_key(&client)
     }
@@ -91,112 +89,122 @@ impl HttpClients {
     fn get(&mut self, client: usize) -> &mut HttpClient {
         self.0.get_mut(&client).expect("the caller knows its kind")
     }
-}
 
-impl World {
+    pub(super) fn on_event(
+        &mut self,
+        cluster: &mut Cluster,
+        client: usize,
+        event: ClientEvent,
+    ) -> Result<(), Violation> {
+        match event {
+            ClientEvent::Connected => self.send_request(cluster, client),
+            ClientEvent::Bytes(bytes) => self.on_bytes(cluster, client, &bytes)?,
+            ClientEvent::Refused | ClientEvent::Lost => self.on_lost(cluster, client),
+        }
+        Ok(())
+    }
+
     /// These clients speak HTTP.
-    pub(super) fn begin_http_clients(&mut self, clients: Range<usize>) {
+    pub(super) fn begin(&mut self, cluster: &mut Cluster, clients: Range<usize>) {
         for (name, client) in (FIRST_NAME..).zip(clients) {
-            let mut rng = self.prng.stream(Stream::Client, name as u64, u64::MAX - 1);
+            let mut rng = cluster.prng.stream(Stream::Client, name as u64, u64::MAX - 1);
             let state = HttpClient {
                 name,
                 counter: Counter::new(name),
-                node: rng.usize(..) % self.nodes.len(),
+                node: rng.usize(..) % cluster.nodes.len(),
                 operations: 0,
                 begun: None,
-                owed: self.options.keep_ops.as_ref().map_or(LAST_OPERATIONS, |_| 1),
+                owed: cluster.options.keep_ops.as_ref().map_or(LAST_OPERATIONS, |_| 1),
                 is_waiting: false,
                 timer: None,
                 rng,
             };
-            self.http.0.insert(client, state);
-            self.pause_http_client(client);
+            self.0.insert(client, state);
+            self.pause(cluster, client);
         }
     }
 
-    pub(super) fn on_http_timer(&mut self, client: usize) {
-        if self.http.get(client).is_waiting {
-            return self.on_http_lost(client);
+    pub(super) fn on_timer(&mut self, cluster: &mut Cluster, client: usize) {
+        if self.get(client).is_waiting {
+            return self.on_lost(cluster, client);
         }
-        if !self.has_http_operation(client) {
-            return self.pause_http_client(client);
+        if !self.has_operation(cluster, client) {
+            return self.pause(cluster, client);
         }
-        if !self.clients[client].connections.is_empty() {
-            return self.send_http_request(client);
+        if !cluster.clients[client].connections.is_empty() {
+            return self.send_request(cluster, client);
         }
-        let (node, connection) = (self.http.get(client).node, self.shared.numbers.get() + 1);
-        self.shared.numbers.set(connection);
-        self.clients[client].connections.insert(node, connection);
-        self.dial(connection, Host::Client(client), node, self.now);
-        self.set_http_timer(client, DIAL_TIMEOUT, true);
+        let node = self.get(client).node;
+        cluster.connect(client, node, (node, Port::Api));
+        self.set_timer(cluster, client, DIAL_TIMEOUT, true);
     }
 
     /// Continues the client's operation, or begins the next one. Returns `false` if that one is left out.
-    fn has_http_operation(&mut self, client: usize) -> bool {
-        let (now, is_calm, state) = (self.now, self.liveness_phase.is_some(), self.http.get(client));
+    fn has_operation(&mut self, cluster: &Cluster, client: usize) -> bool {
+        let (now, is_calm, state) = (cluster.now, cluster.liveness_phase.is_some(), self.get(client));
         if state.begun.is_some_and(|(at, _)| now.since(at) < REPEAT_TIME) {
             return true;
         }
         let id = OpId { client: state.name as u32, lane: 0, number: state.operations };
         (state.operations, state.begun) = (state.operations + 1, None);
-        if !is_calm && !self.options.keeps_op(id) {
+        if !is_calm && !cluster.options.keeps_op(id) {
             return false;
         }
-        let (mut rng, state) = (self.clients[client].stream(id), self.http.get(client));
+        let (mut rng, state) = (cluster.clients[client].stream(id), self.get(client));
         state.counter.begin(id.number, &mut rng);
         state.begun = Some((now, is_calm));
-        self.shared.transcript.operation_begun(id);
+        cluster.shared.transcript.operation_begun(id);
         true
     }
 
     /// The client's connection is open. It sends the request of its operation, in two parts.
-    pub(super) fn send_http_request(&mut self, client: usize) {
-        let Some(connection) = self.clients[client].connections.values().next().copied() else {
+    fn send_request(&mut self, cluster: &mut Cluster, client: usize) {
+        let Some(connection) = cluster.connection_of(client) else {
             return;
         };
-        let (is_calm, state) = (self.liveness_phase.is_some(), self.http.get(client));
+        let (is_calm, state) = (cluster.liveness_phase.is_some(), self.get(client));
         let mut rest = state.counter.request();
         let first = rest.split_to(state.rng.usize(1..rest.len()));
         let is_impatient = !is_calm && state.rng.u8(..4) == 0;
         if state.counter.is_writing() && state.rng.u8(..100) < CUT_PERCENT {
             let node = state.node;
-            self.cut_off_from_peers(node);
+            cluster.cut_off_from_peers(node);
         }
         for part in [first, rest] {
-            self.send(connection, Host::Client(client), part, self.now);
+            cluster.send(connection, Host::Client(client), part, cluster.now);
         }
-        self.set_http_timer(client, if is_impatient { IMPATIENT_TIMEOUT } else { RESPONSE_TIMEOUT }, true);
+        self.set_timer(cluster, client, if is_impatient { IMPATIENT_TIMEOUT } else { RESPONSE_TIMEOUT }, true);
     }
 
     /// Bytes arrive from the node.
-    pub(super) fn on_http_bytes(&mut self, client: usize, bytes: &[u8]) -> Result<(), Violation> {
-        let (version, state) = (self.shared.checks.borrow().version(), self.http.get(client));
+    fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
+        let (version, state) = (cluster.shared.checks.borrow().version(), self.get(client));
         let verdict = state.counter.receive(bytes, version, &mut state.rng);
         for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
-            self.shared.counts.borrow_mut().mark(mark);
+            cluster.shared.counts.borrow_mut().mark(mark);
         }
         match verdict {
             Ok(None) => {}
-            Ok(Some(verdict)) => self.end_http_request(client, verdict),
+            Ok(Some(verdict)) => self.end_request(cluster, client, verdict),
             Err(violation) => {
-                self.shared.checks.borrow().unless_ignored(Err(violation))?;
-                self.end_http_request(client, Verdict::Failed);
+                cluster.shared.checks.borrow().unless_ignored(Err(violation))?;
+                self.end_request(cluster, client, Verdict::Failed);
             }
         }
         Ok(())
     }
 
     /// The client's connection is gone, or it has waited long enough.
-    pub(super) fn on_http_lost(&mut self, client: usize) {
-        let state = self.http.get(client);
+    pub(super) fn on_lost(&mut self, cluster: &mut Cluster, client: usize) {
+        let state = self.get(client);
         if state.is_waiting {
             let verdict = state.counter.on_lost();
-            self.end_http_request(client, verdict);
+            self.end_request(cluster, client, verdict);
         }
     }
 
-    fn end_http_request(&mut self, client: usize, verdict: Verdict) {
-        let (nodes, healthy, state) = (self.nodes.len(), self.majority(), self.http.get(client));
+    fn end_request(&mut self, cluster: &mut Cluster, client: usize, verdict: Verdict) {
+        let (nodes, healthy, state) = (cluster.nodes.len(), cluster.majority(), self.get(client));
         if verdict != Verdict::Again
             && let Some((_, true)) = state.begun.take()
             && verdict != Verdict::Failed
@@ -206,25 +214,23 @@ impl World {
         if verdict != Verdict::Served {
             // After the faults, the other nodes would only delay the end of the run.
             state.node = state.rng.choice(healthy).unwrap_or((state.node + 1) % nodes);
-            if let Some((_, connection)) = self.clients[client].connections.pop_first() {
-                self.close_connection(connection, Host::Client(client), self.now);
-            }
+            cluster.disconnect_all(client);
         }
-        self.pause_http_client(client);
+        self.pause(cluster, client);
     }
 
-    fn pause_http_client(&mut self, client: usize) {
-        let state = self.http.get(client);
+    fn pause(&mut self, cluster: &mut Cluster, client: usize) {
+        let state = self.get(client);
         (state.is_waiting, state.timer) = (false, None);
         if state.owed > 0 {
             let pause = Duration::from_millis(state.rng.u64(PAUSE_MS));
-            self.set_http_timer(client, pause, false);
+            self.set_timer(cluster, client, pause, false);
         }
     }
 
-    fn set_http_timer(&mut self, client: usize, after: Duration, is_waiting: bool) {
-        let (at, state) = (self.now + after, self.http.get(client));
+    fn set_timer(&mut self, cluster: &mut Cluster, client: usize, after: Duration, is_waiting: bool) {
+        let (at, state) = (cluster.now + after, self.get(client));
         (state.timer, state.is_waiting) = (Some(at), is_waiting);
-        self.queue.push(at, Event::HttpTimer(client));
+        cluster.queue.push(at, Event::HttpTimer(client));
     }
 }

@@ -6,11 +6,12 @@
 //!
 //! Not here: several commands, and the loss of any disks (`founding`).
 
+use super::cluster::Cluster;
 use super::node::SimNode;
 use super::prng::Stream;
 use super::queue::Event;
 use super::report::Violation;
-use super::world::World;
+use super::sockets::address_of;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_paxos::NodeId;
@@ -28,11 +29,6 @@ pub(super) struct InitCommand {
     seen: Vec<Option<RosterEntry>>,
 }
 
-/// Where a node with `--join` is.
-pub(super) fn address_of(node: NodeId) -> String {
-    format!("{node}:7001")
-}
-
 /// What a node's HELLO contributes to a roster, while it runs.
 pub(super) fn entry_of(node: &SimNode) -> Option<RosterEntry> {
     let HelloKind::Node(own) = node.machine()?.hello_to(None).kind else {
@@ -48,59 +44,46 @@ pub(super) fn request(roster: &[RosterEntry], is_trial: bool) -> Bytes {
     frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), 1)
 }
 
-impl World {
-    pub(super) fn begin_joining(&mut self) {
-        if !self.options.uses_join() {
-            return;
+impl InitCommand {
+    /// Gives the nodes `--join`, if the run uses it. `None`: `--cluster` founds the cluster.
+    pub(super) fn begin(cluster: &mut Cluster) -> Option<InitCommand> {
+        if !cluster.options.uses_join() {
+            return None;
         }
-        let mut rng = self.prng.stream(Stream::Joining, 0, 0);
-        let (founders, all) = (self.shared.checks.borrow().founders(), self.nodes.len() as u16);
-        let is_by_init = self.nodes[0].build().version == PROTOCOL_VERSION_MAX;
-        for node in &mut self.nodes {
+        let mut rng = cluster.prng.stream(Stream::Joining, 0, 0);
+        let (founders, all) = (cluster.shared.checks.borrow().founders(), cluster.nodes.len() as u16);
+        let is_by_init = cluster.nodes[0].build().version == PROTOCOL_VERSION_MAX;
+        for node in &mut cluster.nodes {
             // Without `synod init`, no directory has an address before the upgrade is finished.
             let mut join = Vec::from_iter((1..=all).map(NodeId).filter(|_| !is_by_init || rng.bool()));
             join.extend(join.is_empty().then(|| founders[rng.usize(..founders.len())]));
             node.set_join(join);
             node.may_join = is_by_init;
         }
-        if is_by_init {
-            let seen = vec![None; founders.len()];
-            self.init = Some(InitCommand { rng, seen });
-            self.queue.push(self.now, Event::Init);
-        }
-    }
-
-    /// Before a start. The two ways to found a cluster do not mix, so a node changes between them only afterwards.
-    pub(super) fn choose_join(&mut self, node: usize) {
-        if !self.options.uses_join() {
-            return;
-        }
-        if self.are_founders_founded() {
-            self.nodes[node].may_join = true;
-        } else if self.init.is_some() {
-            self.nodes[node].upgrade();
-        }
+        cluster.is_founded_by_init = is_by_init;
+        is_by_init.then(|| {
+            cluster.queue.push(cluster.now, Event::Init);
+            InitCommand { rng, seen: vec![None; founders.len()] }
+        })
     }
 
     /// The command looks at the founders, and asks one of them once it has seen all.
-    pub(super) fn continue_init(&mut self) -> Result<(), Violation> {
-        let pause = PAUSES_US[usize::from(self.are_founders_founded())];
-        let Some(InitCommand { rng, seen }) = &mut self.init else {
-            return Ok(());
-        };
-        for (entry, node) in seen.iter_mut().zip(&self.nodes) {
+    pub(super) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        let pause = PAUSES_US[usize::from(cluster.are_founders_founded())];
+        let InitCommand { rng, seen } = self;
+        for (entry, node) in seen.iter_mut().zip(&cluster.nodes) {
             *entry = entry.or_else(|| entry_of(node));
         }
         let (mut rng, roster): (_, Option<Vec<RosterEntry>>) = (rng.fork(), seen.iter().copied().collect());
         // Once the addresses are in the log, and the faults have ended, nothing depends on the command any more.
-        if self.liveness_phase.is_none() || self.shared.checks.borrow().newest_configuration().number == 1 {
-            self.queue.push(self.time_within(pause, &mut rng), Event::Init);
+        if cluster.liveness_phase.is_none() || cluster.shared.checks.borrow().newest_configuration().number == 1 {
+            cluster.queue.push(cluster.time_within(pause, &mut rng), Event::Init);
         }
         let Some(roster) = roster else { return Ok(()) };
         let node = rng.usize(..roster.len());
-        if self.nodes[node].has_join() {
-            self.shared.counts.borrow_mut().mark("init requests");
-            self.send_as_operator(node, "`synod init`", request(&roster, rng.u8(0..8) == 0))?;
+        if cluster.nodes[node].has_join() {
+            cluster.shared.counts.borrow_mut().mark("init requests");
+            cluster.send_as_operator(node, "`synod init`", request(&roster, rng.u8(0..8) == 0))?;
         }
         Ok(())
     }

@@ -4,9 +4,8 @@
 //! The keys are among those of the Redis clients, which the history leaves out. The checker computes each answer a second
 //! time (`checks::expected`), and runs each program again (`checks::programs`).
 
-use super::operations::{named, ttl};
+use super::operations::{KEY_PREFIX, named, ttl};
 use super::options::OpId;
-use super::redis_clients::KEY_PREFIX;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_paxos::Slot;

@@ -7,12 +7,13 @@
 //! Only locks that were requested under version 3 of the protocol are compared. Before it, log time may gain on real time.
 
 use super::client::{Mix, SimClient};
+use super::cluster::Cluster;
+use super::library::{Library, Program};
 use super::network::Host;
 use super::options::Options;
 use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
-use super::world::World;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -112,9 +113,56 @@ pub(super) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
     names.map(client).collect()
 }
 
-impl World {
+impl Program for Lockers {
+    fn on_due(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        _: usize,
+    ) -> Result<(), Violation> {
+        self.step_lock(library, cluster, client)
+    }
+
+    /// The request of a locker has ended. Its process may not run at that moment.
+    fn on_finished(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        token: u64,
+        end: &End,
+    ) -> Result<(), Violation> {
+        library.finish(cluster, client, token, end)?;
+        let Some(locker) = self.lockers.get_mut(&client) else {
+            return Ok(());
+        };
+        if locker.rng.u8(0..SLEEPS) > 0 {
+            return self.see_lock_answer(cluster, client, end.clone());
+        }
+        let at = cluster.now + Duration::from_micros(locker.rng.u64(0..SLEEP_US));
+        locker.unseen = Some((end.clone(), at));
+        cluster.log_at(Host::Client(client), || format!("stands still until {at}"));
+        lock_later(cluster, client, at);
+        Ok(())
+    }
+
+    /// Nobody works under its lock any more.
+    fn on_replaced(&mut self, _: &mut Cluster, client: usize) {
+        if let Some(locker) = self.lockers.get_mut(&client) {
+            (locker.claim, locker.hold, locker.pending, locker.unseen) = (None, None, None, None);
+            self.holders.remove(&client);
+        }
+    }
+}
+
+impl Lockers {
+    pub(super) fn contains(&self, client: usize) -> bool {
+        self.lockers.contains_key(&client)
+    }
+
     /// These clients want a lock.
-    pub(super) fn begin_locks(&mut self, clients: Range<usize>) {
+    pub(super) fn begin(&mut self, cluster: &Cluster, clients: Range<usize>) {
         for (client, name) in clients.zip(FIRST_NAME as u64..) {
             let locker = Locker {
                 claim: None,
@@ -124,44 +172,26 @@ impl World {
                 renews: true,
                 done_at: Time::ZERO,
                 is_ending: false,
-                rng: self.prng.stream(Stream::Client, name, u64::MAX - 1),
+                rng: cluster.prng.stream(Stream::Client, name, u64::MAX - 1),
             };
-            self.lockers.lockers.insert(client, locker);
-        }
-    }
-
-    pub(super) fn is_locker(&self, client: usize) -> bool {
-        self.lockers.lockers.contains_key(&client)
-    }
-
-    fn lock_later(&mut self, client: usize, at: Time) {
-        let (generation, lane) = (self.clients[client].generation, 0);
-        let event = Event::Submit { client, generation, lane };
-        self.queue.push(at.max(self.now), event);
-    }
-
-    /// A client was replaced: nobody works under its lock any more.
-    pub(super) fn forget_lock(&mut self, client: usize) {
-        if let Some(locker) = self.lockers.lockers.get_mut(&client) {
-            (locker.claim, locker.hold, locker.pending, locker.unseen) = (None, None, None, None);
-            self.lockers.holders.remove(&client);
+            self.lockers.insert(client, locker);
         }
     }
 
     /// Does what is due at a client: it wants the lock, keeps it, or releases it.
-    pub(super) fn step_lock(&mut self, client: usize) -> Result<(), Violation> {
-        let now = self.now;
-        let Some(locker) = self.lockers.lockers.get_mut(&client) else {
+    fn step_lock(&mut self, library: &mut Library, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
+        let now = cluster.now;
+        let Some(locker) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
         if let Some((end, _)) = locker.unseen.take_if(|(_, at)| *at <= now) {
-            return self.see_lock_answer(client, end);
+            return self.see_lock_answer(cluster, client, end);
         }
         if locker.pending.is_some() {
             return Ok(());
         }
         let Some(hold) = &mut locker.hold else {
-            return self.step_claim(client);
+            return self.step_claim(library, cluster, client);
         };
         if let Some(left) = hold.must_end_within(now)
             && !locker.is_ending
@@ -177,23 +207,23 @@ impl World {
                 _ => hold.release(),
             };
             (locker.hold, locker.claim) = (None, None);
-            self.lockers.holders.remove(&client);
-            return self.request_lock(client, Request::Release, op);
+            self.holders.remove(&client);
+            return self.request_lock(library, cluster, client, Request::Release, op);
         }
         if locker.renews && !locker.is_ending && now >= hold.renew_at() {
             let op = hold.renewal();
-            return self.request_lock(client, Request::Renewal, op);
+            return self.request_lock(library, cluster, client, Request::Renewal, op);
         }
         let next = if locker.renews && !locker.is_ending { hold.renew_at() } else { locker.done_at };
         let next = next.min(locker.done_at).min(now + LOOK_EVERY);
-        self.lock_later(client, next);
+        lock_later(cluster, client, next);
         Ok(())
     }
 
     /// Does what is due at a client that wants the lock.
-    fn step_claim(&mut self, client: usize) -> Result<(), Violation> {
-        let (now, rules) = (self.now, self.options.rules);
-        let Some(Locker { claim: slot, rng, .. }) = self.lockers.lockers.get_mut(&client) else {
+    fn step_claim(&mut self, library: &mut Library, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
+        let (now, rules) = (cluster.now, cluster.options.rules);
+        let Some(Locker { claim: slot, rng, .. }) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
         let claim = slot.get_or_insert_with(|| {
@@ -202,31 +232,31 @@ impl World {
             if rng.u8(0..UNQUEUED) == 0 { claim } else { claim.queued() }
         });
         match claim.next(now) {
-            Step::Run(op) => self.request_lock(client, Request::Claim, op),
+            Step::Run(op) => self.request_lock(library, cluster, client, Request::Claim, op),
             Step::Wait { after, until } => {
                 if let Some(op) = claim.leave().filter(|_| rng.u8(0..GIVES_UP) == 0) {
                     *slot = None;
-                    return self.request_lock(client, Request::Leave, op);
+                    return self.request_lock(library, cluster, client, Request::Leave, op);
                 }
                 if after.is_some() {
                     claim.on_watch_ended(now); // these clients have none, and look again soon
                 }
-                self.lock_later(client, until.min(now + LOOK_EVERY));
+                lock_later(cluster, client, until.min(now + LOOK_EVERY));
                 Ok(())
             }
             Step::Done(hold) => {
                 if let Some(ticket) = claim.ticket() {
-                    self.check_turn(client, hold.token(), ticket)?;
+                    self.check_turn(cluster, client, hold.token(), ticket)?;
                 }
-                self.begin_hold(client, hold)
+                self.begin_hold(library, cluster, client, hold)
             }
         }
     }
 
     /// `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the order.
-    fn check_turn(&mut self, client: usize, token: u64, ticket: u64) -> Result<(), Violation> {
-        self.shared.counts.borrow_mut().mark("locks held in turn");
-        let tickets = &mut self.lockers.tickets;
+    fn check_turn(&mut self, cluster: &Cluster, client: usize, token: u64, ticket: u64) -> Result<(), Violation> {
+        cluster.shared.counts.borrow_mut().mark("locks held in turn");
+        let tickets = &mut self.tickets;
         tickets.insert(token, ticket);
         let Some((other_token, other_ticket)) = tickets.iter().find(|(t, joined)| token.cmp(t) != ticket.cmp(joined))
         else {
@@ -239,40 +269,32 @@ impl World {
                  {other_ticket} and got it at {other_token}"
             ),
         });
-        self.shared.checks.borrow().unless_ignored(checked)
+        cluster.shared.checks.borrow().unless_ignored(checked)
     }
 
-    fn request_lock(&mut self, client: usize, request: Request, op: RequestOp) -> Result<(), Violation> {
-        self.lockers.requests += 1;
-        let token = self.lockers.requests << LANE_BITS;
-        if let Some(locker) = self.lockers.lockers.get_mut(&client) {
-            locker.pending = Some((request, self.now));
+    fn request_lock(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        request: Request,
+        op: RequestOp,
+    ) -> Result<(), Violation> {
+        self.requests += 1;
+        let token = self.requests << LANE_BITS;
+        if let Some(locker) = self.lockers.get_mut(&client) {
+            locker.pending = Some((request, cluster.now));
         }
-        self.log_at(Host::Client(client), || format!("lock: {request:?}"));
-        self.clients[client].lanes[0] = Some(op.clone());
-        self.record_begin(client, 0, &op)?;
-        let deadline = self.now + REQUEST_TIME;
-        self.client_input(client, ClientInput::Submit { token, op, deadline })
+        cluster.log_at(Host::Client(client), || format!("lock: {request:?}"));
+        cluster.clients[client].lanes[0] = Some(op.clone());
+        library.record_begin(cluster, client, 0, &op)?;
+        let deadline = cluster.now + REQUEST_TIME;
+        library.input(cluster, client, ClientInput::Submit { token, op, deadline }, self)
     }
 
-    /// The request of a locker has ended. Its process may not run at that moment.
-    pub(super) fn on_lock_answer(&mut self, client: usize, end: End) -> Result<(), Violation> {
-        let Some(locker) = self.lockers.lockers.get_mut(&client) else {
-            return Ok(());
-        };
-        if locker.rng.u8(0..SLEEPS) > 0 {
-            return self.see_lock_answer(client, end);
-        }
-        let at = self.now + Duration::from_micros(locker.rng.u64(0..SLEEP_US));
-        locker.unseen = Some((end, at));
-        self.log_at(Host::Client(client), || format!("stands still until {at}"));
-        self.lock_later(client, at);
-        Ok(())
-    }
-
-    fn see_lock_answer(&mut self, client: usize, end: End) -> Result<(), Violation> {
-        let now = self.now;
-        let Some(locker) = self.lockers.lockers.get_mut(&client) else {
+    fn see_lock_answer(&mut self, cluster: &mut Cluster, client: usize, end: End) -> Result<(), Violation> {
+        let now = cluster.now;
+        let Some(locker) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
         let mut next = now;
@@ -286,49 +308,55 @@ impl World {
             (Some((Request::Renewal, sent)), _, Some(hold)) => {
                 hold.on_renewal(sent, now, end);
                 let hold = hold.clone();
-                self.check_holder(client, &hold)?;
+                self.check_holder(cluster, client, &hold)?;
             }
             _ => next = now + Duration::from_micros(locker.rng.u64(0..PAUSE_US)),
         }
-        self.lock_later(client, next);
+        lock_later(cluster, client, next);
         Ok(())
     }
 
     /// A client has the lock.
-    fn begin_hold(&mut self, client: usize, hold: Hold) -> Result<(), Violation> {
-        let Some(locker) = self.lockers.lockers.get_mut(&client) else {
+    fn begin_hold(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        hold: Hold,
+    ) -> Result<(), Violation> {
+        let Some(locker) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
         locker.renews = locker.rng.bool();
         let work = if locker.renews { locker.rng.u64(0..WORK_US) } else { 2 * WORK_US };
-        locker.done_at = self.now + Duration::from_micros(work);
+        locker.done_at = cluster.now + Duration::from_micros(work);
         (locker.hold, locker.is_ending) = (Some(hold.clone()), false);
-        self.shared.counts.borrow_mut().mark("locks held");
+        cluster.shared.counts.borrow_mut().mark("locks held");
         let token = hold.token();
-        self.log_at(Host::Client(client), || format!("has the lock with token {token}"));
-        self.check_holder(client, &hold)?;
-        self.step_lock(client)
+        cluster.log_at(Host::Client(client), || format!("has the lock with token {token}"));
+        self.check_holder(cluster, client, &hold)?;
+        self.step_lock(library, cluster, client)
     }
 
     /// Compares what a client counts as held with all others.
-    fn check_holder(&mut self, client: usize, hold: &Hold) -> Result<(), Violation> {
-        let now = self.now;
+    fn check_holder(&mut self, cluster: &Cluster, client: usize, hold: &Hold) -> Result<(), Violation> {
+        let now = cluster.now;
         if hold.time_left(now).is_zero() {
-            self.lockers.holders.remove(&client);
+            self.holders.remove(&client);
             return Ok(());
         }
         let (token, until, expires_at) = (hold.token(), hold.until(), hold.expires_at());
         let since = expires_at - 10 * expires_at.since(until); // a tenth is left for clocks
         let holder = Holder { token, since, until };
-        let before = self.lockers.holders.insert(client, holder);
-        let Some(promised_since) = self.shared.checks.borrow().keeps_time_since() else {
+        let before = self.holders.insert(client, holder);
+        let Some(promised_since) = cluster.shared.checks.borrow().keeps_time_since() else {
             return Ok(());
         };
         let fail = |text| {
             let checked = Err(Violation { rule: "one-lock-holder", text });
-            self.shared.checks.borrow().unless_ignored(checked)
+            cluster.shared.checks.borrow().unless_ignored(checked)
         };
-        let mut others = self.lockers.holders.iter().filter(|(other, _)| **other != client);
+        let mut others = self.holders.iter().filter(|(other, _)| **other != client);
         if let Some((other, held)) = others.find(|(_, held)| held.until > now && held.since > promised_since) {
             fail(format!(
                 "client {client} has the lock with token {token}, and client {other} counts it as its own until {}, with \
@@ -336,13 +364,19 @@ impl World {
                 held.until, held.token
             ))?;
         }
-        if before.is_none() && token <= self.lockers.highest_token {
+        if before.is_none() && token <= self.highest_token {
             fail(format!(
                 "client {client} has the lock with token {token}, after a holder with token {}",
-                self.lockers.highest_token
+                self.highest_token
             ))?;
         }
-        self.lockers.highest_token = token.max(self.lockers.highest_token);
+        self.highest_token = token.max(self.highest_token);
         Ok(())
     }
+}
+
+fn lock_later(cluster: &mut Cluster, client: usize, at: Time) {
+    let (generation, lane) = (cluster.clients[client].generation, 0);
+    let event = Event::Submit { client, generation, lane };
+    cluster.queue.push(at.max(cluster.now), event);
 }

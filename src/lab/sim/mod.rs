@@ -12,13 +12,15 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `world` | the event loop |
-//! | `node_events`, `connections`, `client_events` | events of nodes, connections and clients |
+//! | `world`, `ending` | the event loop, and a run to its end |
+//! | `cluster`, `node_events`, `connections` | the nodes and their network, on which everything else acts |
+//! | `setup`, `shared` | what a seed draws of them; the checker, counters and transcript that all parts write to |
 //! | `node`, `env`, `clock` | one node with its disk, environment and clock |
 //! | `heap` | its real memory |
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
-//! | `client`, `operations` | one client, and what it asks for |
-//! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
+//! | `clients` | all kinds of clients, each with its own state |
+//! | `library`, `client`, `operations` | clients of the binary port; one of them, and what it asks for |
+//! | `lanes`, `watchers`, `lockers` | those that run operations, watch a range, or take turns at a lock |
 //! | `leases`, `loads` | operations on leases, and imports of lists |
 //! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
 //! | `gap` | a fault that loses the entry before the effects of a program |
@@ -44,10 +46,12 @@
 mod bad_hello;
 mod checks;
 pub mod client;
-mod client_events;
+mod clients;
 mod clock;
+mod cluster;
 mod connections;
 mod disk_loss;
+mod ending;
 mod env;
 mod faults;
 pub mod founding;
@@ -56,8 +60,10 @@ mod gateway;
 mod heap;
 mod http_clients;
 mod joining;
+mod lanes;
 mod leases;
 pub mod lessons;
+mod library;
 mod liveness;
 mod loads;
 mod lockers;
@@ -78,6 +84,8 @@ pub mod report;
 pub mod salvage;
 pub mod scenario;
 mod service;
+mod setup;
+mod shared;
 pub mod shrink;
 mod sockets;
 mod syncs;

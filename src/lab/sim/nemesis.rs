@@ -1,26 +1,26 @@
 //! Injects the faults of a [`Plan`], and ends them.
 
-use super::client_events::SentWrite;
+use super::bad_hello;
+use super::clients::Clients;
+use super::clock::clock_off_by;
+use super::cluster::Cluster;
+use super::disk_loss::{self, foreign_backup};
 use super::env::Arrival;
 use super::faults::{Fault, FaultSet};
 use super::network::{Conditions, Host};
-use super::node::{Build, SimNode, StopCause};
+use super::node::{Build, StopCause};
 use super::options::Options;
 use super::plan::{Action, Plan, PlannedFault};
 use super::prng::{Prng, Stream};
 use super::queue::{Event, FaultEnd};
 use super::report::Violation;
 use super::syncs::DiskSpeed;
-use super::world::{World, clock_off_by};
 use bytes::Bytes;
 use fastrand::Rng;
 use std::time::Duration;
 use synod_engine::machine::{Input, Quota};
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
-use synod_paxos::Role;
 use synod_paxos::time::Time;
-use synod_proto::kv::Op;
-use synod_proto::wire::RequestOp;
 
 /// Longest stall of a connection, microseconds: below the three seconds after which pings close it.
 const STALL_US: u64 = 2_900_000;
@@ -45,428 +45,371 @@ impl Nemesis {
         let muted = (options.mute.iter()).chain(options.changes_members().then_some(Fault::WallClockJump));
         Nemesis { enabled: muted.fold(plan.kinds, FaultSet::without), plan }
     }
-}
 
-impl World {
-    /// Restarts a node that is down, within this time.
-    pub(super) fn start_within(&mut self, node: usize, most_us: u64) {
-        let mut rng = self.prng.stream(Stream::Restart, node as u64, self.now.0);
-        // Later than now: a process that ends as soon as it starts would restart forever.
-        let at = self.time_within(most_us, &mut rng).max(self.now + Duration::from_micros(1));
-        self.queue.push(at, Event::Start(node));
-    }
-
-    /// Longest downtime of a node that stops now, microseconds.
-    pub(super) fn down_us(&self) -> u64 {
-        if self.liveness_phase.is_some() {
-            return 100_000;
-        }
-        self.nemesis.plan.down_us
-    }
-
-    pub(super) fn on_planned_fault(&mut self, place: usize) -> Result<(), Violation> {
-        let PlannedFault { number, action, .. } = self.nemesis.plan.faults[place];
-        let mut rng = self.prng.stream(Stream::Fault, number.into(), 0);
+    pub(super) fn on_planned_fault(
+        &self,
+        cluster: &mut Cluster,
+        clients: &mut Clients,
+        place: usize,
+    ) -> Result<(), Violation> {
+        let PlannedFault { number, action, .. } = self.plan.faults[place];
+        let mut rng = cluster.prng.stream(Stream::Fault, number.into(), 0);
         match action {
-            Action::Inject(kind) if !self.nemesis.enabled.has(kind) => return Ok(()),
-            _ => self.shared.transcript.fault_injected(number),
+            Action::Inject(kind) if !self.enabled.has(kind) => return Ok(()),
+            _ => cluster.shared.transcript.fault_injected(number),
         }
         match action {
-            Action::Inject(kind) => self.inject(kind, &mut rng),
+            Action::Inject(kind) => self.inject(cluster, clients, kind, &mut rng),
             Action::HealNetwork => {
-                self.network.heal();
-                self.network.heal_clients();
-                self.network.conditions = Conditions::healthy(&mut rng);
-                self.log(|| "the network is well again".into());
+                cluster.network.heal();
+                cluster.network.heal_clients();
+                cluster.network.conditions = Conditions::healthy(&mut rng);
+                cluster.log(|| "the network is well again".into());
                 Ok(())
             }
         }
     }
 
     /// Injects a fault of any kind that the run has, outside of the plan.
-    pub(super) fn inject_any(&mut self, number: u32) -> Result<(), Violation> {
-        let mut rng = self.prng.stream(Stream::Fault, number.into(), 0);
-        let kinds: Vec<Fault> = self.nemesis.plan.kinds.iter().collect();
-        let drawn = rng.choice(kinds).filter(|kind| self.nemesis.enabled.has(*kind));
-        let Some(kind) = drawn.filter(|_| self.liveness_phase.is_none()) else {
+    pub(super) fn inject_any(
+        &self,
+        cluster: &mut Cluster,
+        clients: &mut Clients,
+        number: u32,
+    ) -> Result<(), Violation> {
+        let mut rng = cluster.prng.stream(Stream::Fault, number.into(), 0);
+        let kinds: Vec<Fault> = self.plan.kinds.iter().collect();
+        let drawn = rng.choice(kinds).filter(|kind| self.enabled.has(*kind));
+        let Some(kind) = drawn.filter(|_| cluster.liveness_phase.is_none()) else {
             return Ok(());
         };
-        self.shared.transcript.fault_injected(number);
-        self.inject(kind, &mut rng)
+        cluster.shared.transcript.fault_injected(number);
+        self.inject(cluster, clients, kind, &mut rng)
     }
 
-    fn inject(&mut self, kind: Fault, rng: &mut Rng) -> Result<(), Violation> {
-        let size = self.nodes.len();
+    fn inject(
+        &self,
+        cluster: &mut Cluster,
+        clients: &mut Clients,
+        kind: Fault,
+        rng: &mut Rng,
+    ) -> Result<(), Violation> {
+        let size = cluster.nodes.len();
         // A smaller cluster gets the same faults at the same nodes, as far as it has them. Half of the faults hit a
         // leader, because they have the largest effect there.
         let (drawn, other) = (rng.usize(..) % size, rng.usize(..) % size);
-        let node = Some(rng.bool()).filter(|hits| *hits).and(self.leader()).unwrap_or(drawn);
-        let client = rng.usize(..) % self.clients.len();
-        let until = self.fault_end(rng);
+        let node = Some(rng.bool()).filter(|hits| *hits).and(cluster.leader()).unwrap_or(drawn);
+        let client = rng.usize(..) % cluster.clients.len();
+        let until = fault_end(cluster, rng);
         match kind {
             Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LongDelay => {
-                self.network.conditions = Conditions::faulty(self.nemesis.enabled, rng);
-                let conditions = self.network.conditions;
-                self.log(|| format!("the network conditions change: {conditions}"));
+                cluster.network.conditions = Conditions::faulty(self.enabled, rng);
+                let conditions = cluster.network.conditions;
+                cluster.log(|| format!("the network conditions change: {conditions}"));
             }
             Fault::HeartbeatLoss => {
-                self.log(|| "all heartbeats are lost".into());
-                self.network.loses_heartbeats = true;
-                let until = self.time_within(HEARTBEAT_LOSS_US, rng);
-                self.queue.push(until, Event::FaultEnds(FaultEnd::HeartbeatLoss));
+                cluster.log(|| "all heartbeats are lost".into());
+                cluster.network.loses_heartbeats = true;
+                let until = cluster.time_within(HEARTBEAT_LOSS_US, rng);
+                cluster.queue.push(until, Event::FaultEnds(FaultEnd::HeartbeatLoss));
             }
             Fault::CutOneWay | Fault::CutBothWays if node == other => {}
             Fault::CutOneWay => {
-                self.fault(kind);
-                self.cut(node, other, until);
+                cluster.fault(kind);
+                cluster.cut(node, other, until);
             }
             Fault::CutBothWays => {
-                self.fault(kind);
-                self.cut(node, other, until);
-                self.cut(other, node, until);
+                cluster.fault(kind);
+                cluster.cut(node, other, until);
+                cluster.cut(other, node, until);
             }
-            Fault::Partition | Fault::Ring | Fault::Bridge => self.split(kind, node, until, rng),
+            Fault::Partition | Fault::Ring | Fault::Bridge => split(cluster, kind, node, until, rng),
             Fault::CutClient => {
-                self.fault(kind);
-                self.log_at(Host::Client(client), || format!("is cut off from n{}", node + 1));
-                self.network.set_client_cut(client, node, true);
-                self.queue.push(until, Event::FaultEnds(FaultEnd::Client(client, node)));
+                cluster.fault(kind);
+                cluster.log_at(Host::Client(client), || format!("is cut off from n{}", node + 1));
+                cluster.network.set_client_cut(client, node, true);
+                cluster.queue.push(until, Event::FaultEnds(FaultEnd::Client(client, node)));
             }
-            Fault::Stall => self.stall(node, rng),
-            Fault::Reset => self.reset(rng)?,
+            Fault::Stall => stall(cluster, node, rng),
+            Fault::Reset => reset(cluster, clients, rng)?,
             Fault::ClientDeath => {
-                self.fault(kind);
-                self.crash_client(client)?;
+                cluster.fault(kind);
+                clients.crash(cluster, client)?;
             }
-            Fault::LateDuplicate => self.repeat_old_write(node, rng),
+            Fault::LateDuplicate => clients.library.repeat_old_write(cluster, node, rng),
             Fault::PowerCutOfAll => {
-                self.fault(kind);
-                (0..size).for_each(|node| self.lose_power(node));
+                cluster.fault(kind);
+                (0..size).for_each(|node| lose_power(cluster, node));
             }
             Fault::WrongCluster | Fault::OldVersion | Fault::RepeatedHello | Fault::CutOffHello | Fault::Impostor => {
-                self.greet_badly(kind, (node, other), rng)?;
+                bad_hello::greet_badly(cluster, kind, (node, other), rng)?;
             }
-            Fault::RestartAround => self.restart_around_leader(rng),
-            Fault::LostVote => self.isolate_leader_with_one(other, rng),
+            Fault::RestartAround => restart_around_leader(cluster, rng),
+            Fault::LostVote => disk_loss::isolate_leader_with_one(cluster, other, rng),
             Fault::Duel if node == other => {}
             Fault::Duel => {
-                self.fault(kind);
+                cluster.fault(kind);
                 for node in [node, other] {
-                    self.queue.push(until, Event::FaultEnds(FaultEnd::Duel(node)));
-                    self.set_duel(node, true)?;
+                    cluster.queue.push(until, Event::FaultEnds(FaultEnd::Duel(node)));
+                    cluster.set_duel(node, true)?;
                 }
             }
-            _ if self.nodes[node].is_up() => self.inject_into_node(kind, node, until, rng)?,
+            _ if cluster.nodes[node].is_up() => inject_into_node(cluster, kind, node, until, rng)?,
             _ => {}
         }
         Ok(())
     }
+}
 
-    /// Restarts all nodes without a quota, if any had one. Until it restarts, a node keeps the quota of an absent voter.
-    pub(super) fn lift_quotas(&mut self) {
-        if self.shared.counts.borrow().of(Fault::SmallQuota) == 0 {
-            return;
+/// Injects a fault that needs a running node.
+fn inject_into_node(
+    cluster: &mut Cluster,
+    kind: Fault,
+    node: usize,
+    until: Time,
+    rng: &mut Rng,
+) -> Result<(), Violation> {
+    if !matches!(kind, Fault::Kill | Fault::PowerCut) {
+        cluster.log_at(Host::Node(node), || format!("fault: {}", kind.name()));
+    }
+    match kind {
+        Fault::Kill => {
+            cluster.fault(kind);
+            cluster.stop_process(node, StopCause::Killed);
         }
-        for node in 0..self.nodes.len() {
-            self.nodes[node].set_quota(Quota::NONE);
-            if self.nodes[node].is_up() {
-                self.stop_process(node, StopCause::Killed);
-            }
+        Fault::OtherBuild => {
+            cluster.fault(kind);
+            let Build { version, features } = cluster.nodes[node].change_build(rng);
+            cluster.log_at(Host::Node(node), || {
+                format!("is to come back as a build of version {version} with features {features:#x}")
+            });
+            cluster.stop_process(node, StopCause::Killed);
         }
-    }
-
-    /// A node that believes that it leads.
-    pub(super) fn leader(&self) -> Option<usize> {
-        let leads =
-            |node: &SimNode| node.machine().is_some_and(|machine| matches!(machine.replica().role(), Role::Leader(_)));
-        self.nodes.iter().position(leads)
-    }
-
-    /// Injects a fault that needs a running node.
-    fn inject_into_node(&mut self, kind: Fault, node: usize, until: Time, rng: &mut Rng) -> Result<(), Violation> {
-        if !matches!(kind, Fault::Kill | Fault::PowerCut) {
-            self.log_at(Host::Node(node), || format!("fault: {}", kind.name()));
+        Fault::SmallQuota => {
+            cluster.fault(kind);
+            let (bytes, is_explicit) = (rng.u64(256..512) << rng.u32(0..10), rng.bool());
+            if rng.bool() {
+                cluster.nodes[node].limit_memory(bytes, until);
+                cluster.log_at(Host::Node(node), || format!("has only {bytes} B of memory"));
+                return Ok(());
+            }
+            cluster.nodes[node].set_quota(Quota { bytes, is_explicit });
+            cluster.log_at(Host::Node(node), || format!("is to come back with a quota of {bytes} B"));
+            cluster.stop_process(node, StopCause::Killed);
         }
-        match kind {
-            Fault::Kill => {
-                self.fault(kind);
-                self.stop_process(node, StopCause::Killed);
-            }
-            Fault::OtherBuild => {
-                self.fault(kind);
-                let Build { version, features } = self.nodes[node].change_build(rng);
-                self.log_at(Host::Node(node), || {
-                    format!("is to come back as a build of version {version} with features {features:#x}")
-                });
-                self.stop_process(node, StopCause::Killed);
-            }
-            Fault::SmallQuota => {
-                self.fault(kind);
-                let (bytes, is_explicit) = (rng.u64(256..512) << rng.u32(0..10), rng.bool());
-                if rng.bool() {
-                    self.nodes[node].limit_memory(bytes, until);
-                    self.log_at(Host::Node(node), || format!("has only {bytes} B of memory"));
-                    return Ok(());
-                }
-                self.nodes[node].set_quota(Quota { bytes, is_explicit });
-                self.log_at(Host::Node(node), || format!("is to come back with a quota of {bytes} B"));
-                self.stop_process(node, StopCause::Killed);
-            }
-            Fault::PowerCut => {
-                self.fault(kind);
-                self.lose_power(node);
-            }
-            // Counted when it takes effect.
-            Fault::PowerCutInOperation | Fault::KillInOperation => {
-                self.nodes[node].is_killed_in_operation = kind == Fault::KillInOperation;
-                let (time_within, of_install) = (rng.u64(1..=6), rng.u64(1..=INSTALL_OPERATIONS));
-                match rng.u8(0..3) {
-                    0 => self.nodes[node].ends_in_install = Some(of_install),
-                    _ => self.nodes[node].disk.cut_power_after(time_within),
-                }
-            }
-            Fault::SyncFailure => self.nodes[node].disk.fail(DiskOp::Sync, rng.u64(1..=3), DiskFault::Io),
-            Fault::WriteFailure => self.nodes[node].disk.fail(DiskOp::Write, rng.u64(1..=6), DiskFault::Io),
-            Fault::ShortWrite => {
-                let how = [DiskFault::Short, DiskFault::Interrupted][rng.usize(0..2)];
-                self.nodes[node].disk.fail(DiskOp::Write, rng.u64(1..=6), how);
-            }
-            Fault::Shutdown => return self.arrive(node, Arrival::Input(Box::new(Input::Shutdown))),
-            Fault::AcceptorFailure => {
-                self.fault(kind);
-                self.queue.push(until, Event::FaultEnds(FaultEnd::Acceptor(node)));
-                return self.arrive(node, Arrival::Input(Box::new(Input::AcceptorDown)));
-            }
-            Fault::Pause => {
-                self.fault(kind);
-                let until = if rng.u8(0..3) > 0 {
-                    until
-                } else {
-                    // Long enough to be replaced as leader. The node continues before it learns about that, because
-                    // only clients reach it.
-                    let until = self.now + Duration::from_micros(rng.u64(300_000..1_500_000));
-                    self.cut_off(node, until + Duration::from_micros(rng.u64(0..1_000_000)));
-                    until
-                };
-                let sim_node = &mut self.nodes[node];
-                sim_node.paused_until = sim_node.paused_until.max(until);
-            }
-            Fault::ClockRate => {
-                self.fault(kind);
-                let most = 1 << rng.u32(4..17);
-                self.nodes[node].clock.set_rate(self.now, rng.i32(-most..=most));
-                self.nodes[node].boottime.set_rate(self.now, clock_off_by(rng));
-                self.queue.push(until, Event::FaultEnds(FaultEnd::Clock(node)));
-            }
-            Fault::ClockJump => {
-                self.fault(kind);
-                let span = Duration::from_micros(rng.u64(0..1 << 22));
-                self.nodes[node].clock.jump(self.now, span);
-            }
-            Fault::WallClockJump => {
-                self.fault(kind);
-                let minority = (self.nodes.len() / 2).max(1);
-                let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
-                self.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };
-            }
-            Fault::SlowDisk => {
-                self.fault(kind);
-                self.nodes[node].speed = DiskSpeed {
-                    sync_us: (100, 1 << rng.u32(9..21)),
-                    hangs_until: if rng.u8(0..4) == 0 { until } else { Time::ZERO },
-                };
-                self.queue.push(until, Event::FaultEnds(FaultEnd::SlowDisk(node)));
-            }
-            Fault::MemoryShortage => {
-                self.fault(kind);
-                return self.arrive(node, Arrival::MemoryShortage(rng.usize(2..=4), until.since(self.now)));
-            }
-            Fault::DiskFull => {
-                self.fault(kind);
-                let sim_node = &mut self.nodes[node];
-                sim_node.is_full = true;
-                let mut free = rng.u64(0..1 << 18);
-                if rng.u8(0..3) == 0 {
-                    sim_node.disk.set_copy_on_write(true);
-                    free >>= rng.u32(0..18); // often less than one unit needs
-                    self.shared.counts.borrow_mut().mark("full copy-on-write disk");
-                }
-                sim_node.disk.set_capacity(sim_node.disk.used_bytes() + free);
-                self.queue.push(until, Event::FaultEnds(FaultEnd::FullDisk(node)));
-            }
-            Fault::BitRot => self.flip_bit_at_rest(node, rng),
-            Fault::EmptyDirectory => self.wipe(node),
-            Fault::OldCopy => self.restore_copy(node),
-            Fault::ForeignDirectory => self.restore_foreign_directory(node, until, rng),
-            _ => {}
+        Fault::PowerCut => {
+            cluster.fault(kind);
+            lose_power(cluster, node);
         }
-        Ok(())
-    }
-
-    /// When a temporary fault ends: mostly soon, sometimes late.
-    fn fault_end(&self, rng: &mut Rng) -> Time {
-        let most = 1 << rng.u32(12..23);
-        self.time_within(most, rng)
-    }
-
-    pub(super) fn end_fault(&mut self, ended: FaultEnd) -> Result<(), Violation> {
-        if self.liveness_phase.is_some() {
-            return Ok(()); // the finale has put in order what it needs
-        }
-        match ended {
-            FaultEnd::Link(from, to) => {
-                self.log(|| format!("{} reaches {} again", Host::Node(from), Host::Node(to)));
-                self.network.join(from, to);
-            }
-            FaultEnd::Partition => {
-                self.log(|| "all nodes reach each other again".into());
-                self.network.heal();
-            }
-            FaultEnd::HeartbeatLoss => {
-                self.log(|| "heartbeats arrive again".into());
-                self.network.loses_heartbeats = false;
-            }
-            FaultEnd::Client(client, node) => self.network.set_client_cut(client, node, false),
-            FaultEnd::Acceptor(node) => return self.arrive(node, Arrival::Input(Box::new(Input::AcceptorUp))),
-            FaultEnd::Duel(node) => return self.set_duel(node, false),
-            FaultEnd::SlowDisk(node) => self.nodes[node].speed = self.nodes[node].usual_speed,
-            FaultEnd::FullDisk(node) => self.free_disk(node),
-            FaultEnd::Directory(node) => self.empty_foreign_directory(node),
-            FaultEnd::Clock(node) => self.nodes[node].clock.set_rate(self.now, 0),
-        }
-        Ok(())
-    }
-
-    /// Begins or ends a duel at a node, if it is up.
-    pub(super) fn set_duel(&mut self, node: usize, is_on: bool) -> Result<(), Violation> {
-        match self.nodes[node].is_up() {
-            true => self.arrive(node, Arrival::Input(Box::new(Input::Duel { is_on }))),
-            false => Ok(()),
-        }
-    }
-
-    pub(super) fn free_disk(&mut self, node: usize) {
-        self.nodes[node].is_full = false;
-        self.nodes[node].disk.set_copy_on_write(false);
-        self.nodes[node].disk.set_capacity(u64::MAX);
-    }
-
-    /// Ends all faults of a node and its disk.
-    pub(super) fn repair_node(&mut self, node: usize) {
-        self.free_disk(node);
-        self.nodes[node].speed = self.nodes[node].usual_speed;
-        self.nodes[node].disk.spare();
-        self.nodes[node].ends_in_install = None;
-    }
-
-    pub(super) fn cut(&mut self, from: usize, to: usize, until: Time) {
-        self.log(|| format!("{} does not reach {} any more", Host::Node(from), Host::Node(to)));
-        self.network.cut(from, to, self.now);
-        self.queue.push(until, Event::FaultEnds(FaultEnd::Link(from, to)));
-    }
-
-    /// Cuts a node off from all others, in both directions.
-    fn cut_off(&mut self, node: usize, until: Time) {
-        for other in (0..self.nodes.len()).filter(|other| *other != node) {
-            self.cut(node, other, until);
-            self.cut(other, node, until);
-        }
-    }
-
-    /// Isolates a leader that may still read by its lease, and restarts all nodes that granted it.
-    fn restart_around_leader(&mut self, rng: &mut Rng) {
-        let Some(leader) = self.leader().filter(|_| self.nodes.len() > 1) else {
-            return;
-        };
-        self.fault(Fault::RestartAround);
-        self.cut_off(leader, self.now + Duration::from_micros(rng.u64(300_000..1_500_000)));
-        for other in (0..self.nodes.len()).filter(|other| *other != leader) {
-            if self.nodes[other].is_up() {
-                self.stop_process_for(other, StopCause::Killed, 20_000);
+        // Counted when it takes effect.
+        Fault::PowerCutInOperation | Fault::KillInOperation => {
+            cluster.nodes[node].is_killed_in_operation = kind == Fault::KillInOperation;
+            let (time_within, of_install) = (rng.u64(1..=6), rng.u64(1..=INSTALL_OPERATIONS));
+            match rng.u8(0..3) {
+                0 => cluster.nodes[node].ends_in_install = Some(of_install),
+                _ => cluster.nodes[node].disk.cut_power_after(time_within),
             }
         }
-    }
-
-    /// Replaces the present cuts with a partition, a ring or a bridge.
-    fn split(&mut self, kind: Fault, node: usize, until: Time, rng: &mut Rng) {
-        let size = self.nodes.len();
-        if size < 3 || kind != Fault::Partition && size < 4 {
-            return;
+        Fault::SyncFailure => cluster.nodes[node].disk.fail(DiskOp::Sync, rng.u64(1..=3), DiskFault::Io),
+        Fault::WriteFailure => cluster.nodes[node].disk.fail(DiskOp::Write, rng.u64(1..=6), DiskFault::Io),
+        Fault::ShortWrite => {
+            let how = [DiskFault::Short, DiskFault::Interrupted][rng.usize(0..2)];
+            cluster.nodes[node].disk.fail(DiskOp::Write, rng.u64(1..=6), how);
         }
-        let is_alone = rng.bool();
-        let sides: Vec<bool> = (0..size).map(|other| if is_alone { other == node } else { rng.bool() }).collect();
-        let bridge = rng.usize(..) % size;
-        self.network.heal();
-        let mut lost = Vec::new();
-        let hears = |from: usize, to: usize| match kind {
-            Fault::Ring => (from + 1) % size == to || (to + 1) % size == from,
-            Fault::Bridge => from == bridge || to == bridge || sides[from] == sides[to],
-            _ => sides[from] == sides[to],
-        };
-        for (from, to) in (0..size).flat_map(|from| (0..size).map(move |to| (from, to))) {
-            if from != to && !hears(from, to) {
-                self.network.cut(from, to, self.now);
-                lost.push(format!("{} to {}", Host::Node(from), Host::Node(to)));
+        Fault::Shutdown => return cluster.arrive(node, Arrival::Input(Box::new(Input::Shutdown))),
+        Fault::AcceptorFailure => {
+            cluster.fault(kind);
+            cluster.queue.push(until, Event::FaultEnds(FaultEnd::Acceptor(node)));
+            return cluster.arrive(node, Arrival::Input(Box::new(Input::AcceptorDown)));
+        }
+        Fault::Pause => {
+            cluster.fault(kind);
+            let until = if rng.u8(0..3) > 0 {
+                until
+            } else {
+                // Long enough to be replaced as leader. The node continues before it learns about that, because
+                // only clients reach it.
+                let until = cluster.now + Duration::from_micros(rng.u64(300_000..1_500_000));
+                cluster.cut_off(node, until + Duration::from_micros(rng.u64(0..1_000_000)));
+                until
+            };
+            let sim_node = &mut cluster.nodes[node];
+            sim_node.paused_until = sim_node.paused_until.max(until);
+        }
+        Fault::ClockRate => {
+            cluster.fault(kind);
+            let most = 1 << rng.u32(4..17);
+            cluster.nodes[node].clock.set_rate(cluster.now, rng.i32(-most..=most));
+            cluster.nodes[node].boottime.set_rate(cluster.now, clock_off_by(rng));
+            cluster.queue.push(until, Event::FaultEnds(FaultEnd::Clock(node)));
+        }
+        Fault::ClockJump => {
+            cluster.fault(kind);
+            let span = Duration::from_micros(rng.u64(0..1 << 22));
+            cluster.nodes[node].clock.jump(cluster.now, span);
+        }
+        Fault::WallClockJump => {
+            cluster.fault(kind);
+            let minority = (cluster.nodes.len() / 2).max(1);
+            let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
+            cluster.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };
+        }
+        Fault::SlowDisk => {
+            cluster.fault(kind);
+            cluster.nodes[node].speed = DiskSpeed {
+                sync_us: (100, 1 << rng.u32(9..21)),
+                hangs_until: if rng.u8(0..4) == 0 { until } else { Time::ZERO },
+            };
+            cluster.queue.push(until, Event::FaultEnds(FaultEnd::SlowDisk(node)));
+        }
+        Fault::MemoryShortage => {
+            cluster.fault(kind);
+            return cluster.arrive(node, Arrival::MemoryShortage(rng.usize(2..=4), until.since(cluster.now)));
+        }
+        Fault::DiskFull => {
+            cluster.fault(kind);
+            let sim_node = &mut cluster.nodes[node];
+            sim_node.is_full = true;
+            let mut free = rng.u64(0..1 << 18);
+            if rng.u8(0..3) == 0 {
+                sim_node.disk.set_copy_on_write(true);
+                free >>= rng.u32(0..18); // often less than one unit needs
+                cluster.shared.counts.borrow_mut().mark("full copy-on-write disk");
             }
+            sim_node.disk.set_capacity(sim_node.disk.used_bytes() + free);
+            cluster.queue.push(until, Event::FaultEnds(FaultEnd::FullDisk(node)));
         }
-        if lost.is_empty() {
-            return; // all on one side
-        }
-        self.log(|| format!("the network falls apart ({}): cut are {}", kind.name(), lost.join(", ")));
-        self.fault(kind);
-        self.queue.push(until, Event::FaultEnds(FaultEnd::Partition));
+        Fault::BitRot => disk_loss::flip_bit_at_rest(cluster, node, rng),
+        Fault::EmptyDirectory => disk_loss::wipe(cluster, node),
+        Fault::OldCopy => disk_loss::restore_copy(cluster, node),
+        Fault::ForeignDirectory => foreign_backup::restore_foreign_directory(cluster, node, until, rng),
+        _ => {}
     }
+    Ok(())
+}
 
-    /// Stalls some connections of a node, each in one direction. Their frames arrive late and all at once: after an
-    /// election, or after the sender has restarted.
-    fn stall(&mut self, node: usize, rng: &mut Rng) {
-        let until = self.now + Duration::from_micros(rng.u64(50_000..STALL_US));
-        let node = Host::Node(node);
-        for connection in self.connections.values_mut() {
-            let (drawn, to_acceptor) = (rng.u8(0..3) > 0, rng.bool());
-            let is_between_nodes = matches!(connection.dialler, Host::Node(_));
-            if drawn && is_between_nodes && [connection.dialler, Host::Node(connection.acceptor)].contains(&node) {
-                connection.stall(to_acceptor, until);
-            }
-        }
-        self.fault(Fault::Stall);
-        self.log(|| format!("connections of {node} stand still until {until}"));
-    }
+/// When a temporary fault ends: mostly soon, sometimes late.
+fn fault_end(cluster: &Cluster, rng: &mut Rng) -> Time {
+    let most = 1 << rng.u32(12..23);
+    cluster.time_within(most, rng)
+}
 
-    fn reset(&mut self, rng: &mut Rng) -> Result<(), Violation> {
-        let count = self.connections.len();
-        if count == 0 {
-            return Ok(());
-        }
-        let place = rng.usize(0..count);
-        let Some((connection, link)) = self.connections.iter().nth(place) else {
-            return Ok(());
-        };
-        let (connection, dialler, acceptor) = (*connection, link.dialler, link.acceptor);
-        self.fault(Fault::Reset);
-        self.close_at(connection, dialler)?;
-        self.close_at(connection, Host::Node(acceptor))
+pub(super) fn end_fault(cluster: &mut Cluster, ended: FaultEnd) -> Result<(), Violation> {
+    if cluster.liveness_phase.is_some() {
+        return Ok(()); // the finale has put in order what it needs
     }
+    match ended {
+        FaultEnd::Link(from, to) => {
+            cluster.log(|| format!("{} reaches {} again", Host::Node(from), Host::Node(to)));
+            cluster.network.join(from, to);
+        }
+        FaultEnd::Partition => {
+            cluster.log(|| "all nodes reach each other again".into());
+            cluster.network.heal();
+        }
+        FaultEnd::HeartbeatLoss => {
+            cluster.log(|| "heartbeats arrive again".into());
+            cluster.network.loses_heartbeats = false;
+        }
+        FaultEnd::Client(client, node) => cluster.network.set_client_cut(client, node, false),
+        FaultEnd::Acceptor(node) => return cluster.arrive(node, Arrival::Input(Box::new(Input::AcceptorUp))),
+        FaultEnd::Duel(node) => return cluster.set_duel(node, false),
+        FaultEnd::SlowDisk(node) => cluster.nodes[node].speed = cluster.nodes[node].usual_speed,
+        FaultEnd::FullDisk(node) => cluster.nodes[node].free_disk(),
+        FaultEnd::Directory(node) => foreign_backup::empty_foreign_directory(cluster, node),
+        FaultEnd::Clock(node) => cluster.nodes[node].clock.set_rate(cluster.now, 0),
+    }
+    Ok(())
+}
 
-    fn lose_power(&mut self, node: usize) {
-        if self.nodes[node].is_up() {
-            self.stop_process(node, StopCause::PowerLost);
+/// Isolates a leader that may still read by its lease, and restarts all nodes that granted it.
+fn restart_around_leader(cluster: &mut Cluster, rng: &mut Rng) {
+    let Some(leader) = cluster.leader().filter(|_| cluster.nodes.len() > 1) else {
+        return;
+    };
+    cluster.fault(Fault::RestartAround);
+    cluster.cut_off(leader, cluster.now + Duration::from_micros(rng.u64(300_000..1_500_000)));
+    for other in (0..cluster.nodes.len()).filter(|other| *other != leader) {
+        if cluster.nodes[other].is_up() {
+            cluster.stop_process_for(other, StopCause::Killed, 20_000);
         }
     }
+}
 
-    fn repeat_old_write(&mut self, node: usize, rng: &mut Rng) {
-        let is_done = |old: &SentWrite| {
-            let writer = old.request.writer();
-            writer.is_some_and(|writer| self.shared.checks.borrow().is_done(writer, old.request.number))
-        };
-        let may_come =
-            |old: &&SentWrite| old.is_unknown || old.request.op == RequestOp::Write(Op::Open) || is_done(old);
-        let copies: Vec<Bytes> = self.sent_writes.iter().filter(may_come).map(|old| old.bytes.clone()).collect();
-        if copies.is_empty() {
-            return;
-        }
-        let bytes = copies[rng.usize(0..copies.len())].clone();
-        let at = self.time_within(1_000_000, rng);
-        self.queue.push(at, Event::LateCopy { node, bytes });
+/// Replaces the present cuts with a partition, a ring or a bridge.
+fn split(cluster: &mut Cluster, kind: Fault, node: usize, until: Time, rng: &mut Rng) {
+    let size = cluster.nodes.len();
+    if size < 3 || kind != Fault::Partition && size < 4 {
+        return;
     }
+    let is_alone = rng.bool();
+    let sides: Vec<bool> = (0..size).map(|other| if is_alone { other == node } else { rng.bool() }).collect();
+    let bridge = rng.usize(..) % size;
+    cluster.network.heal();
+    let mut lost = Vec::new();
+    let hears = |from: usize, to: usize| match kind {
+        Fault::Ring => (from + 1) % size == to || (to + 1) % size == from,
+        Fault::Bridge => from == bridge || to == bridge || sides[from] == sides[to],
+        _ => sides[from] == sides[to],
+    };
+    for (from, to) in (0..size).flat_map(|from| (0..size).map(move |to| (from, to))) {
+        if from != to && !hears(from, to) {
+            cluster.network.cut(from, to, cluster.now);
+            lost.push(format!("{} to {}", Host::Node(from), Host::Node(to)));
+        }
+    }
+    if lost.is_empty() {
+        return; // all on one side
+    }
+    cluster.log(|| format!("the network falls apart ({}): cut are {}", kind.name(), lost.join(", ")));
+    cluster.fault(kind);
+    cluster.queue.push(until, Event::FaultEnds(FaultEnd::Partition));
+}
+
+/// Stalls some connections of a node, each in one direction. Their frames arrive late and all at once: after an
+/// election, or after the sender has restarted.
+fn stall(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    let until = cluster.now + Duration::from_micros(rng.u64(50_000..STALL_US));
+    let node = Host::Node(node);
+    for connection in cluster.connections.values_mut() {
+        let (drawn, to_acceptor) = (rng.u8(0..3) > 0, rng.bool());
+        let is_between_nodes = matches!(connection.dialler, Host::Node(_));
+        if drawn && is_between_nodes && [connection.dialler, Host::Node(connection.acceptor)].contains(&node) {
+            connection.stall(to_acceptor, until);
+        }
+    }
+    cluster.fault(Fault::Stall);
+    cluster.log(|| format!("connections of {node} stand still until {until}"));
+}
+
+fn reset(cluster: &mut Cluster, clients: &mut Clients, rng: &mut Rng) -> Result<(), Violation> {
+    let count = cluster.connections.len();
+    if count == 0 {
+        return Ok(());
+    }
+    let place = rng.usize(0..count);
+    let Some((connection, link)) = cluster.connections.iter().nth(place) else {
+        return Ok(());
+    };
+    let (connection, dialler, acceptor) = (*connection, link.dialler, link.acceptor);
+    cluster.fault(Fault::Reset);
+    for end in [dialler, Host::Node(acceptor)] {
+        let told = cluster.close_at(connection, end)?;
+        clients.deliver(cluster, told)?;
+    }
+    Ok(())
+}
+
+fn lose_power(cluster: &mut Cluster, node: usize) {
+    if cluster.nodes[node].is_up() {
+        cluster.stop_process(node, StopCause::PowerLost);
+    }
+}
+
+/// A late copy of a write arrives, on a connection whose replies are not read.
+pub(super) fn on_late_copy(cluster: &mut Cluster, node: usize, bytes: Bytes) -> Result<(), Violation> {
+    if cluster.nodes[node].is_up() {
+        cluster.fault(Fault::LateDuplicate);
+    }
+    cluster.send_as_operator(node, "an old copy", bytes) // it was authorized when it was first sent
 }

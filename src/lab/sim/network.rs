@@ -13,6 +13,7 @@ use super::report::Counts;
 use fastrand::Rng;
 use std::fmt;
 use std::time::Duration;
+use synod_gateway::Port;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::FrameType;
@@ -43,6 +44,29 @@ pub(super) struct Conditions {
     pub least_us: u64,
     /// Longest normal latency, microseconds.
     pub most_us: u64,
+}
+
+/// A connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Connection {
+    pub(super) dialler: Host,
+    pub(super) acceptor: usize,
+    /// Arrival time of the last frame in each direction: to the acceptor, to the dialler.
+    pub(super) last: [Time; 2],
+    /// End of a stall in each direction. Frames sent before it arrive after it.
+    pub(super) stalled_until: [Time; 2],
+    /// Any port but the binary one carries a byte stream instead of frames.
+    pub(super) port: Port,
+    /// In each direction: bytes of a stream or a frame to a watching client were lost. As with TCP, nothing later arrives.
+    pub(super) has_gap: [bool; 2],
+}
+
+impl Connection {
+    /// Delays everything sent in one direction until `until`.
+    pub(super) fn stall(&mut self, to_acceptor: bool, until: Time) {
+        let stalled_until = &mut self.stalled_until[usize::from(!to_acceptor)];
+        *stalled_until = until.max(*stalled_until);
+    }
 }
 
 /// The network.

@@ -5,13 +5,13 @@ mod tests;
 
 use super::checks::KnownQuotas;
 use super::clock::Clock;
-use super::disk_loss::DirectoryCopy;
-use super::env::{Shared, SimEnvironment};
+use super::env::SimEnvironment;
 use super::heap::Heap;
-use super::joining::address_of;
 use super::narrate;
 use super::network::Host;
 use super::report::Violation;
+use super::shared::Shared;
+use super::sockets::address_of;
 use super::syncs::DiskSpeed;
 use fastrand::Rng;
 use std::fmt;
@@ -140,6 +140,25 @@ pub(super) struct FlippedBit {
     /// Scrub passes of this process before the bit flipped, or before the node last reported it. A reported file is
     /// repaired, and gone, within as many passes as it took to find the damage.
     pub passes: u64,
+}
+
+/// A copy of a data directory, with its flipped bit and the start in which it was taken.
+pub(super) struct DirectoryCopy {
+    disk: SimDisk,
+    flipped_bit: Option<FlippedBit>,
+    pub start: Start,
+}
+
+impl DirectoryCopy {
+    pub(super) fn of(node: &SimNode) -> DirectoryCopy {
+        DirectoryCopy { disk: node.disk.fork(), flipped_bit: node.flipped_bit.clone(), start: node.start }
+    }
+
+    /// Restores the copy. The capacity of the disk stays as it is.
+    pub(super) fn restore_into(self, node: &mut SimNode) {
+        self.disk.set_capacity(node.disk.capacity());
+        (node.disk, node.flipped_bit) = (self.disk, self.flipped_bit);
+    }
 }
 
 /// A running process.
@@ -299,6 +318,20 @@ impl SimNode {
         if let Some(process) = &mut self.process {
             process.env.heap = Some(Heap::limited(bytes, until));
         }
+    }
+
+    pub(super) fn free_disk(&mut self) {
+        self.is_full = false;
+        self.disk.set_copy_on_write(false);
+        self.disk.set_capacity(u64::MAX);
+    }
+
+    /// Ends all its faults.
+    pub(super) fn repair(&mut self) {
+        self.free_disk();
+        self.speed = self.usual_speed;
+        self.disk.spare();
+        self.ends_in_install = None;
     }
 
     /// Selects the newest build for the next starts.

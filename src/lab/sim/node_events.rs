@@ -1,25 +1,31 @@
-//! Events of nodes: turns, starts and stops.
+//! Events of nodes: turns, starts and stops, and input that bypasses the network.
 
 use super::checks::check_read_leases;
+use super::cluster::Cluster;
 use super::env::Arrival;
-use super::faults::Fault;
+use super::faults::{Fault, FaultSet};
+use super::narrate;
 use super::network::Host;
 use super::node::{Exit, StopCause};
 use super::prng::Stream;
 use super::queue::Event;
 use super::report::Violation;
-use super::sockets::Out;
-use super::world::World;
+use super::sockets::{Out, decode};
+use super::users::{self, ChangingUsers};
+use bytes::Bytes;
+use std::rc::Rc;
 use std::time::Duration;
-use synod_engine::machine::Machine;
+use synod_engine::machine::{Input, Machine};
+use synod_gateway::Port;
 use synod_paxos::Role;
 use synod_paxos::time::Time;
+use synod_proto::wire::{Frame, Hello, frame};
 
 /// A leader without replies from a quorum must step down within this time. It is many times the election timeout,
 /// because the node's clock and disk may be slow.
 const LEADS_UNHEARD: Duration = Duration::from_secs(3);
 
-impl World {
+impl Cluster {
     pub(super) fn start(&mut self, node: usize) -> Result<(), Violation> {
         if self.nodes[node].is_up() {
             return Ok(());
@@ -58,6 +64,7 @@ impl World {
     }
 
     pub(super) fn wake(&mut self, node: usize) -> Result<(), Violation> {
+        self.nodes[node].wake_at = None;
         let until = self.nodes[node].paused_until.max(self.nodes[node].busy_until);
         if until > self.now {
             self.wake_node_at(node, until);
@@ -143,7 +150,7 @@ impl World {
             match out {
                 Out::Dial(connection, peer) => {
                     let acceptor = self.node_at_address_of(usize::from(peer.0) - 1, node);
-                    self.dial(connection, Host::Node(node), acceptor, at);
+                    self.dial(connection, Host::Node(node), (acceptor, Port::Binary), at);
                 }
                 Out::Frame(connection, bytes) => match self.taps.get_mut(&connection) {
                     Some(tap) => tap.extend_from_slice(&bytes),
@@ -197,7 +204,7 @@ impl World {
 
     /// Stops a process. It restarts after a random time.
     pub(super) fn stop_process(&mut self, node: usize, death: StopCause) {
-        self.stop_process_for(node, death, self.down_us());
+        self.stop_process_for(node, death, self.down_us);
     }
 
     /// Stops a process. It restarts within this time, microseconds.
@@ -217,5 +224,92 @@ impl World {
         self.nodes[node].stop(death);
         self.shared.checks.borrow_mut().on_stop(self.nodes[node].id, self.now);
         self.log_at(Host::Node(node), || format!("is down: {death}"));
+    }
+
+    /// Restarts a node that is down, within this time.
+    pub(super) fn start_within(&mut self, node: usize, most_us: u64) {
+        let mut rng = self.prng.stream(Stream::Restart, node as u64, self.now.0);
+        // Later than now: a process that ends as soon as it starts would restart forever.
+        let at = self.time_within(most_us, &mut rng).max(self.now + Duration::from_micros(1));
+        self.queue.push(at, Event::Start(node));
+    }
+
+    /// Before a start. The two ways to found a cluster do not mix, so a node changes between them only afterwards.
+    fn choose_join(&mut self, node: usize) {
+        if !self.options.uses_join() {
+            return;
+        }
+        if self.are_founders_founded() {
+            self.nodes[node].may_join = true;
+        } else if self.is_founded_by_init {
+            self.nodes[node].upgrade();
+        }
+    }
+
+    /// The node that a dial reaches. Addresses are reused when members change, so now and then it is another one.
+    fn node_at_address_of(&mut self, meant: usize, dialler: usize) -> usize {
+        let is_faulty = self.liveness_phase.is_none() && self.options.faults == FaultSet::ALL;
+        let Some(rng) = self.operator_rng.as_mut().filter(|_| is_faulty) else {
+            return meant;
+        };
+        let (other, is_stale) = (rng.usize(0..self.nodes.len()), rng.u8(0..20) == 0);
+        let has_changed = self.shared.checks.borrow().newest_configuration().number > 1;
+        if !is_stale || !has_changed || [meant, dialler].contains(&other) || !self.nodes[other].is_up() {
+            return meant;
+        }
+        self.shared.counts.borrow_mut().mark("dials the wrong node");
+        other
+    }
+
+    /// Begins or ends a duel at a node, if it is up.
+    pub(super) fn set_duel(&mut self, node: usize, is_on: bool) -> Result<(), Violation> {
+        match self.nodes[node].is_up() {
+            true => self.arrive(node, Arrival::Input(Box::new(Input::Duel { is_on }))),
+            false => Ok(()),
+        }
+    }
+
+    /// A node takes the present users file.
+    pub(super) fn take_users(&mut self, node: usize) -> Result<(), Violation> {
+        let Some(users) = &self.users else { return Ok(()) };
+        let present = Rc::clone(&users.present);
+        self.arrive(node, Arrival::Users(present))
+    }
+
+    /// All clients become users who may do everything, except one who may only read.
+    pub(super) fn permit_all_but(&mut self, reader: Option<usize>) -> Result<(), Violation> {
+        self.users = Some(ChangingUsers::new(self.clients.len(), reader, self.prng));
+        (0..self.nodes.len()).try_for_each(|node| self.take_users(node))
+    }
+
+    /// A request arrives on a new connection that has all rights, and whose replies are not read.
+    pub(super) fn send_as_operator(&mut self, node: usize, what: &str, bytes: Bytes) -> Result<(), Violation> {
+        if !self.nodes[node].is_up() {
+            return Ok(());
+        }
+        let connection = self.shared.next_connection();
+        let hello = Hello::of_client(String::new(), 0);
+        let copied = narrate::frame(&decode(bytes.clone())[0].1).unwrap_or_default();
+        self.log(|| format!("{what} arrives at {}: {copied}", Host::Node(node)));
+        let Some(process) = &mut self.nodes[node].process else {
+            return Ok(());
+        };
+        let shown = users::shown_by_operator();
+        process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
+        let hello = frame::encode_to_bytes(&Frame::Hello(hello), 0);
+        process.env.arrive(Arrival::Frame(connection, hello), self.now);
+        self.arrive(node, Arrival::Frame(connection, bytes))
+    }
+
+    /// A command arrives on a new connection to the Redis port that has all rights, and whose replies are not read.
+    pub(super) fn send_redis_command(&mut self, node: usize, bytes: Bytes) -> Result<(), Violation> {
+        let Some(process) = &mut self.nodes[node].process else {
+            return Ok(());
+        };
+        let connection = self.shared.next_connection();
+        let accepted = Arrival::Accepted(connection, Port::Redis, users::shown_by_operator());
+        process.env.arrive(accepted, self.now);
+        self.log(|| format!("a Redis command arrives at {}: {}", Host::Node(node), bytes.escape_ascii()));
+        self.arrive(node, Arrival::Frame(connection, bytes))
     }
 }

@@ -13,6 +13,8 @@ use synod_paxos::Slot;
 use synod_proto::kv::{Action, Condition, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 
+/// The keys of Redis clients start with this, and sort after all other keys.
+pub(super) const KEY_PREFIX: &str = "z";
 /// Number of keys that transactions write to.
 const KEYS: u64 = 12;
 /// Longest time to live, milliseconds: most keys expire within a run.

@@ -2,6 +2,7 @@
 //! as if every process had been killed or every machine had lost power. Subsets of the copies are salvaged, and the
 //! checker compares the results with what was acknowledged (`salvage-keeps-acknowledged`).
 
+use super::checks::Replay;
 use super::options::Options;
 use super::report::{Counts, Violation};
 use super::transcript::Transcript;
@@ -19,29 +20,23 @@ use synod_paxos::{Entry, NodeId, Slot};
 /// Longest time between two stops, in microseconds.
 const PAUSE_US_MAX: u64 = 2_000_000;
 
-/// The result of one salvage, with the entry's checksum and the state's digest for each slot that it applied.
-pub(super) struct Replay {
-    pub(super) salvaged: Salvaged,
-    pub(super) slots: BTreeMap<Slot, (u32, u64)>,
-}
-
 /// Runs the faults of one seed, and returns counts of what was checked.
 pub fn run(options: &Options) -> Result<Counts, Violation> {
     let mut world = World::new(options, Transcript::default());
     let (mut rng, mut counts) = (Rng::with_seed(options.seed), Counts::default());
     let (mut next_stop, mut chosen_upto) = (Time::ZERO, Slot::ZERO);
-    while world.now < Time::ZERO + options.fault_duration {
+    while world.cluster.now < Time::ZERO + options.fault_duration {
         world.step()?;
         // Right after a slot is chosen against another vote, only the ballots tell which of the two entries is right.
-        let checks = world.shared.checks.borrow();
+        let checks = world.cluster.shared.checks.borrow();
         let outvoted = checks.outvoted_after(std::mem::replace(&mut chosen_upto, checks.chosen_upto()));
-        if world.now >= next_stop || outvoted.is_some() {
+        if world.cluster.now >= next_stop || outvoted.is_some() {
             counts.marks("stops with different votes", u64::from(outvoted.is_some()));
             stop(&world, outvoted, &mut rng, &mut counts).map_err(|text| Violation {
                 rule: "salvage-keeps-acknowledged",
-                text: format!("at {:?}: {text}", world.now.since(Time::ZERO)),
+                text: format!("at {:?}: {text}", world.cluster.now.since(Time::ZERO)),
             })?;
-            next_stop = world.now + Duration::from_micros(rng.u64(..PAUSE_US_MAX));
+            next_stop = world.cluster.now + Duration::from_micros(rng.u64(..PAUSE_US_MAX));
         }
     }
     Ok(counts)
@@ -50,12 +45,12 @@ pub fn run(options: &Options) -> Result<Counts, Violation> {
 /// Salvages each directory alone, and then more and more of them until the result claims to be complete. These
 /// include that of `outvoted`.
 fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Counts) -> Result<(), String> {
-    let checks = world.shared.checks.borrow();
+    let checks = world.cluster.shared.checks.borrow();
     if checks.last_acknowledged() == Slot::ZERO {
         return Ok(());
     }
     // Salvage cannot always tell an old copy, or a flipped bit in the last unit, from an intact directory.
-    let intact = world.nodes.iter().filter(|node| {
+    let intact = world.cluster.nodes.iter().filter(|node| {
         checks.is_founded(node.id)
             && !checks.has_lost_state(node.id)
             && node.flipped_bit.is_none()

@@ -9,6 +9,7 @@ use super::client::SimClient;
 use super::connections::shown_by;
 use super::env::Arrival;
 use super::faults::FaultSet;
+use super::library::start_lanes;
 use super::network::{Conditions, Host};
 use super::node::StopCause;
 use super::options::Options;
@@ -75,30 +76,31 @@ impl Scenario {
 
     /// Lets time pass.
     pub fn run_for(&mut self, span: Duration) {
-        let ran = self.world.run_to(self.world.now + span);
+        let ran = self.world.run_for(span);
         self.check(ran);
     }
 
     /// Lets time pass until `is_done`, at most `limit`. Returns how long it took; `None`: longer.
     pub fn run_until(&mut self, limit: Duration, is_done: impl Fn(&Scenario) -> bool) -> Option<Duration> {
-        let begun = self.world.now;
+        let begun = self.world.cluster.now;
         while !is_done(self) {
-            if self.world.now.since(begun) >= limit {
+            if self.world.cluster.now.since(begun) >= limit {
                 return None;
             }
             self.run_for(LOOK_EVERY);
         }
-        Some(self.world.now.since(begun))
+        Some(self.world.cluster.now.since(begun))
     }
 
     /// New clients write at all nodes that run, until they are served. Returns how long it took; `None`: longer than
     /// `limit`.
     pub fn served(&mut self, by: Served, limit: Duration) -> Option<Duration> {
-        let begun = self.world.now;
-        let asked: Vec<usize> = (0..self.world.nodes.len()).filter(|node| self.world.nodes[*node].is_up()).collect();
-        asked.iter().for_each(|client| self.world.start_lanes(*client));
+        let begun = self.world.cluster.now;
+        let asked: Vec<usize> =
+            (0..self.world.cluster.nodes.len()).filter(|node| self.world.cluster.nodes[*node].is_up()).collect();
+        asked.iter().for_each(|client| start_lanes(&mut self.world.cluster, *client));
         let took = self.run_until(limit, |scenario| {
-            let is_served = |client: &usize| scenario.world.clients[*client].served >= Some(begun);
+            let is_served = |client: &usize| scenario.world.cluster.clients[*client].served >= Some(begun);
             match by {
                 Served::ByAny => asked.iter().any(is_served),
                 Served::ByAll => asked.iter().all(is_served),
@@ -109,21 +111,19 @@ impl Scenario {
     }
 
     fn stop_clients(&mut self) {
-        for client in 0..self.world.clients.len() {
-            let stopped = self.world.replace_client(client);
-            self.check(stopped);
-        }
+        let stopped = self.world.clients.stop(&mut self.world.cluster);
+        self.check(stopped);
     }
 
     fn check(&self, ran: Result<(), Violation>) {
         if let Err(violation) = ran {
-            panic!("seed {}: {violation}", self.world.options.seed);
+            panic!("seed {}: {violation}", self.world.cluster.options.seed);
         }
     }
 
     /// Nothing that `from` sends arrives at `to` any more.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
-        self.world.network.cut(place(from), place(to), self.world.now);
+        self.world.cluster.network.cut(place(from), place(to), self.world.cluster.now);
     }
 
     /// Cuts a node off from all others, in both directions.
@@ -136,17 +136,17 @@ impl Scenario {
 
     /// Every heartbeat is lost, and no other frame, until [`Scenario::heal`].
     pub fn lose_heartbeats(&mut self) {
-        self.world.network.loses_heartbeats = true;
+        self.world.cluster.network.loses_heartbeats = true;
     }
 
     /// Restores all links.
     pub fn heal(&mut self) {
-        self.world.network.heal();
+        self.world.cluster.network.heal();
     }
 
     /// Every frame takes between `least` and `most`.
     pub fn set_latency(&mut self, least: Duration, most: Duration) {
-        self.world.network.conditions = Conditions {
+        self.world.cluster.network.conditions = Conditions {
             least_us: least.as_micros() as u64,
             most_us: most.as_micros() as u64,
             ..Conditions::default()
@@ -155,24 +155,24 @@ impl Scenario {
 
     /// Kills the process of a node for good.
     pub fn kill(&mut self, node: NodeId) {
-        self.world.end_process(place(node), StopCause::Killed);
+        self.world.cluster.end_process(place(node), StopCause::Killed);
     }
 
     /// Pauses the process of a node: it does not notice that time passes.
     pub fn pause(&mut self, node: NodeId, span: Duration) {
-        self.world.nodes[place(node)].paused_until = self.world.now + span;
+        self.world.cluster.nodes[place(node)].paused_until = self.world.cluster.now + span;
     }
 
     /// Every sync of this node takes `time`.
     pub fn set_sync_time(&mut self, node: NodeId, time: Duration) {
         let micros = time.as_micros() as u64;
-        self.world.nodes[place(node)].speed = DiskSpeed::between(micros, micros);
+        self.world.cluster.nodes[place(node)].speed = DiskSpeed::between(micros, micros);
     }
 
     /// No sync of this node ends within `span`. Its event loop goes on.
     pub fn hang_disk(&mut self, node: NodeId, span: Duration) {
-        let node = &mut self.world.nodes[place(node)];
-        node.speed.hangs_until = self.world.now + span;
+        let node = &mut self.world.cluster.nodes[place(node)];
+        node.speed.hangs_until = self.world.cluster.now + span;
         if let Some(process) = &mut node.process {
             process.turn.never_block();
         }
@@ -180,28 +180,27 @@ impl Scenario {
 
     /// Leaves this much space on the disk of a node.
     pub fn set_free_bytes(&mut self, node: NodeId, bytes: u64) {
-        let node = &mut self.world.nodes[place(node)];
+        let node = &mut self.world.cluster.nodes[place(node)];
         node.is_full = true;
         node.disk.set_capacity(node.disk.used_bytes() + bytes);
     }
 
     /// Sets `--redis-timeout` for the nodes that start from now on.
     pub fn set_redis_timeout(&mut self, timeout: Duration) {
-        (self.world.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
+        (self.world.cluster.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
     }
 
     /// The same for two limits that the seed draws otherwise: of waiting requests, and of records that wait for a sync.
     pub fn set_queues(&mut self, requests: usize, backlog_bytes: usize) {
-        for node in &mut self.world.nodes {
+        for node in &mut self.world.cluster.nodes {
             (node.settings.queue_requests, node.settings.backlog_bytes) = (requests, backlog_bytes);
         }
     }
 
     /// Connects to a port of a node. If the port is closed, so is the connection.
     pub fn connect(&mut self, node: NodeId, port: Port) -> Socket {
-        let id = self.world.shared.numbers.get() + 1;
-        self.world.shared.numbers.set(id);
-        self.world.taps.insert(id, Vec::new());
+        let id = self.world.cluster.shared.next_connection();
+        self.world.cluster.taps.insert(id, Vec::new());
         self.deliver(node, Arrival::Accepted(id, port, shown_by(Host::Client(0))));
         Socket { node, id }
     }
@@ -215,23 +214,23 @@ impl Scenario {
 
     /// Takes what the node has written to a connection.
     pub fn receive(&mut self, socket: Socket) -> Vec<u8> {
-        self.world.taps.insert(socket.id, Vec::new()).unwrap_or_default()
+        self.world.cluster.taps.insert(socket.id, Vec::new()).unwrap_or_default()
     }
 
     /// Whether the node still has a connection.
     pub fn is_open(&self, socket: Socket) -> bool {
-        let process = self.world.nodes[place(socket.node)].process.as_ref();
+        let process = self.world.cluster.nodes[place(socket.node)].process.as_ref();
         process.is_some_and(|process| process.env.connections().contains(&socket.id))
     }
 
     fn deliver(&mut self, node: NodeId, arrival: Arrival) {
-        let arrived = self.world.arrive(place(node), arrival);
+        let arrived = self.world.cluster.arrive(place(node), arrival);
         self.check(arrived);
     }
 
     /// Starts a node that was killed.
     pub fn start(&mut self, node: NodeId) {
-        let started = self.world.start(place(node));
+        let started = self.world.cluster.start(place(node));
         self.check(started);
     }
 
@@ -242,7 +241,7 @@ impl Scenario {
 
     /// The same until `is_done`. Returns whether that happened within `limit`.
     pub fn write_until(&mut self, limit: Duration, is_done: impl Fn(&Scenario) -> bool) -> bool {
-        (0..self.world.clients.len()).for_each(|client| self.world.start_lanes(client));
+        (0..self.world.cluster.clients.len()).for_each(|client| start_lanes(&mut self.world.cluster, client));
         let took = self.run_until(limit, is_done);
         self.stop_clients();
         took.is_some()
@@ -250,7 +249,7 @@ impl Scenario {
 
     /// All nodes.
     pub fn ids(&self) -> Vec<NodeId> {
-        self.world.nodes.iter().map(|node| node.id).collect()
+        self.world.cluster.nodes.iter().map(|node| node.id).collect()
     }
 
     /// The state of a node.
@@ -258,9 +257,9 @@ impl Scenario {
     /// # Panics
     /// If it is down.
     pub fn status(&self, node: NodeId) -> Status {
-        let node = &self.world.nodes[place(node)];
+        let node = &self.world.cluster.nodes[place(node)];
         let machine = node.machine().expect("the node runs");
-        machine.status(node.clock.at(self.world.now))
+        machine.status(node.clock.at(self.world.cluster.now))
     }
 
     /// What `/readyz` of a node shows.
@@ -268,28 +267,28 @@ impl Scenario {
     /// # Panics
     /// If it is down.
     pub fn readiness(&self, id: NodeId) -> Readiness {
-        let node = &self.world.nodes[place(id)];
+        let node = &self.world.cluster.nodes[place(id)];
         let machine = node.machine().expect("the node runs");
-        Readiness::of(machine, &self.status(id), node.clock.at(self.world.now))
+        Readiness::of(machine, &self.status(id), node.clock.at(self.world.cluster.now))
     }
 
     /// The leader that a majority follows.
     pub fn leader(&self) -> Option<NodeId> {
         let mut followers = BTreeMap::new();
-        for machine in self.world.nodes.iter().filter_map(|node| node.machine()) {
+        for machine in self.world.cluster.nodes.iter().filter_map(|node| node.machine()) {
             if let Some(ballot) = machine.replica().leader() {
                 *followers.entry(ballot).or_insert(0) += 1;
             }
         }
         let (ballot, count) = followers.into_iter().max_by_key(|(_, count)| *count)?;
         let leads = |machine: &Machine| machine.replica().role() == Role::Leader(ballot);
-        let is_up = self.world.nodes[place(ballot.node)].machine().is_some_and(leads);
-        (is_up && 2 * count > self.world.nodes.len()).then_some(ballot.node)
+        let is_up = self.world.cluster.nodes[place(ballot.node)].machine().is_some_and(leads);
+        (is_up && 2 * count > self.world.cluster.nodes.len()).then_some(ballot.node)
     }
 
     /// Number of campaigns so far.
     pub fn campaigns(&self) -> u64 {
-        self.world.shared.counts.borrow().marked("campaigns")
+        self.world.cluster.shared.counts.borrow().marked("campaigns")
     }
 }
 

@@ -8,7 +8,6 @@
 //! Connections need certificates, as with `--tls-mode require`, but there is no cryptography: whoever opens a connection
 //! shows a [`Channel`].
 
-use super::joining::address_of;
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,6 +25,24 @@ use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, HelloKind, frame};
+
+/// Where a node with `--join` is.
+pub(super) fn address_of(node: NodeId) -> String {
+    format!("{node}:7001")
+}
+
+/// The frames in `bytes`, as they left their sender, with their request ids.
+pub(super) fn decode(bytes: Bytes) -> Vec<(u64, Frame)> {
+    let mut buffer = BytesMut::from(bytes);
+    let mut frames = Vec::new();
+    while !buffer.is_empty() {
+        let next = frame::next_frame(&mut buffer, frame::FRAME_BYTES_MAX).expect("the network does not change frames");
+        let (header, body) = next.expect("frames arrive whole");
+        let frame = frame::decode(header, body).expect("what a node encodes can be decoded");
+        frames.push((header.request_id, frame));
+    }
+    frames
+}
 
 /// Output of a node.
 #[derive(Clone, Debug)]

@@ -3,14 +3,11 @@
 //! The gateways authorize them by the certificates that their connections show. Each node takes a changed users
 //! file at a time of its own. The checker knows by itself what a client may do at each node.
 
-use super::env::Arrival;
-use super::network::Host;
 use super::options::Options;
 use super::prng::{Prng, Stream};
-use super::queue::Event;
+use super::queue::{Event, Queue};
 use super::report::Violation;
 use super::sockets::certificate;
-use super::world::World;
 use crate::redis::Conversation;
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -35,7 +32,7 @@ const OPERATOR: &str = "operator";
 
 /// What a client may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Permission {
+pub(super) enum Permission {
     /// The file does not list the user.
     Gone,
     /// The user has no rights to keys.
@@ -58,7 +55,7 @@ pub(super) struct UsersVersion {
 /// The present version, and when it changes.
 #[derive(Debug)]
 pub(super) struct ChangingUsers {
-    present: Rc<UsersVersion>,
+    pub(super) present: Rc<UsersVersion>,
     /// The clients that may not write, and from when every node knows that.
     barred: BTreeMap<usize, Time>,
     rng: Rng,
@@ -99,7 +96,7 @@ impl Permission {
         match self {
             Permission::Gone => false,
             Permission::Everything => true,
-            // It carries the rights that its user had when the command began. See `World::check_redis_rights`.
+            // It carries the rights that its user had when the command began. See `ChangingUsers::check_redis_rights`.
             _ if matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_))) => true,
             _ if *op == RequestOp::FinishUpgrade => false,
             Permission::Nothing => names_nothing,
@@ -177,65 +174,57 @@ impl UsersVersion {
     }
 }
 
-impl World {
-    /// In some worlds, clients are users.
-    pub(super) fn begin_users(&mut self) {
-        if !has_users(&self.options, self.prng) {
-            return;
-        }
-        self.set_users(None);
-        self.queue.push(self.now, Event::UsersChange);
+impl ChangingUsers {
+    /// The users of a seed, if it has any.
+    pub(super) fn draw(options: &Options, clients: usize, prng: Prng) -> Option<ChangingUsers> {
+        let drawn = prng.stream(Stream::Shape, 0, 6).u8(0..WORLDS_WITH_USERS) == 0;
+        options.users.unwrap_or(drawn).then(|| ChangingUsers::new(clients, None, prng))
     }
 
-    fn set_users(&mut self, reader: Option<usize>) {
-        let mut permissions = vec![Permission::Everything; self.clients.len()];
+    /// Users who may do everything, except one who may only read.
+    pub(super) fn new(clients: usize, reader: Option<usize>, prng: Prng) -> ChangingUsers {
+        let mut permissions = vec![Permission::Everything; clients];
         reader.into_iter().for_each(|reader| permissions[reader] = Permission::Read);
-        self.users = Some(ChangingUsers {
+        ChangingUsers {
             present: Rc::new(UsersVersion::new(permissions)),
             barred: BTreeMap::new(),
-            rng: self.prng.stream(Stream::Shape, 0, 7),
-        });
+            rng: prng.stream(Stream::Shape, 0, 7),
+        }
     }
 
-    /// A user gets other rights, or is removed. Each node learns it later.
-    pub(super) fn change_users(&mut self) {
-        let (now, nodes) = (self.now, self.nodes.len());
-        let Some(users) = self.users.as_mut().filter(|_| self.liveness_phase.is_none()) else {
-            return;
-        };
-        let mut permissions = users.present.permissions.clone();
-        let client = users.rng.usize(0..permissions.len());
-        let permission = match permissions[client].next(&mut users.rng) {
-            Permission::Nothing | Permission::Read if self.redis.contains(client) && users.rng.bool() => {
+    /// A user gets other rights, or is removed. Each node learns it later. Returns the client, and its new permission.
+    pub(super) fn change(
+        &mut self,
+        now: Time,
+        nodes: usize,
+        runs_scripts: impl Fn(usize) -> bool,
+        queue: &mut Queue,
+    ) -> (usize, Permission) {
+        let mut permissions = self.present.permissions.clone();
+        let client = self.rng.usize(0..permissions.len());
+        let permission = match permissions[client].next(&mut self.rng) {
+            Permission::Nothing | Permission::Read if runs_scripts(client) && self.rng.bool() => {
                 Permission::WriteElsewhere
             }
             permission => permission,
         };
         match permission {
-            Permission::Write | Permission::Everything => users.barred.remove(&client),
-            _ => users.barred.insert(client, now + Duration::from_micros(TAKE_US)),
+            Permission::Write | Permission::Everything => self.barred.remove(&client),
+            _ => self.barred.insert(client, now + Duration::from_micros(TAKE_US)),
         };
         permissions[client] = permission;
-        users.present = Rc::new(UsersVersion::new(permissions));
-        let mut within = |most_us| now + Duration::from_micros(users.rng.u64(0..most_us));
+        self.present = Rc::new(UsersVersion::new(permissions));
+        let mut within = |most_us| now + Duration::from_micros(self.rng.u64(0..most_us));
         for node in 0..nodes {
-            self.queue.push(within(TAKE_US), Event::TakeUsers(node));
+            queue.push(within(TAKE_US), Event::TakeUsers(node));
         }
-        self.queue.push(within(CHANGE_US), Event::UsersChange);
-        self.log_at(Host::Client(client), || format!("has the permission {permission:?} from now on"));
-    }
-
-    /// A node takes the present users file.
-    pub(super) fn take_users(&mut self, node: usize) -> Result<(), Violation> {
-        let Some(users) = &self.users else { return Ok(()) };
-        let present = Rc::clone(&users.present);
-        self.arrive(node, Arrival::Users(present))
+        queue.push(within(CHANGE_US), Event::UsersChange);
+        (client, permission)
     }
 
     /// Checks that a Redis client without the right to write has changed no key, also not through a script.
     pub(super) fn check_redis_rights(&self, client: usize, conversation: &Conversation) -> Result<(), Violation> {
-        let barred = self.users.as_ref().and_then(|users| users.barred.get(&client));
-        match barred {
+        match self.barred.get(&client) {
             Some(since) if conversation.has_written_since().is_some_and(|begun| begun > *since) => Err(Violation {
                 rule: "permit-every-key",
                 text: format!("client {client} may not write since {since}, and has written: {conversation}"),
@@ -243,23 +232,4 @@ impl World {
             _ => Ok(()),
         }
     }
-
-    /// At the end, every request must be served.
-    pub(super) fn permit_everything(&mut self) -> Result<(), Violation> {
-        match self.users {
-            Some(_) => self.permit_all_but(None),
-            None => Ok(()),
-        }
-    }
-
-    /// All clients become users who may do everything, except one who may only read.
-    pub(super) fn permit_all_but(&mut self, reader: Option<usize>) -> Result<(), Violation> {
-        self.set_users(reader);
-        (0..self.nodes.len()).try_for_each(|node| self.take_users(node))
-    }
-}
-
-fn has_users(options: &Options, prng: Prng) -> bool {
-    let drawn = prng.stream(Stream::Shape, 0, 6).u8(0..WORLDS_WITH_USERS) == 0;
-    options.users.unwrap_or(drawn)
 }

@@ -6,12 +6,13 @@
 
 use super::checks::WatchPosition;
 use super::client::{Mix, SimClient};
+use super::cluster::Cluster;
+use super::library::{Library, Program};
 use super::network::Host;
 use super::options::Options;
 use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
-use super::world::World;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,7 +22,7 @@ use synod_client::machine::Input as ClientInput;
 use synod_engine::machine::PROGRESS_EVERY;
 use synod_proto::kv::typed::TypedValue;
 use synod_proto::kv::{KeyChanges, Range as KeyRange, RangeContent};
-use synod_proto::wire::{Frame, Outcome, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Most watching clients of a run.
 const WATCHERS_MAX: usize = 2;
@@ -40,14 +41,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Each further node that stays cut off may cost a connect timeout and a backoff.
 const PATIENCE_PER_NODE: Duration = Duration::from_millis(1500);
 
-/// All watches of a run.
+/// All watching clients of a run, by the index of the client.
 #[derive(Debug, Default)]
-pub(super) struct Watches {
-    /// By the index of the client.
-    watchers: BTreeMap<usize, Watcher>,
-    /// What the node of each request has sent, by connection and request id.
-    requests: BTreeMap<(u64, u64), WatchPosition>,
-}
+pub(super) struct Watchers(BTreeMap<usize, Watcher>);
 
 #[derive(Debug)]
 struct Watcher {
@@ -69,13 +65,14 @@ pub(super) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
     names.map(|name| SimClient::new(name, 0, options.size(), mix.clone(), prng)).collect()
 }
 
-impl World {
+impl Watchers {
     /// These clients watch something.
-    pub(super) fn begin_watches(&mut self, clients: Range<usize>) {
+    pub(super) fn begin(&mut self, cluster: &mut Cluster, clients: Range<usize>) {
+        cluster.watchers = clients.clone();
         for (client, name) in clients.zip(FIRST_NAME as u64..) {
-            let mut rng = self.prng.stream(Stream::Client, name, u64::MAX - 1);
+            let mut rng = cluster.prng.stream(Stream::Client, name, u64::MAX - 1);
             let range = range(&mut rng);
-            self.log_at(Host::Client(client), || format!("watches {range:?}"));
+            cluster.log_at(Host::Client(client), || format!("watches {range:?}"));
             let watcher = Watcher {
                 position: WatchPosition { range, after: 0 },
                 token: None,
@@ -83,59 +80,82 @@ impl World {
                 is_restless: rng.bool(),
                 rng,
             };
-            self.watches.watchers.insert(client, watcher);
-            self.watch_within(client, PAUSE_US);
+            self.0.insert(client, watcher);
+            self.watch_within(cluster, client, PAUSE_US);
         }
     }
 
-    pub(super) fn is_watcher(&self, client: usize) -> bool {
-        self.watches.watchers.contains_key(&client)
-    }
-
-    fn watch_within(&mut self, client: usize, most_us: u64) {
-        let generation = self.clients[client].generation;
-        let Some(watcher) = self.watches.watchers.get_mut(&client) else {
+    fn watch_within(&mut self, cluster: &mut Cluster, client: usize, most_us: u64) {
+        let generation = cluster.clients[client].generation;
+        let Some(watcher) = self.0.get_mut(&client) else {
             return;
         };
         let pause = Duration::from_micros(watcher.rng.u64(0..most_us));
         let lane = 0;
         let event = Event::Submit { client, generation, lane };
-        self.queue.push(self.now + pause, event);
+        cluster.queue.push(cluster.now + pause, event);
     }
 
-    /// A watching client was replaced.
-    pub(super) fn watch_again(&mut self, client: usize) {
-        if let Some(watcher) = self.watches.watchers.get_mut(&client) {
-            watcher.token = None;
-            self.watch_within(client, PAUSE_US);
+    /// Whether every watch is up to date. After the faults, it must be in time (`watch-leaves-lost-node`). That other keys
+    /// have changed, it learns with the next progress report.
+    pub(super) fn know_all(
+        &self,
+        cluster: &Cluster,
+        revision: u64,
+        patience: Duration,
+        waited: Duration,
+    ) -> Result<bool, Violation> {
+        if self.0.values().all(|watcher| watcher.position.after >= revision) {
+            return Ok(true);
         }
+        let lacks_change = |watcher: &Watcher| cluster.shared.checks.borrow().lacks_change(&watcher.position, revision);
+        if waited > patience + PROGRESS_EVERY || waited > patience && self.0.values().any(lacks_change) {
+            let known = Vec::from_iter(self.0.values().map(|watcher| watcher.position.after));
+            let text = format!("after {waited:?}, clients know all changes up to {known:?}, of {revision}");
+            return Err(Violation { rule: "liveness", text });
+        }
+        Ok(false)
     }
+}
 
+impl Program for Watchers {
     /// Begins a watch. The client ends the one that it has, or dies.
-    pub(super) fn watch(&mut self, client: usize) -> Result<(), Violation> {
-        let Some(watcher) = self.watches.watchers.get_mut(&client) else {
+    fn on_due(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        _: usize,
+    ) -> Result<(), Violation> {
+        let Some(watcher) = self.0.get_mut(&client) else {
             return Ok(());
         };
         if watcher.is_restless && watcher.token.is_some() && watcher.rng.bool() {
-            return self.crash_client(client);
+            return library.crash(cluster, client, self);
         }
         watcher.last_token += 1;
         let (token, WatchPosition { range, after }) = (watcher.last_token, watcher.position.clone());
         let (earlier, is_restless) = (watcher.token.replace(token), watcher.is_restless);
         if let Some(token) = earlier {
-            self.client_input(client, ClientInput::Unwatch { token })?;
+            library.input(cluster, client, ClientInput::Unwatch { token }, self)?;
         }
         let submitted =
-            ClientInput::Submit { token, op: RequestOp::Watch { range, after }, deadline: self.now + FOREVER };
+            ClientInput::Submit { token, op: RequestOp::Watch { range, after }, deadline: cluster.now + FOREVER };
         if is_restless {
-            self.watch_within(client, RESTLESS_US);
+            self.watch_within(cluster, client, RESTLESS_US);
         }
-        self.client_input(client, submitted)
+        library.input(cluster, client, submitted, self)
     }
 
-    /// The state machine of a client reports something about its watch.
-    pub(super) fn on_watched(&mut self, client: usize, token: u64, end: &End) -> Result<(), Violation> {
-        let Some(watcher) = self.watches.watchers.get_mut(&client) else {
+    fn on_finished(
+        &mut self,
+        library: &mut Library,
+        cluster: &mut Cluster,
+        client: usize,
+        token: u64,
+        end: &End,
+    ) -> Result<(), Violation> {
+        let Some(watcher) = self.0.get_mut(&client) else {
             return Ok(());
         };
         if watcher.token != Some(token) {
@@ -148,15 +168,15 @@ impl World {
             End::Done(Served::Changes(list)) => {
                 let (range, after) = (watcher.position.range.clone(), watcher.position.after);
                 let who = Host::Client(client).to_string();
-                let checked = self.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
-                self.shared.checks.borrow().unless_ignored(checked)?;
-                self.shared.counts.borrow_mut().marks("changes watched", list.changes.len() as u64);
+                let checked = cluster.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
+                cluster.shared.checks.borrow().unless_ignored(checked)?;
+                cluster.shared.counts.borrow_mut().marks("changes watched", list.changes.len() as u64);
                 if !watcher.is_restless && watcher.rng.u32(0..ENDS_ITSELF) == 0 {
-                    self.watch_within(client, PAUSE_US);
+                    self.watch_within(cluster, client, PAUSE_US);
                 }
                 if list.revision > after {
                     let list = without_tags(list.clone(), range.content);
-                    self.record_list(client, &RequestOp::Watch { range, after }, &list)?;
+                    library.record_list(cluster, client, &RequestOp::Watch { range, after }, &list)?;
                 }
                 return Ok(());
             }
@@ -168,72 +188,24 @@ impl World {
             _ => "watches refused",
         };
         watcher.token = None;
-        self.log_at(Host::Client(client), || format!("has its watch ended: {end}"));
-        self.shared.counts.borrow_mut().mark(event);
-        self.watch_within(client, PAUSE_US);
+        cluster.log_at(Host::Client(client), || format!("has its watch ended: {end}"));
+        cluster.shared.counts.borrow_mut().mark(event);
+        self.watch_within(cluster, client, PAUSE_US);
         Ok(())
     }
 
-    /// A client sends a request.
-    pub(super) fn on_watch_request(&mut self, connection: u64, request_id: u64, request: &Request) {
-        if let RequestOp::Watch { range, after } = &request.op {
-            let (range, after) = (range.clone(), *after);
-            let position = WatchPosition { range, after };
-            self.watches.requests.insert((connection, request_id), position);
+    fn on_replaced(&mut self, cluster: &mut Cluster, client: usize) {
+        if let Some(watcher) = self.0.get_mut(&client) {
+            watcher.token = None;
+            self.watch_within(cluster, client, PAUSE_US);
         }
     }
+}
 
-    /// A frame arrives at a client.
-    pub(super) fn check_watch_reply(
-        &mut self,
-        client: usize,
-        connection: u64,
-        request_id: u64,
-        frame: &Frame,
-    ) -> Result<(), Violation> {
-        let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = frame else {
-            return Ok(());
-        };
-        let who = format!("a watch of {}", Host::Client(client));
-        let Some(position) = self.watches.requests.get_mut(&(connection, request_id)) else {
-            return Err(Violation {
-                rule: "watch-without-gaps",
-                text: format!("{who} was never requested, and reports changes"),
-            });
-        };
-        let checked = self.shared.checks.borrow_mut().check_changes(&who, position, list);
-        self.shared.checks.borrow().unless_ignored(checked)
-    }
-
-    /// After the faults, every watch must receive its changes (`watch-leaves-lost-node`). That other keys have changed, it
-    /// learns with the next progress report.
-    pub(super) fn finish_watches(&mut self) -> Result<(), Violation> {
-        let is_served = self.majority().iter().any(|node| self.nodes[*node].build().version > 1);
-        let revision = self.shared.checks.borrow().revision();
-        let begun = self.now;
-        let further_nodes = (self.nodes.len() - self.majority().len()).saturating_sub(1);
-        let patience = PATIENCE + PATIENCE_PER_NODE * further_nodes as u32;
-        let knows_all = |watcher: &Watcher| watcher.position.after >= revision;
-        while is_served && !self.watches.watchers.values().all(knows_all) {
-            let waited = self.now.since(begun);
-            let lacks_change =
-                |watcher: &Watcher| self.shared.checks.borrow().lacks_change(&watcher.position, revision);
-            if waited > patience + PROGRESS_EVERY
-                || waited > patience && self.watches.watchers.values().any(lacks_change)
-            {
-                let known = self.watches.watchers.values().map(|watcher| watcher.position.after);
-                return Err(Violation {
-                    rule: "liveness",
-                    text: format!(
-                        "after {waited:?}, clients know all changes up to {:?}, of {revision}",
-                        known.collect::<Vec<_>>()
-                    ),
-                });
-            }
-            self.step()?;
-        }
-        Ok(())
-    }
+/// The time after the faults within which every watch must have the changes of its range.
+pub(super) fn patience(cluster: &Cluster) -> Duration {
+    let further_nodes = (cluster.nodes.len() - cluster.majority().len()).saturating_sub(1);
+    PATIENCE + PATIENCE_PER_NODE * further_nodes as u32
 }
 
 /// Keys of plain operations, of transactions, or all.
@@ -264,6 +236,7 @@ fn without_tags(mut list: KeyChanges, content: RangeContent) -> KeyChanges {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sim::world::World;
     use crate::sim::{FaultSet, Transcript};
     use synod_paxos::time::Time;
 
@@ -284,23 +257,23 @@ mod tests {
                 ..Options::new(seed)
             };
             let mut world = World::new(&options, Transcript::default());
-            for watcher in world.watches.watchers.values_mut() {
+            for watcher in world.clients.watchers.0.values_mut() {
                 (watcher.is_restless, watcher.position.range) = (false, KeyRange::default());
             }
             let node_of_watch = |world: &World| {
                 let serves = |machine: &synod_engine::machine::Machine| machine.watched().next().is_some();
-                world.nodes.iter().position(|node| node.machine().is_some_and(serves))
+                world.cluster.nodes.iter().position(|node| node.machine().is_some_and(serves))
             };
             let check = |ran: Result<(), Violation>| ran.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
             check(world.run_to(Time::from_millis(2_000)));
             let node = node_of_watch(&world).unwrap_or_else(|| panic!("seed {seed}: nobody serves the watch"));
             fail(&mut world, node);
-            let (failed_at, before) = (world.now, world.shared.checks.borrow().revision());
+            let (failed_at, before) = (world.cluster.now, world.cluster.shared.checks.borrow().revision());
             check(world.run_to(failed_at + PATIENCE - Duration::from_millis(500)));
-            let revision = world.shared.checks.borrow().revision();
+            let revision = world.cluster.shared.checks.borrow().revision();
             assert!(revision > before, "seed {seed}: nothing was written");
             check(world.run_to(failed_at + PATIENCE));
-            let mut watchers = world.watches.watchers.values();
+            let mut watchers = world.clients.watchers.0.values();
             assert!(watchers.all(|watcher| watcher.position.after >= revision), "seed {seed}");
         }
     }
@@ -308,15 +281,15 @@ mod tests {
     #[test]
     fn a_watch_leaves_a_node_that_is_cut_off() {
         leaves_node_after(|world, node| {
-            for other in (0..world.nodes.len()).filter(|other| *other != node) {
-                world.network.cut(node, other, world.now);
-                world.network.cut(other, node, world.now);
+            for other in (0..world.cluster.nodes.len()).filter(|other| *other != node) {
+                world.cluster.network.cut(node, other, world.cluster.now);
+                world.cluster.network.cut(other, node, world.cluster.now);
             }
         });
     }
 
     #[test]
     fn a_watch_leaves_a_node_that_is_paused() {
-        leaves_node_after(|world, node| world.nodes[node].paused_until = world.now + FOREVER);
+        leaves_node_after(|world, node| world.cluster.nodes[node].paused_until = world.cluster.now + FOREVER);
     }
 }

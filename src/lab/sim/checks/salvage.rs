@@ -1,9 +1,16 @@
 //! What a salvage must find (`salvage-keeps-acknowledged`).
 
 use super::Checks;
-use crate::sim::salvage::Replay;
+use std::collections::BTreeMap;
+use synod_engine::salvage::Salvaged;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId, Slot};
+
+/// The result of one salvage, with the entry's checksum and the state's digest for each slot that it applied.
+pub(in crate::sim) struct Replay {
+    pub salvaged: Salvaged,
+    pub slots: BTreeMap<Slot, (u32, u64)>,
+}
 
 impl Checks {
     /// The highest slot in any reply so far.

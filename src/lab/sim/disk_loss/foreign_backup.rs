@@ -3,11 +3,12 @@
 //! Peers must refuse the node. It must not serve reads from the backup, vote, or send the data on. After a while the
 //! directory is emptied, and the node recovers as after a lost disk.
 
+use super::super::cluster::Cluster;
 use super::super::faults::Fault;
 use super::super::network::Host;
 use super::super::node::StopCause;
 use super::super::queue::{Event, FaultEnd};
-use super::super::world::World;
+use super::{lose, may_lose_disk};
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_engine::kv::State;
@@ -27,34 +28,32 @@ const FOREIGN_VALUE: &[u8] = b"of another cluster";
 /// Session of the client that wrote the backup's data.
 const SESSION: u128 = 0xf0e1;
 
-impl World {
-    /// Restarts a node with a backup of another cluster, until its directory is emptied.
-    pub(in crate::sim) fn restore_foreign_directory(&mut self, node: usize, until: Time, rng: &mut Rng) {
-        if !self.may_lose_disk(node) {
-            return;
-        }
-        self.fault(Fault::ForeignDirectory);
-        self.stop_process(node, StopCause::PowerLost);
-        self.lose(node);
-        let chosen = self.shared.checks.borrow().chosen_upto().0;
-        let slots = rng.u64(KEYS + 1..=chosen + KEYS + SLOTS_BEYOND_MAX);
-        let sim_node = &mut self.nodes[node];
-        let disk = sim_node.disk.fork();
-        disk.spare();
-        disk.set_capacity(u64::MAX);
-        restore_foreign_backup(&disk, slots).expect("nothing fails on this disk");
-        disk.set_capacity(sim_node.disk.capacity());
-        (sim_node.disk, sim_node.has_foreign_data) = (disk, true);
-        self.log_at(Host::Node(node), || format!("is given a backup of another cluster, of slot {slots}"));
-        self.queue.push(until, Event::FaultEnds(FaultEnd::Directory(node)));
+/// Restarts a node with a backup of another cluster, until its directory is emptied.
+pub(in crate::sim) fn restore_foreign_directory(cluster: &mut Cluster, node: usize, until: Time, rng: &mut Rng) {
+    if !may_lose_disk(cluster, node) {
+        return;
     }
+    cluster.fault(Fault::ForeignDirectory);
+    cluster.stop_process(node, StopCause::PowerLost);
+    lose(cluster, node);
+    let chosen = cluster.shared.checks.borrow().chosen_upto().0;
+    let slots = rng.u64(KEYS + 1..=chosen + KEYS + SLOTS_BEYOND_MAX);
+    let sim_node = &mut cluster.nodes[node];
+    let disk = sim_node.disk.fork();
+    disk.spare();
+    disk.set_capacity(u64::MAX);
+    restore_foreign_backup(&disk, slots).expect("nothing fails on this disk");
+    disk.set_capacity(sim_node.disk.capacity());
+    (sim_node.disk, sim_node.has_foreign_data) = (disk, true);
+    cluster.log_at(Host::Node(node), || format!("is given a backup of another cluster, of slot {slots}"));
+    cluster.queue.push(until, Event::FaultEnds(FaultEnd::Directory(node)));
+}
 
-    /// Empties the directory and restarts the node.
-    pub(in crate::sim) fn empty_foreign_directory(&mut self, node: usize) {
-        if std::mem::take(&mut self.nodes[node].has_foreign_data) {
-            self.stop_process(node, StopCause::PowerLost);
-            self.lose(node);
-        }
+/// Empties the directory and restarts the node.
+pub(in crate::sim) fn empty_foreign_directory(cluster: &mut Cluster, node: usize) {
+    if std::mem::take(&mut cluster.nodes[node].has_foreign_data) {
+        cluster.stop_process(node, StopCause::PowerLost);
+        lose(cluster, node);
     }
 }
 

@@ -3,7 +3,7 @@
 //! Only this client changes its key, each time by one. So the value lies between the highest one that it has seen and the
 //! number of writes that it was not told are *not done*. A write that runs twice, or runs although it was denied, exceeds that.
 
-use crate::sim::redis_clients::KEY_PREFIX;
+use crate::sim::operations::KEY_PREFIX;
 use crate::sim::report::Violation;
 use bytes::Bytes;
 use fastrand::Rng;

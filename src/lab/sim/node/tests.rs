@@ -1,11 +1,8 @@
 //! When the checker considers flipped bits overlooked by the scrub.
 
 use super::super::checks::Checks;
-use super::super::report::Counts;
 use super::super::transcript::Transcript;
 use super::*;
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use synod_engine::env::Environment;
 use synod_engine::event::Event;
 use synod_engine::machine::{DamageFinding, Note};
@@ -17,12 +14,7 @@ fn started() -> SimNode {
     let settings = Settings::new(NodeId(1), vec![NodeId(1)]);
     let sizes = (1 << 14, 1 << 11, pace);
     let mut node = SimNode::new(settings, sizes, (clock, clock), SimDisk::new(1));
-    let shared = Shared {
-        numbers: Rc::new(Cell::new(0)),
-        checks: Rc::new(RefCell::new(Checks::new(1))),
-        counts: Rc::new(RefCell::new(Counts::default())),
-        transcript: Transcript::default(),
-    };
+    let shared = Shared::new(Checks::new(1), Transcript::default());
     assert_eq!(node.start(Time::ZERO, 1, &shared), Ok(None));
     node
 }

@@ -2,7 +2,7 @@
 
 use super::FREE_BYTES;
 use super::refusals::Refusal;
-use crate::sim::redis_clients::KEY_PREFIX;
+use crate::sim::operations::KEY_PREFIX;
 use synod_gateway::Port;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 

@@ -14,6 +14,7 @@ mod refusals;
 mod resident;
 
 use super::client::{Mix, SimClient};
+use super::cluster::Cluster;
 use super::env::Arrival;
 use super::network::Host;
 use super::node::StopCause;
@@ -45,14 +46,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longer than a dial, or than a change of the users takes to reach a node.
 const MOMENT: Duration = Duration::from_millis(5);
 
-/// A connection of this phase, at the client's end.
-#[derive(Debug)]
-pub(super) struct Socket {
-    pub(super) port: Port,
-    /// Bytes that have arrived.
-    pub(super) input: Vec<u8>,
-}
-
 struct Service<'a> {
     world: &'a mut World,
     /// The host, and so the user, of all residents. The neighbour's is the next one.
@@ -67,93 +60,82 @@ pub fn service_events() -> impl Iterator<Item = &'static str> {
     REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS)
 }
 
-impl World {
-    /// Runs the phase. All other clients have been served, and stay silent.
-    pub(super) fn check_service(&mut self) -> Result<(), Violation> {
-        self.log(|| "the service phase begins".into());
-        let mut service = Service::begin(self)?;
-        let mut refusals: Vec<&Refusal> = REFUSALS.iter().collect();
-        service.rng.shuffle(&mut refusals);
-        refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
-        refusals.into_iter().try_for_each(|refusal| service.meet(refusal))
-    }
+/// Runs the phase. All other clients have been served, and stay silent.
+pub(super) fn check(world: &mut World) -> Result<(), Violation> {
+    world.cluster.log(|| "the service phase begins".into());
+    let mut service = Service::begin(world)?;
+    let mut refusals: Vec<&Refusal> = REFUSALS.iter().collect();
+    service.rng.shuffle(&mut refusals);
+    refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
+    refusals.into_iter().try_for_each(|refusal| service.meet(refusal))
+}
 
-    /// Opens a connection. It can be used after a [`MOMENT`].
-    fn connect(&mut self, host: usize, node: usize, port: Port) -> u64 {
-        let connection = self.shared.numbers.get() + 1;
-        self.shared.numbers.set(connection);
-        self.clients[host].connections.insert(connection as usize, connection);
-        let input = Vec::new();
-        self.sockets.insert(connection, Socket { port, input });
-        self.dial(connection, Host::Client(host), node, self.now);
-        connection
-    }
-
-    fn disconnect(&mut self, host: usize, connection: u64) {
-        self.sockets.remove(&connection);
-        if self.clients[host].connections.remove(&(connection as usize)).is_some() {
-            self.close_connection(connection, Host::Client(host), self.now);
+/// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
+fn await_health(world: &mut World, version: u16) -> Result<(), Violation> {
+    let (begun, mut steady) = (world.cluster.now, (None, world.cluster.now));
+    while world.cluster.now.since(steady.1) < STEADY {
+        let members = world.cluster.majority();
+        let leader_of = |node: &usize| {
+            let machine = world.cluster.nodes[*node].machine()?;
+            machine.replica().leader().filter(|_| machine.state().version() >= version)
+        };
+        let leader = leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
+        if leader.is_none() || leader != steady.0 {
+            steady = (leader, world.cluster.now);
         }
-    }
-
-    fn rest(&mut self, span: Duration) -> Result<(), Violation> {
-        self.run_to(self.now + span)
-    }
-
-    /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
-    fn await_health(&mut self, version: u16) -> Result<(), Violation> {
-        let (begun, mut steady) = (self.now, (None, self.now));
-        while self.now.since(steady.1) < STEADY {
-            let members = self.majority();
-            let leader_of = |node: &usize| {
-                let machine = self.nodes[*node].machine()?;
-                machine.replica().leader().filter(|_| machine.state().version() >= version)
-            };
-            let leader =
-                leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
-            if leader.is_none() || leader != steady.0 {
-                steady = (leader, self.now);
-            }
-            if self.now.since(begun) > PATIENCE {
-                let roles: Vec<String> = self.nodes.iter().map(|node| self.describe(node)).collect();
-                let text = format!("the cluster is not healthy after {PATIENCE:?}: {}", roles.join("; "));
-                return Err(Violation { rule: "liveness", text });
-            }
-            if self.shared.checks.borrow().version() < version {
-                let request = Frame::Request(wire::Request::without_session(RequestOp::FinishUpgrade));
-                self.send_as_operator(members[0], "a request", frame::encode_to_bytes(&request, 1))?;
-            }
-            self.rest(STEADY / 10)?;
+        if world.cluster.now.since(begun) > PATIENCE {
+            let text = format!("the cluster is not healthy after {PATIENCE:?}: {}", world.cluster.describe_nodes());
+            return Err(Violation { rule: "liveness", text });
         }
-        Ok(())
+        if world.cluster.shared.checks.borrow().version() < version {
+            let request = Frame::Request(wire::Request::without_session(RequestOp::FinishUpgrade));
+            world.cluster.send_as_operator(members[0], "a request", frame::encode_to_bytes(&request, 1))?;
+        }
+        world.run_for(STEADY / 10)?;
+    }
+    Ok(())
+}
+
+/// Opens a connection. It can be used after a [`MOMENT`].
+fn connect(cluster: &mut Cluster, host: usize, node: usize, port: Port) -> u64 {
+    let endpoint = cluster.shared.numbers.get() as usize; // no other connection has it
+    let connection = cluster.connect(host, endpoint, (node, port));
+    cluster.sockets.insert(connection, Vec::new());
+    connection
+}
+
+fn disconnect(cluster: &mut Cluster, host: usize, connection: u64) {
+    cluster.sockets.remove(&connection);
+    if let Some(endpoint) = cluster.clients[host].endpoint_of(connection) {
+        cluster.disconnect(host, endpoint);
     }
 }
 
 impl Service<'_> {
     /// Ends the remaining faults, and restarts every node with the newest build and a quota.
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
-        let mut rng = world.prng.stream(Stream::LivenessPhase, 0, 2);
-        let host = world.clients.len();
-        (0..host).try_for_each(|client| world.replace_client(client))?;
+        let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
+        let host = world.cluster.clients.len();
+        world.clients.stop(&mut world.cluster)?;
         for name in FIRST_NAME..FIRST_NAME + 2 {
             let mix = Mix::draw(1, &mut rng); // it is never used
-            let client = SimClient::new(name, 0, world.nodes.len(), mix, world.prng);
-            world.clients.push(client);
+            let client = SimClient::new(name, 0, world.cluster.nodes.len(), mix, world.cluster.prng);
+            world.cluster.clients.push(client);
         }
-        world.network.renew(world.clients.len(), world.prng);
-        let machines = world.nodes.iter().filter_map(|node| node.machine());
+        world.cluster.network.renew(world.cluster.clients.len(), world.cluster.prng);
+        let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let usage = machines.map(|machine: &Machine| machine.state().usage()).max();
         let (bytes, is_explicit) = (usage.unwrap_or(0) + FREE_BYTES, true);
-        for node in 0..world.nodes.len() {
-            world.repair_node(node);
-            world.nodes[node].upgrade();
-            world.nodes[node].set_quota(Quota { bytes, is_explicit });
-            world.nodes[node].allow_bursts();
-            world.stop_process(node, StopCause::Killed);
+        for node in 0..world.cluster.nodes.len() {
+            world.cluster.nodes[node].repair();
+            world.cluster.nodes[node].upgrade();
+            world.cluster.nodes[node].set_quota(Quota { bytes, is_explicit });
+            world.cluster.nodes[node].allow_bursts();
+            world.cluster.stop_process(node, StopCause::Killed);
         }
-        world.permit_all_but(None)?;
-        world.await_health(1)?;
-        let members = world.majority();
+        world.cluster.permit_all_but(None)?;
+        await_health(world, 1)?;
+        let members = world.cluster.majority();
         let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
         let resident = |(name, dialect)| Resident::new(name, dialect, members[rng.usize(..members.len())]);
         Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, rng })
@@ -161,11 +143,11 @@ impl Service<'_> {
 
     /// Every resident meets a refusal, and goes on.
     fn meet(&mut self, refusal: &'static Refusal) -> Result<(), Violation> {
-        let is_upgraded = self.world.shared.checks.borrow().version() >= TIMELINE_VERSION;
+        let is_upgraded = self.world.cluster.shared.checks.borrow().version() >= TIMELINE_VERSION;
         if refusal.cause == Cause::OldVersion && is_upgraded {
             return Ok(());
         }
-        self.world.log(|| format!("the residents meet: {}", refusal.events[0]));
+        self.world.cluster.log(|| format!("the residents meet: {}", refusal.events[0]));
         self.reconnect_some()?;
         if refusal.cause == Cause::Request {
             if refusal.request(Dialect::Redis).contains("LIST") {
@@ -182,7 +164,7 @@ impl Service<'_> {
                 self.set_cause(refusal.cause, true)?;
                 self.send_each(false, dialects, Request::Refused(refusal))?;
                 self.set_cause(refusal.cause, false)?;
-                self.world.await_health(PROTOCOL_VERSION_MAX)?;
+                await_health(self.world, PROTOCOL_VERSION_MAX)?;
                 self.reconnect_after(refusal.cause)?;
             }
         }
@@ -192,56 +174,56 @@ impl Service<'_> {
 
     /// Begins or ends the state of the cluster that causes a refusal.
     fn set_cause(&mut self, cause: Cause, is_on: bool) -> Result<(), Violation> {
-        let (nodes, world) = (0..self.world.nodes.len(), &mut *self.world);
+        let (nodes, world) = (0..self.world.cluster.nodes.len(), &mut *self.world);
         let mut delay = MOMENT;
         match cause {
             Cause::Request | Cause::OldVersion => {}
-            Cause::NoRight => world.permit_all_but(is_on.then_some(self.host))?,
+            Cause::NoRight => world.cluster.permit_all_but(is_on.then_some(self.host))?,
             Cause::FullDisks if is_on => {
-                for node in &mut world.nodes {
+                for node in &mut world.cluster.nodes {
                     node.is_full = true;
                     node.disk.set_capacity(node.disk.used_bytes() + (12 << 10));
                 }
                 delay = STEADY;
             }
-            Cause::FullDisks => nodes.for_each(|node| world.free_disk(node)),
+            Cause::FullDisks => nodes.for_each(|node| world.cluster.nodes[node].free_disk()),
             Cause::FullBuffers => {
                 for node in nodes {
-                    world.arrive(node, Arrival::MemoryShortage(if is_on { 3 } else { 0 }, PATIENCE))?;
+                    world.cluster.arrive(node, Arrival::MemoryShortage(if is_on { 3 } else { 0 }, PATIENCE))?;
                 }
             }
             Cause::Cut { since } if is_on => {
                 for from in nodes.clone() {
-                    nodes.clone().for_each(|to| world.network.cut(from, to, world.now));
+                    nodes.clone().for_each(|to| world.cluster.network.cut(from, to, world.cluster.now));
                 }
                 delay = since;
             }
-            Cause::Cut { .. } => world.network.heal(),
+            Cause::Cut { .. } => world.cluster.network.heal(),
         }
-        world.rest(delay)
+        world.run_for(delay)
     }
 
     /// Some refusals should meet a connection that has written only once.
     fn reconnect_some(&mut self) -> Result<(), Violation> {
         for resident in &mut self.residents {
             if !resident.has_connected() || self.rng.u8(..4) == 0 {
-                resident.connect(self.world, self.host);
+                resident.connect(&mut self.world.cluster, self.host);
             }
         }
-        self.world.rest(MOMENT)
+        self.world.run_for(MOMENT)
     }
 
     /// A full disk may have ended a node, and a long cut sends Redis clients away. Nothing else may end a connection.
     fn reconnect_after(&mut self, cause: Cause) -> Result<(), Violation> {
         for resident in &mut self.residents {
             let may_be_sent_away = resident.dialect == Dialect::Redis && matches!(cause, Cause::Cut { .. });
-            if resident.has_lost_its_node(self.world)
-                || may_be_sent_away && !resident.is_connected(self.world, self.host)
+            if resident.has_lost_its_node(&self.world.cluster)
+                || may_be_sent_away && !resident.is_connected(&self.world.cluster, self.host)
             {
-                resident.connect(self.world, self.host);
+                resident.connect(&mut self.world.cluster, self.host);
             }
         }
-        self.world.rest(MOMENT)
+        self.world.run_for(MOMENT)
     }
 
     /// The residents on some ports send one request.
@@ -258,16 +240,16 @@ impl Service<'_> {
         let mut deadline = Time::ZERO;
         for resident in &mut self.residents {
             let requests = requests(resident, &mut self.rng);
-            deadline = deadline.max(self.world.now + REPLY_TIMEOUT * requests.len() as u32);
+            deadline = deadline.max(self.world.cluster.now + REPLY_TIMEOUT * requests.len() as u32);
             if let Some((connection, bytes)) = resident.send(requests) {
-                self.world.send(connection, Host::Client(self.host), bytes, self.world.now);
+                self.world.cluster.send(connection, Host::Client(self.host), bytes, self.world.cluster.now);
             }
         }
         while self.residents.iter().any(Resident::is_waiting) {
             self.world.step()?;
             for resident in self.residents.iter_mut().filter(|resident| resident.is_waiting()) {
-                let checked = resident.receive(self.world, self.host, is_healthy, deadline);
-                self.world.shared.checks.borrow().unless_ignored(checked)?;
+                let checked = resident.receive(&mut self.world.cluster, self.host, is_healthy, deadline);
+                self.world.cluster.shared.checks.borrow().unless_ignored(checked)?;
             }
         }
         Ok(())

@@ -1,9 +1,9 @@
 //! Another user, whose connections misbehave while the residents make their ordinary requests.
 
-use super::MOMENT;
 use super::dialect::resp;
+use super::{MOMENT, connect, disconnect};
 use crate::sim::network::Host;
-use crate::sim::redis_clients::KEY_PREFIX;
+use crate::sim::operations::KEY_PREFIX;
 use crate::sim::report::Violation;
 use crate::sim::world::World;
 use fastrand::Rng;
@@ -23,8 +23,8 @@ pub(super) const EVENTS: [&str; 5] = [
 
 /// Closes the neighbour's connections, and begins something else on new ones.
 pub(super) fn misbehave(world: &mut World, host: usize, rng: &mut Rng) -> Result<(), Violation> {
-    for connection in Vec::from_iter(world.clients[host].connections.values().copied()) {
-        world.disconnect(host, connection);
+    for connection in Vec::from_iter(world.cluster.clients[host].connections.values().copied()) {
+        disconnect(&mut world.cluster, host, connection);
     }
     let key = format!("{KEY_PREFIX}-service/page");
     let kind = rng.usize(..EVENTS.len());
@@ -50,17 +50,17 @@ pub(super) fn misbehave(world: &mut World, host: usize, rng: &mut Rng) -> Result
             (20, port, "*-7\r\n\0\u{1}GET / HTTP/9\r\n\r\n".repeat(20))
         }
     };
-    world.shared.counts.borrow_mut().mark(EVENTS[kind]);
-    let members = world.majority();
-    let connect = |_| world.connect(host, members[rng.usize(..members.len())], port);
-    let connections: Vec<u64> = (0..count).map(connect).collect();
-    let writer = world.connect(host, members[0], Port::Redis);
-    world.rest(MOMENT)?;
+    world.cluster.shared.counts.borrow_mut().mark(EVENTS[kind]);
+    let members = world.cluster.majority();
+    let open = |_| connect(&mut world.cluster, host, members[rng.usize(..members.len())], port);
+    let connections: Vec<u64> = (0..count).map(open).collect();
+    let writer = connect(&mut world.cluster, host, members[0], Port::Redis);
+    world.run_for(MOMENT)?;
     let page = resp(&["SET", &key, &"p".repeat(PAGE_BYTES), "NX"]);
-    world.send(writer, Host::Client(host), page.into(), world.now);
-    world.rest(10 * MOMENT)?;
+    world.cluster.send(writer, Host::Client(host), page.into(), world.cluster.now);
+    world.run_for(10 * MOMENT)?;
     for connection in connections {
-        world.send(connection, Host::Client(host), bytes.clone().into(), world.now);
+        world.cluster.send(connection, Host::Client(host), bytes.clone().into(), world.cluster.now);
     }
-    world.rest(MOMENT * rng.u32(..20))
+    world.run_for(MOMENT * rng.u32(..20))
 }

@@ -2,9 +2,9 @@
 
 use super::dialect::{Dialect, Reply, Request};
 use super::refusals::Refusal;
+use crate::sim::cluster::Cluster;
 use crate::sim::network::Host;
 use crate::sim::report::Violation;
-use crate::sim::world::World;
 use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::VecDeque;
@@ -41,13 +41,13 @@ impl Resident {
     }
 
     /// Whether the process that it has connected to has ended.
-    pub(super) fn has_lost_its_node(&self, world: &World) -> bool {
-        let node = &world.nodes[self.node];
+    pub(super) fn has_lost_its_node(&self, cluster: &Cluster) -> bool {
+        let node = &cluster.nodes[self.node];
         !node.is_up() || self.connection.is_some_and(|(_, start)| start != node.start)
     }
 
-    pub(super) fn is_connected(&self, world: &World, host: usize) -> bool {
-        (self.connection).is_some_and(|(connection, _)| world.is_open_at(connection, Host::Client(host)))
+    pub(super) fn is_connected(&self, cluster: &Cluster, host: usize) -> bool {
+        (self.connection).is_some_and(|(connection, _)| cluster.is_open_at(connection, Host::Client(host)))
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -55,12 +55,12 @@ impl Resident {
     }
 
     /// Replaces the connection.
-    pub(super) fn connect(&mut self, world: &mut World, host: usize) {
+    pub(super) fn connect(&mut self, cluster: &mut Cluster, host: usize) {
         if let Some((old, _)) = self.connection {
-            world.disconnect(host, old);
+            super::disconnect(cluster, host, old);
         }
-        let connection = world.connect(host, self.node, self.dialect.port());
-        (self.connection, self.met) = (Some((connection, world.nodes[self.node].start)), None);
+        let connection = super::connect(cluster, host, self.node, self.dialect.port());
+        (self.connection, self.met) = (Some((connection, cluster.nodes[self.node].start)), None);
     }
 
     fn put(&mut self) -> Request {
@@ -99,20 +99,20 @@ impl Resident {
     /// Checks the replies that have arrived. `is_healthy`: the cluster is, so only a request's own fault explains an error.
     pub(super) fn receive(
         &mut self,
-        world: &mut World,
+        cluster: &mut Cluster,
         host: usize,
         is_healthy: bool,
         deadline: Time,
     ) -> Result<(), Violation> {
         let (connection, _) = self.connection.expect("it has sent requests");
-        while let Some(socket) = world.sockets.get_mut(&connection)
-            && let Some(reply) = self.dialect.take_reply(&mut socket.input)
+        while let Some(input) = cluster.sockets.get_mut(&connection)
+            && let Some(reply) = self.dialect.take_reply(input)
         {
             let request = self.sent.pop_front().expect("a reply answers a request");
-            self.check(request, &reply, is_healthy, world)?;
+            self.check(request, &reply, is_healthy, cluster)?;
         }
-        let is_open = self.is_connected(world, host);
-        if !self.is_waiting() || is_open && world.now <= deadline {
+        let is_open = self.is_connected(cluster, host);
+        if !self.is_waiting() || is_open && cluster.now <= deadline {
             return Ok(());
         }
         let request = std::mem::take(&mut self.sent)[0];
@@ -123,7 +123,7 @@ impl Resident {
         }
     }
 
-    fn check(&mut self, request: Request, reply: &Reply, is_healthy: bool, world: &World) -> Result<(), Violation> {
+    fn check(&mut self, request: Request, reply: &Reply, is_healthy: bool, cluster: &Cluster) -> Result<(), Violation> {
         match request {
             Request::Refused(refusal) if reply.is_error && refusal.is_in(&reply.text, self.dialect) => {
                 self.met = Some((refusal, false));
@@ -145,7 +145,7 @@ impl Resident {
             }
             Request::Get => {
                 if let Some((refusal, true)) = self.met {
-                    world.shared.counts.borrow_mut().mark(refusal.events[self.dialect as usize]);
+                    cluster.shared.counts.borrow_mut().mark(refusal.events[self.dialect as usize]);
                     self.met = None;
                 }
             }
