@@ -10,7 +10,7 @@
 #   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
 #   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
-#   make bench [MIXES=...] [CLIENTS=...] [PIPELINES=...] [SIZES=...]   throughput and latency of a new cluster
+#   make bench [TABLES=...]                            throughput and latency of a new cluster; TABLES=help lists the others
 #   make clean                                         remove all build output, and the data of run-cluster
 #
 #   `make help-all` lists the other tests, benchmarks and lessons.
@@ -44,35 +44,14 @@
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.0 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
-##   make soak-memory [SECS=20] [CONNECTIONS=9000]      peak memory with all queues full, against the sum of their bounds
 ##   make check-package                                 package every crate, and build the packages
 ##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin
 ##
 ## Benchmarks, on an optimized build
-##   make bench-full                                    all mixes, clients, pipelines and sizes: about half an hour
-##   make bench-targets [PAIRS=10] [KILLS=100]          each speed target, against its reference
-##   make bench-plot                                    throughput against latency: target/figures/throughput-latency.svg
-##   make bench-failover [KILLS=100]                    time without writes after a node is killed, with 64 clients
-##   make bench-members [CHANGES=50]                    time without writes in a change of members or a leader transfer
-##   make bench-memory                                  memory of a node with a million keys
-##   make bench-overload [OVERLOAD=60] [TIMES=2] [CONNECTIONS=n] [DEADLINE_MS=500]   twice the load that a cluster can take
-##   make bench-scale [TABLES="keys connections nodes sizes"] [KEYS=...]   speed by keys, connections, nodes and sizes
-##   make bench-disk [MIB=1024]                         snapshots, disk replacement and restart with large data
-##   make bench-scan [ETCD=program] [KEYS=1000000]      a scan during writes, against etcd
-##   make bench-watch [WATCHES=10000]                   puts with idle watches, and event delay with 1,000 watches
-##   make bench-tls [PAIRS=10] [KILLS=10] [CONNECTIONS=1000]   the cost of TLS
-##   make bench-page [PAIRS=40] [EVENTS=400]            the cost of an open web UI
-##   make bench-redis [REDIS_SERVER=...] [REDIS_BENCHMARK=...] [PAIRS=10]   against a Redis that syncs every write
-##   make bench-redis-types [TABLES="commands hot-key bullmq memory stalls"]   the same for collections and scripts
-##   make bench-http [ETCD=etcd] [WRK=wrk] [PAIRS=5]    the HTTP API against etcd's JSON gateway
-##   make bench-compare [ETCD=etcd] [TABLES="disks links slow-leader failover"]   Synod, etcd and Redis; needs strace
+##   make bench TABLES=help                             list all tables and their settings
+##   make bench-compare [ETCD=etcd]                     Synod, etcd and Redis: the tables disks, links, slow-leader and failover
 ##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
-##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
-##   make bench-leases [LEASES=10000] [KILLS=10] [EVERY=3s] [TTL=10s]   leases that are lost while leaders are killed
-##   make bench-release SYNOD_RELEASE_DIR=dir           the target loads, alternating with the programs in dir
-##   make bench-one-put SYNOD_RELEASE_DIR=dir           one process per put on slow disks, against the programs in dir
 ##   make bench-micro [WORDS=...]                       codec, log, acceptor, state machine and checker in isolation
-##   make bench-limits                                  the limits of this machine: disk, echo, bare replication
 
 NODES ?= 3
 PORT ?= 7001
@@ -87,8 +66,6 @@ WORKLOAD ?= workloads/smoke.workload
 CARGO ?= cargo
 SYNOD = target/release/synod
 TEST = $(CARGO) test --locked
-# Settings of the measurements (SECS, MIXES, PAIRS, KILLS, …) reach them as environment: `make bench SECS=5`.
-FIGURES = $(CARGO) bench --locked --bench figures --
 WORDS ?=
 PROMTOOL ?= promtool
 PROMETHEUS ?= prometheus
@@ -98,20 +75,19 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry leases redis http compare instructions tls release one-put limits)
 UNIT_TESTS = $(addprefix test-,paxos proto platform client command engine redis gateway node workload lab)
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
-	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
+.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
+	torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
+	soak sim lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
 	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
 		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
 
-build build-lab build-external install deb test lint bench bench-full bench-micro $(BENCHES) $(UNIT_TESTS): c++-compiler
+build build-lab build-external install deb test lint bench bench-micro $(UNIT_TESTS): c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -170,22 +146,15 @@ playground: build
 run-workload: build
 	$(SYNOD) run $(WORKLOAD)
 
-bench:
-	JSON=target/figures/matrix.json $(FIGURES) matrix
+# TABLES and the other settings reach it as environment: `make bench TABLES=tls SECS=5`.
+bench: $(if $(filter bullmq,$(TABLES)),$(REDIS_CLIENTS)/installed)
+	NODE_PACKAGES=$(REDIS_CLIENTS) $(CARGO) bench --locked --bench figures
 
-bench-full:
-	MIXES="put get mixed ycsb-a ycsb-b" CLIENTS="1 16 64 256" PIPELINES="1 32" SIZES="16 256 4096 65536" \
-		JSON=target/figures/full.json $(FIGURES) matrix
+bench-compare:
+	@$(MAKE) --no-print-directory bench TABLES="$(or $(TABLES),disks links slow-leader failover)"
 
-$(BENCHES): bench-%:
-	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) JSON=target/figures/$*.json $(FIGURES) $*
-
-bench-redis-types: $(REDIS_CLIENTS)/installed c++-compiler
-	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) NODE_PACKAGES=$(REDIS_CLIENTS) \
-		JSON=target/figures/redis-types.json $(FIGURES) redis-types
-
-soak-memory:
-	$(FIGURES) hold
+bench-instructions:
+	@$(MAKE) --no-print-directory bench TABLES=instructions
 
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)

@@ -11,6 +11,14 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// What is added to the disk and the network of this machine.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Delays {
+    pub(crate) sync: Duration,
+    /// Between any two nodes. Clients are next to their node.
+    pub(crate) round_trip: Duration,
+}
+
 /// A shell script that replaces itself with a program run by a tool, so that the process keeps its id.
 pub(crate) struct Wrapper {
     pub(crate) path: PathBuf,

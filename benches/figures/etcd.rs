@@ -3,9 +3,8 @@
 //! The client speaks gRPC over HTTP/2 with one call at a time, as far as etcd needs it. It costs less CPU than a
 //! complete one, which favours etcd.
 
-use crate::conditions::{Link, Wrapper, free_addresses};
-use crate::generator::{Connection, Operation, VALUE};
-use crate::stores::{Delays, Role};
+use crate::conditions::{Delays, Link, Wrapper, free_addresses};
+use crate::generator::{Connection, Operation, Role, VALUE};
 use bytes::{Buf, BytesMut};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,7 +1,7 @@
 //! One load generator for Synod, etcd and Redis. Each client has a connection with one request in flight. Synod's
 //! clients use its library; the others are minimal.
 
-use crate::figure::{Figure, Latencies};
+use crate::figure::{Figures, Latencies};
 use crate::now;
 use bytes::Bytes;
 use mio::unix::SourceFd;
@@ -24,6 +24,13 @@ pub(crate) enum Operation {
     Put,
     /// Reads a key that exists, linearizably.
     Get,
+}
+
+/// The node to which clients connect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
 }
 
 /// Clients that share a thread, numbered from 0. An operation that fails ends the benchmark.
@@ -57,7 +64,7 @@ pub(crate) type Group = (Box<dyn Clients>, Operation);
 
 /// Runs each group in a thread, and returns the figures of the first group's operation. An operation counts if it begins
 /// within `span`, after the warm-up.
-pub(crate) fn measure(groups: &mut [Group], warmup: Duration, span: Duration) -> Figure {
+pub(crate) fn measure(groups: &mut [Group], warmup: Duration, span: Duration) -> Figures {
     let (start, measured) = (now() + warmup, groups[0].1);
     let (mut latencies, mut busy, mut clients) = (Latencies::new(), Duration::ZERO, 0);
     std::thread::scope(|scope| {
@@ -76,7 +83,7 @@ pub(crate) fn measure(groups: &mut [Group], warmup: Duration, span: Duration) ->
         }
     });
     // The time per client, unlike `span`, gives the right rate even if only a few operations fit.
-    Figure::of(&latencies, busy / clients)
+    latencies.figures(busy / clients)
 }
 
 /// The latencies of the operations that begin from `start` to `end`, or of the first ones after that.

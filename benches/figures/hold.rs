@@ -5,10 +5,11 @@
 //! request large values and never read them; a client that sends a million requests without reading; and writes of 1
 //! MiB at full speed.
 
-use crate::figure::{head, row, shown};
-use crate::subject::{Load, Spans, Subject};
+use crate::cluster::Cluster;
+use crate::driver::{Bound::AtMost, Driver};
+use crate::reference::Shape;
+use crate::settings::Settings;
 use crate::support::RawClient;
-use bytes::Bytes;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::Write;
 use std::net::TcpStream;
@@ -17,80 +18,45 @@ use synod::kv::{Op, SessionRef};
 use synod::wire::frame;
 use synod::wire::{Frame, Request, RequestOp};
 
-/// The amount of load, and its bounds.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    /// Length of the load of large values, seconds
-    #[arg(long, env = "SECS", default_value_t = 20.0)]
-    secs: f64,
-    /// Idle connections; reduced if the limit of open files is lower
-    #[arg(long, env = "CONNECTIONS", default_value_t = 9_000)]
-    connections: usize,
-    /// Clients that never complete a frame, and as many that never read
-    #[arg(long, env = "BAD", default_value_t = 200)]
-    bad: usize,
-    /// `--buffer-bytes` of every node, MiB
-    #[arg(long, env = "BUFFER_MIB", default_value_t = 64)]
-    buffer_mib: u64,
-}
-
-const MIB: u64 = 1 << 20;
+/// Clients that never complete a frame, and as many that never read.
+const BAD_CLIENTS: usize = 200;
 /// Requests of the client that reads no reply.
 const MANY: u64 = 1_000_000;
-/// Memory of a node without any load: program, tables, log buffers.
-const OWN_MIB: u64 = 48;
-/// Size of the data that the write load produces.
-const DATA_MIB: u64 = 64;
+/// The key of the large value that clients request.
+const LARGE_KEY: &str = "large";
+/// The relevant bounds in MiB. The write load produces 64 MiB of data.
+const BOUNDS: [(&str, u32); 9] = [
+    ("buffers of all connections (--buffer-bytes)", 64),
+    ("inputs of one turn: clients, two peers", 4 + 2 * 4),
+    ("writes that wait (--queue-bytes), relays", 64 + 64),
+    ("open slots", 16),
+    ("accepted above what is chosen", 20),
+    ("recent entries (--cache-bytes)", 64),
+    ("outputs of two peers", 2 * 32),
+    ("keys and values, twice while a snapshot is written", 2 * 64),
+    ("the program, its tables and its log buffers", 48),
+];
 
-/// Runs the benchmark and prints its results.
-pub(crate) fn run(args: &Args) {
-    let connections = raise_own_limit(args.connections);
-    let flags = ["--buffer-bytes".to_owned(), format!("{}MiB", args.buffer_mib)];
-    let mut subject = Subject::start(3, &flags);
-    let leader = subject.cluster.wait_for_leader();
-    let address = subject.cluster.address(leader).to_string();
-    let large = Load { preset: "put", clients: 8, pipeline: 8, value_bytes: 1 << 20 };
-    let spans = |secs| Spans { secs, warmup: 0.5 };
-    subject.measure(large, spans(2.0)); // writes the large values that clients request below
+pub(crate) fn hold(settings: &Settings, driver: &mut Driver) {
+    let connections = raise_own_limit(settings.connections.unwrap_or(9_000));
+    let mut cluster = Cluster::start(settings, &[&format!("--buffer-bytes={}MiB", BOUNDS[0].1)]);
+    let leader = cluster.wait_for_leader();
+    let (address, large) =
+        (cluster.address(leader).to_string(), Shape { clients: 8, pipeline: 8, value_bytes: 1 << 20 });
+    cluster.client().put(LARGE_KEY, vec![7; large.value_bytes]).expect("the cluster takes it");
     let idle: Vec<RawClient> = (0..connections).map(|_| RawClient::connect(&address)).collect();
-    println!("{} idle connections", idle.len());
-    let unfinished: Vec<TcpStream> = (0..args.bad).map(|_| send(&address, &incomplete_put())).collect();
-    let unread: Vec<TcpStream> = (0..args.bad).map(|_| send(&address, &get_requests(200))).collect();
+    let unfinished: Vec<TcpStream> = (0..BAD_CLIENTS).map(|_| send(&address, &incomplete_put())).collect();
+    let unread: Vec<TcpStream> = (0..BAD_CLIENTS).map(|_| send(&address, &get_requests(200))).collect();
     let many = send(&address, &get_requests(MANY));
-    let figure = subject.measure(large, spans(args.secs));
-    println!(
-        "meanwhile {} puts a second of a mebibyte, p99 {} ms\n",
-        shown(figure.ops_per_s),
-        shown(figure.p99_us / 1e3)
-    );
+    let name = format!("put, {large}, beside {connections} idle connections");
+    driver.alone(1, &name, || cluster.measure("put", large, settings.span_or(20.0)));
     drop((unfinished, unread, many, idle));
-    let allowed = table(args.buffer_mib);
-    println!("\n{}", head(&["node", "peak MiB", "sum of the table", "within"]));
-    for id in subject.cluster.ids() {
-        let peak = subject.cluster.pid(id).and_then(peak_mib).expect("the node runs");
-        let within = if peak <= allowed { "yes" } else { "no" };
-        println!("{}", row([id.to_string(), peak.to_string(), allowed.to_string(), within.into()]));
+    BOUNDS.iter().for_each(|(what, mib)| driver.note(format!("bound: {what}, MiB"), f64::from(*mib)));
+    let sum = BOUNDS.iter().map(|(_, mib)| f64::from(*mib)).sum();
+    for id in cluster.ids() {
+        let peak = cluster.pid(id).and_then(peak_mib).expect("the node runs");
+        driver.check(format!("peak memory of node {id}, MiB"), peak, AtMost(sum));
     }
-}
-
-/// Prints the relevant bounds. Returns their sum in MiB.
-fn table(buffer_mib: u64) -> u64 {
-    let rows = [
-        ("buffers of all connections (--buffer-bytes)", buffer_mib),
-        ("inputs of one turn: clients, two peers", 4 + 2 * 4),
-        ("writes that wait (--queue-bytes), relays", 64 + 64),
-        ("open slots", 16),
-        ("accepted above what is chosen", 20),
-        ("recent entries (--cache-bytes)", 64),
-        ("outputs of two peers", 2 * 32),
-        ("keys and values, twice while a snapshot is written", 2 * DATA_MIB),
-        ("the program and its tables", OWN_MIB),
-    ];
-    println!("{}", head(&["what", "MiB"]));
-    for (what, mib) in rows {
-        println!("{}", row([what.to_owned(), mib.to_string()]));
-    }
-    rows.into_iter().map(|(_, mib)| mib).sum()
 }
 
 /// Connects, and sends as many of the bytes as the node accepts within the timeout.
@@ -105,20 +71,14 @@ fn send(address: &str, bytes: &[u8]) -> TcpStream {
 }
 
 fn incomplete_put() -> Vec<u8> {
-    let op = Op::Put {
-        key: Bytes::from_static(b"never"),
-        value: vec![7; 1 << 20].into(),
-        if_absent: false,
-        want_previous: false,
-    };
+    let op = Op::Put { key: "never".into(), value: vec![7; 1 << 20].into(), if_absent: false, want_previous: false };
     let mut bytes = request(1, RequestOp::Write(op));
     bytes.truncate(bytes.len() - 1);
     bytes
 }
 
 fn get_requests(count: u64) -> Vec<u8> {
-    let key = Bytes::from(format!("{:016}", 1));
-    (1..=count).flat_map(|id| request(id, RequestOp::Get { key: key.clone() })).collect()
+    (1..=count).flat_map(|id| request(id, RequestOp::Get { key: LARGE_KEY.into() })).collect()
 }
 
 fn request(id: u64, op: RequestOp) -> Vec<u8> {
@@ -138,9 +98,8 @@ fn raise_own_limit(wanted: usize) -> usize {
 }
 
 /// Peak resident memory of a process in MiB.
-fn peak_mib(pid: u32) -> Option<u64> {
+fn peak_mib(pid: u32) -> Option<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib * 1024 / MIB)
+    Some(line.split_whitespace().next()?.parse::<f64>().ok()? / 1024.0)
 }

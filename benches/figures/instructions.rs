@@ -4,41 +4,17 @@
 //! space, in all threads.
 
 use crate::conditions::Wrapper;
-use crate::figure::{head, row, shown};
+use crate::driver::{Driver, Row};
+use crate::figure::Figures;
 use crate::generator::Operation;
 use crate::lockstep::Lockstep;
-use crate::machine::JsonFile;
-use crate::now;
-use crate::subject::{NodeFlags, Programs};
-use serde_json::{Value, json};
+use crate::settings::{Settings, Tool};
+use crate::support::{self, now};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-
-/// The builds, and what is counted.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(flatten)]
-    programs: Programs,
-    /// The counters, separated by spaces
-    #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
-    tools: Vec<Tool>,
-    /// Directory for the leader's and a follower's profile of each load, for `callgrind_annotate`
-    #[arg(long, env = "PROFILES", default_value = "target/figures/profiles", value_name = "DIR")]
-    profiles: PathBuf,
-    #[command(flatten)]
-    flags: NodeFlags,
-    #[command(flatten)]
-    json: JsonFile,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Tool {
-    Callgrind,
-    Strace,
-}
 
 const BATCH: usize = 64;
 /// A name, the operation, the requests in a batch, and the number of batches.
@@ -132,19 +108,15 @@ fn crashes_under_valgrind(synodd: &Path) -> bool {
 }
 
 /// For each load, the counts per operation of the leader and of both followers together.
-fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
-    let counts = (0..TRIES).find_map(|_| count_once(args, tool, build, synodd));
+fn count(settings: &Settings, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
+    let counts = (0..TRIES).find_map(|_| count_once(settings, tool, build, synodd));
     counts.expect("the leader changed in every run: the machine is too busy")
 }
 
 /// `None`: the leader has changed, so that requests were forwarded.
-fn count_once(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Option<Vec<[Counts; 2]>> {
-    let mut counter = Counter {
-        tool,
-        directory: tempfile::tempdir().expect("the system has room for a directory"),
-        read_bytes: BTreeMap::new(),
-    };
-    let mut cluster = Lockstep::start(counter.wrapper(synodd), &args.flags.list());
+fn count_once(settings: &Settings, tool: Tool, build: &str, synodd: &Path) -> Option<Vec<[Counts; 2]>> {
+    let mut counter = Counter { tool, directory: support::directory(), read_bytes: BTreeMap::new() };
+    let mut cluster = Lockstep::start(counter.wrapper(synodd), settings);
     cluster.idle(IDLE); // until the protocol version has risen
     let mut clients = cluster.connect(BATCH);
     cluster.idle(IDLE); // until the next log segment is prepared
@@ -157,10 +129,10 @@ fn count_once(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Option<Vec
         let idle_share = began.elapsed().div_duration_f64(IDLE);
         let busy = counter.take(&mut cluster);
         if tool == Tool::Callgrind {
-            fs::create_dir_all(&args.profiles).expect("the directory can be made");
+            let profiles = settings.figures.join("profiles");
+            fs::create_dir_all(&profiles).expect("the directory can be made");
             for (role, (_, profile)) in ["leader", "follower"].iter().zip(&busy) {
-                let path = args.profiles.join(format!("{build}-{load}-{role}"));
-                fs::write(path, profile).expect("the file can be written");
+                fs::write(profiles.join(format!("{build}-{load}-{role}")), profile).expect("the file can be written");
             }
         }
         let mut roles = [Counts::new(), Counts::new()];
@@ -176,38 +148,26 @@ fn count_once(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Option<Vec
     cluster.has_same_leader().then_some(counts)
 }
 
-/// Runs the benchmark and prints its results.
-pub(crate) fn run(args: &Args) {
-    println!("counts per operation; put-64: 64 clients put in one batch");
-    let older = args.programs.older_synodd().map(|synodd| ("older", synodd));
-    let builds: Vec<_> = [("this", args.programs.synodd())].into_iter().chain(older).collect();
-    let mut rows = Vec::new();
-    for tool in &args.tools {
-        let counts: Vec<_> = (builds.iter()).map(|(build, synodd)| count(args, *tool, build, synodd)).collect();
-        let is_strace = *tool == Tool::Strace;
-        let what = if is_strace { "system calls" } else { "instructions" };
-        let mut names = vec![what, "build", "leader", "two followers", "all", "share of the last build"];
-        names.extend(is_strace.then_some("the leader's; the followers'"));
-        println!("\n{}", head(&names));
-        for (index, (load, ..)) in LOADS.iter().enumerate() {
-            let totals = |roles: &[Counts; 2]| roles.each_ref().map(|counts| counts.values().sum::<f64>());
-            let last: f64 = totals(&counts[counts.len() - 1][index]).iter().sum();
-            for ((build, _), counts) in builds.iter().zip(&counts) {
-                let [leader, followers] = totals(&counts[index]);
-                let mut cells = vec![load.to_string(), build.to_string()];
-                cells.extend([leader, followers, leader + followers, (leader + followers) / last].map(shown));
-                cells.extend(is_strace.then(|| counts[index].each_ref().map(by_name).join("; ")));
-                println!("{}", row(cells));
-                let [leader, followers] = &counts[index];
-                rows.push(json!({ "load": load, "build": build, "leader": leader, "followers": followers }));
+/// `put-64`: 64 clients put in one batch. The profiles are for `callgrind_annotate`.
+pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
+    let mut builds = vec![("this", settings.synodd())];
+    builds.extend(settings.older_synodd().map(|synodd| ("older", synodd)));
+    for &tool in &settings.tools {
+        let counts = builds.iter().map(|(build, synodd)| (*build, count(settings, tool, build, synodd)));
+        let mut counts: Vec<_> = counts.collect();
+        let what = if tool == Tool::Strace { "system calls" } else { "instructions" };
+        let rows = Vec::from_iter((0..LOADS.len()).map(|load| Row { name: LOADS[load].0.into(), load, targets: &[] }));
+        driver.rows(1, &mut counts, &rows, |counts, &load| {
+            let [leader, followers] = counts[load].each_ref().map(|counts| counts.values().sum::<f64>());
+            Figures::of(what, leader + followers).and("leader", leader).and("both followers", followers)
+        });
+        for (build, counts) in counts.iter().filter(|_| tool == Tool::Strace) {
+            for ((load, ..), roles) in LOADS.iter().zip(counts) {
+                for (role, calls) in ["leader", "followers"].iter().zip(roles) {
+                    let frequent = calls.iter().filter(|(_, count)| **count >= 0.01);
+                    frequent.for_each(|(call, count)| driver.note(format!("{build}, {load}, {role}: {call}"), *count));
+                }
             }
         }
     }
-    args.json.write(&Value::Array(rows));
-}
-
-fn by_name(counts: &Counts) -> String {
-    let frequent = counts.iter().filter(|(_, count)| **count >= 0.01);
-    let cells: Vec<String> = frequent.map(|(name, count)| format!("{name} {count:.2}")).collect();
-    cells.join(", ")
 }

@@ -2,10 +2,11 @@
 //!
 //! The nodes' connections pass through this process, which forwards bytes only while all nodes sleep.
 
+use crate::cluster::{BEHIND_PROXY, Cluster};
 use crate::conditions::Wrapper;
 use crate::generator::{Clients, KEYS, Operation, SynodClients, key};
 use crate::now;
-use crate::stores::Synod;
+use crate::settings::Settings;
 use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -20,7 +21,7 @@ const PAUSE: Duration = Duration::from_micros(100);
 
 /// Three nodes, and clients of the leader.
 pub(crate) struct Lockstep {
-    synod: Synod,
+    nodes: Cluster,
     pub(crate) leader: u16,
     /// Each node's address in `--cluster`, and the address on which it listens.
     listeners: Vec<(TcpListener, SocketAddr)>,
@@ -41,17 +42,17 @@ impl Drop for Lockstep {
 
 impl Lockstep {
     /// Starts the nodes, and waits for a leader.
-    pub(crate) fn start(wrapper: Wrapper, flags: &[String]) -> Lockstep {
-        let flags: Vec<String> = FLAGS.split(' ').map(String::from).chain(flags.to_vec()).collect();
-        let synod = Synod::launch(wrapper, true, &flags);
+    pub(crate) fn start(wrapper: Wrapper, settings: &Settings) -> Lockstep {
+        let flags: Vec<&str> = FLAGS.split(' ').chain(BEHIND_PROXY).collect();
+        let nodes = Cluster::launch(wrapper, (3, 3), &settings.flags(&flags));
         let listen = |id| {
-            let listener = TcpListener::bind(synod.cluster.address(id)).expect("the port is still free");
+            let listener = TcpListener::bind(nodes.address(id)).expect("the port is still free");
             listener.set_nonblocking(true).expect("the socket is open");
-            (listener, synod.cluster.redis_address(id))
+            (listener, nodes.redis_address(id))
         };
         let mut cluster = Lockstep {
-            listeners: synod.cluster.ids().into_iter().map(listen).collect(),
-            synod,
+            listeners: nodes.ids().into_iter().map(listen).collect(),
+            nodes,
             leader: 0,
             connections: Vec::new(),
             delay: Duration::ZERO,
@@ -61,7 +62,7 @@ impl Lockstep {
         let began = now();
         cluster.leader = loop {
             cluster.idle(Duration::from_millis(200));
-            if let Some(leader) = cluster.synod.cluster.leader() {
+            if let Some(leader) = cluster.nodes.leader() {
                 break leader;
             }
             assert!(began.elapsed() < TIMEOUT, "no leader was elected");
@@ -71,16 +72,16 @@ impl Lockstep {
 
     /// Whether the first leader still leads. On a very busy machine it may have timed out or handed over.
     pub(crate) fn has_same_leader(&self) -> bool {
-        self.synod.cluster.leader() == Some(self.leader)
+        self.nodes.leader() == Some(self.leader)
     }
 
     pub(crate) fn pid(&self, node: u16) -> u32 {
-        self.synod.cluster.pid(node).expect("the node runs")
+        self.nodes.pid(node).expect("the node runs")
     }
 
     /// Connects clients to the leader, and writes every key.
     pub(crate) fn connect(&mut self, count: usize) -> SynodClients {
-        let leader = self.synod.cluster.redis_address(self.leader);
+        let leader = self.nodes.redis_address(self.leader);
         let mut clients = SynodClients::new(&[leader.to_string()], count);
         self.repeat(&mut clients, Operation::Put, count, KEYS.div_ceil(count) + 1);
         // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
@@ -95,7 +96,7 @@ impl Lockstep {
         for round in 0..rounds {
             // A stopped leader finds all requests in one turn. Stopping also interrupts its poll, so a lone client avoids it.
             if batch > 1 {
-                self.synod.cluster.signal(self.leader, Signal::STOP);
+                self.nodes.signal(self.leader, Signal::STOP);
                 while !self.is_in_state(self.leader, "Tt") {
                     std::thread::sleep(PAUSE);
                 }
@@ -104,7 +105,7 @@ impl Lockstep {
             let (mut ended, began) = (Vec::new(), now());
             clients.poll(&mut ended);
             if batch > 1 {
-                self.synod.cluster.signal(self.leader, Signal::CONT);
+                self.nodes.signal(self.leader, Signal::CONT);
             }
             std::thread::sleep(self.delay);
             // Clients run all the time, or their handshakes could time out.
@@ -126,8 +127,8 @@ impl Lockstep {
 
     /// Has every node call `accept4`.
     pub(crate) fn knock(&mut self) {
-        for node in self.synod.cluster.ids() {
-            TcpStream::connect(self.synod.cluster.debug_address(node)).expect("the node listens");
+        for node in self.nodes.ids() {
+            TcpStream::connect(self.nodes.debug_address(node)).expect("the node listens");
         }
         self.settle();
     }
@@ -139,7 +140,7 @@ impl Lockstep {
 
     /// Waits a moment for a node that runs, or delivers one message. Returns `false` if there was nothing to do.
     fn step(&mut self) -> bool {
-        let ended = (self.synod.cluster).pump(Duration::ZERO, |id, line| self.log.push(format!("n{id} {line}")));
+        let ended = self.nodes.pump(Duration::ZERO, |id, line| self.log.push(format!("n{id} {line}")));
         let ended = ended.expect("log lines can be read");
         assert!(ended.is_empty(), "nodes ended: {ended:?}");
         if (1..=3).all(|node| self.is_in_state(node, "S")) {

@@ -1,131 +1,237 @@
-//! Clients of Redis: `redis-benchmark` against three nodes, and against one `redis-server` that syncs every write, by
-//! turns.
+//! Redis clients at the leader of three nodes, and at one `redis-server` that syncs every write.
 
-use crate::figure::{Spread, head, row, shown};
-use crate::machine::JsonFile;
-use crate::redis_server::RedisServer;
-use crate::subject::{NodeFlags, Subject};
-use serde_json::{Value, json};
-use std::net::SocketAddr;
-use std::process::Command;
+use crate::background::beside;
+use crate::cluster::Cluster;
+use crate::driver::Bound::{AtLeast, AtMost};
+use crate::driver::{Driver, Row};
+use crate::figure::{Figures, MIB, RATE};
+use crate::generator::{self, Clients, Connection, Connections, Operation};
+use crate::redis_server::{RedisServer, connect};
+use crate::settings::Settings;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
-/// The programs and the load.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    /// The server to compare with
-    #[arg(long, env = "REDIS_SERVER", default_value = "redis-server", value_name = "PROGRAM")]
-    redis_server: String,
-    /// The load generator
-    #[arg(long, env = "REDIS_BENCHMARK", default_value = "redis-benchmark", value_name = "PROGRAM")]
-    redis_benchmark: String,
-    /// Connections
-    #[arg(long, env = "CLIENTS", default_value_t = 50)]
-    pub(crate) clients: usize,
-    /// Bytes of a value
-    #[arg(long, env = "SIZE", default_value_t = 256)]
-    pub(crate) value_bytes: usize,
-    /// Commands of one measurement with one command at a time; with more, four times as many
-    #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
-    pub(crate) requests: usize,
-    /// Rounds, each with both servers
-    #[arg(long, env = "PAIRS", default_value_t = 10)]
-    pub(crate) pairs: usize,
-    #[command(flatten)]
-    flags: NodeFlags,
-    #[command(flatten)]
-    pub(crate) json: JsonFile,
-}
+const SCRIPT: &str = "redis.call('hset', KEYS[1], 'data', ARGV[1]) redis.call('pexpire', KEYS[1], 60000) \
+    return redis.call('incr', 'jobs')";
+/// A command, and its target as a multiple of SET's share of Redis. `VALUE` stands for a value, and LPOP empties the
+/// list that LPUSH has filled.
+const COMMANDS: [(&[&str], f64); 8] = [
+    (&["SET", "key:__rand_int__", "VALUE"], 1.0),
+    (&["LPUSH", "list", "VALUE"], 0.85),
+    (&["LPOP", "list"], 0.85),
+    (&["SADD", "set", "member:__rand_int__"], 0.85),
+    (&["HSET", "hash", "field:__rand_int__", "VALUE"], 0.85),
+    (&["ZADD", "zset", "__rand_int__", "member:__rand_int__"], 0.85),
+    (&["XADD", "stream", "*", "field", "VALUE"], 0.85),
+    (&["EVAL", SCRIPT, "1", "job:__rand_int__", "VALUE"], 0.6),
+];
+/// A type, the command that adds to it, and the arguments for one element.
+const TYPES: [(&str, &str, &str); 5] = [
+    ("list", "RPUSH", "ELEMENT"),
+    ("set", "SADD", "ELEMENT"),
+    ("hash", "HSET", "NUMBER ELEMENT"),
+    ("sorted set", "ZADD", "NUMBER ELEMENT"),
+    ("stream", "XADD", "* f ELEMENT"),
+];
 
-/// The loads: a command, how many a client sends at once, and the target as a share of Redis.
-const LOADS: [(&str, usize, f64); 4] = [("SET", 1, 0.7), ("GET", 1, 0.9), ("SET", 16, 0.7), ("GET", 16, 0.7)];
-/// Keys that the commands name.
-const KEYS: usize = 10_000;
-
-/// A cluster of three nodes, and a `redis-server`.
+/// Three nodes and a `redis-server`.
 pub(crate) struct Servers {
-    pub(crate) subject: Subject,
-    pub(crate) redis: RedisServer,
-    /// The Redis port of the leader.
-    pub(crate) leader: SocketAddr,
+    pub(crate) cluster: Cluster,
+    /// The Redis ports of the leader and of that server.
+    pub(crate) subjects: [(&'static str, SocketAddr); 2],
+    _redis: RedisServer,
 }
 
-pub(crate) fn start(args: &Args) -> Servers {
-    let mut flags = args.flags.list();
-    flags.extend(["--redis-listen".to_owned(), REDIS_ADDRESS.to_owned()]);
-    let mut subject = Subject::start(3, &flags);
-    let leader = subject.cluster.wait_for_leader();
-    let redis = RedisServer::start(args.redis_server.as_ref(), Duration::ZERO);
-    let synod = subject.cluster.nodes.redis_address(leader);
-    Servers { subject, redis, leader: synod }
-}
-
-/// Runs the benchmark and prints its results.
-pub(crate) fn run(args: &Args) {
-    let Servers { mut subject, redis, leader: synod } = start(args);
-    let rate = |address, (name, pipeline, _): (&str, usize, f64)| args.measure(address, name, pipeline, &["-t", name]);
-    let mut figures = LOADS.map(|_| (Vec::new(), Vec::new()));
-    for round in 0..args.pairs {
-        for (load, (of_redis, of_synod)) in LOADS.iter().zip(&mut figures) {
-            // The first one of a pair finds a cooler machine.
-            match round % 2 {
-                0 => {
-                    of_redis.push(rate(redis.address, *load));
-                    of_synod.push(rate(synod, *load));
-                }
-                _ => {
-                    of_synod.push(rate(synod, *load));
-                    of_redis.push(rate(redis.address, *load));
-                }
-            }
+impl Servers {
+    pub(crate) fn start(settings: &Settings) -> Servers {
+        let mut cluster = Cluster::start(settings, &["--redis-listen", REDIS_ADDRESS]);
+        let (leader, redis) = (cluster.wait_for_leader(), RedisServer::start(&settings.redis_server, Duration::ZERO));
+        Servers {
+            subjects: [("Synod", cluster.redis_address(leader)), ("Redis", redis.address)],
+            cluster,
+            _redis: redis,
         }
-        subject.cluster.rest(Duration::ZERO);
     }
-    print(args, &figures);
 }
 
-fn print(args: &Args, figures: &[(Vec<f64>, Vec<f64>)]) {
-    let title = format!("commands/s, {} clients, {} bytes", args.clients, args.value_bytes);
-    println!("{}", head(&[&title, "redis-server", "synod, 3 nodes", "synod / redis-server"]));
-    let (mut verdicts, mut rows) = (Vec::new(), Vec::<Value>::new());
-    for ((name, pipeline, least), (redis, synod)) in LOADS.iter().zip(figures) {
-        let ratios: Spread = synod.iter().zip(redis).map(|(synod, redis)| synod / redis).collect();
-        let [redis, synod] = [redis, synod].map(|rates| rates.iter().copied().collect::<Spread>());
-        let name = format!("{name}, {pipeline} at once");
-        println!("{}", row([name.clone(), redis.cell(), synod.cell(), ratios.cell()]));
-        let met = if ratios.median() >= *least { "yes" } else { "no" };
-        verdicts.push(format!("{name}: {}; target {least} met: {met}", shown(ratios.median())));
-        rows.push(json!({ "load": name, "redis": redis.json(), "synod": synod.json(), "ratio": ratios.json() }));
-    }
-    println!("\n{}", verdicts.join("\n"));
-    args.json.write(&json!({ "clients": args.clients, "value_bytes": args.value_bytes, "loads": rows }));
+/// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command.
+fn redis_benchmark(settings: &Settings, address: SocketAddr, pipeline: usize, words: &[&str]) -> Figures {
+    let requests = settings.requests * if pipeline > 1 { 4 } else { 1 };
+    // Adding a member again is no write for Redis, which then does not sync.
+    let keys = if words[0] == "SADD" { 1_000_000_000 } else { 10_000 };
+    let (ip, port, clients, size) = (address.ip(), address.port(), settings.clients_or(50), settings.size_or(256));
+    let options = format!("-h {ip} -p {port} -c {clients} -d {size} -n {requests} -P {pipeline} -r {keys} --csv");
+    let value = "x".repeat(size);
+    let words = words.iter().map(|word| if *word == "VALUE" { &value[..] } else { word });
+    let line = last_line(Command::new(&settings.redis_benchmark).args(options.split(' ')).args(words));
+    let rate = line.split("\",\"").nth(1).and_then(|rate| rate.parse().ok());
+    Figures::of(RATE, rate.unwrap_or_else(|| panic!("redis-benchmark reports no rate: {line}")))
 }
 
-impl Args {
-    /// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command.
-    pub(crate) fn measure(&self, address: SocketAddr, name: &str, pipeline: usize, words: &[&str]) -> f64 {
-        let requests = self.requests * if pipeline > 1 { 4 } else { 1 };
-        // Adding a member again is no write for Redis, which then does not sync.
-        let keys = if name == "SADD" { 1_000_000_000 } else { KEYS };
-        let options = [
-            ("-h", address.ip().to_string()),
-            ("-p", address.port().to_string()),
-            ("-c", self.clients.to_string()),
-            ("-d", self.value_bytes.to_string()),
-            ("-n", requests.to_string()),
-            ("-P", pipeline.to_string()),
-            ("-r", keys.to_string()),
-        ];
-        let options = options.iter().flat_map(|(name, value)| [*name, value]);
-        let program = &self.redis_benchmark;
-        let output = Command::new(program).args(options).arg("--csv").args(words).output();
-        let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
-        let text = String::from_utf8_lossy(&output.stdout);
-        let line = text.lines().find(|line| line.starts_with(&format!("\"{name}")));
-        let rate = line.and_then(|line| line.split("\",\"").nth(1)?.parse().ok());
-        rate.unwrap_or_else(|| {
-            panic!("{program} has no figure for {name}: {text}{}", String::from_utf8_lossy(&output.stderr))
-        })
+/// Runs a load generator, and returns the last line of its output.
+pub(crate) fn last_line(command: &mut Command) -> String {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.unwrap_or_else(|error| panic!("{}: {error}", command.get_program().display()));
+    String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().into()
+}
+
+pub(crate) fn strings(settings: &Settings, driver: &mut Driver) {
+    let mut servers = Servers::start(settings);
+    let (most, nearly_all) = (&[("Redis", AtLeast(0.7))], &[("Redis", AtLeast(0.9))]);
+    let rows = [(("SET", 1), most), (("GET", 1), nearly_all), (("SET", 16), most), (("GET", 16), most)];
+    let rows = rows.map(|(load, targets)| Row { name: format!("{}, {} in flight", load.0, load.1), load, targets });
+    driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |address, (command, pipeline)| {
+        redis_benchmark(settings, *address, *pipeline, &["-t", command])
+    });
+}
+
+pub(crate) fn types(settings: &Settings, driver: &mut Driver) {
+    let mut servers = Servers::start(settings);
+    let rows = COMMANDS.map(|(load, _)| Row { name: load[0].into(), load, targets: &[] });
+    let measured = driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |address, words| {
+        redis_benchmark(settings, *address, 1, words)
+    });
+    let share = |row: usize| measured[row].ratio("Redis", RATE).median();
+    for (row, (words, least)) in COMMANDS.into_iter().enumerate().skip(1) {
+        driver.check(format!("{}: share of Redis, relative to SET's", words[0]), share(row) / share(0), AtLeast(least));
     }
+}
+
+/// A connection that repeats one request, whose replies have a known number of lines.
+struct Repeating {
+    socket: TcpStream,
+    request: (&'static str, usize),
+    lines_left: usize,
+}
+
+impl Connection for Repeating {
+    fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    fn begin(&mut self, _: Operation, _: &[u8]) -> Option<()> {
+        self.lines_left = self.request.1;
+        self.socket.write_all(self.request.0.as_bytes()).ok()
+    }
+
+    fn receive(&mut self) -> Option<bool> {
+        let mut buffer = [0; 512];
+        let count = self.socket.read(&mut buffer).ok().filter(|count| *count > 0)?;
+        self.lines_left = self.lines_left.checked_sub(buffer[..count].iter().filter(|byte| **byte == b'\n').count())?;
+        (!buffer[..count].contains(&b'-')).then_some(self.lines_left == 0)
+    }
+}
+
+pub(crate) fn hot_key(settings: &Settings, driver: &mut Driver) {
+    let servers = Servers::start(settings);
+    let clients = |request| {
+        let connect = || Repeating { socket: connect(servers.subjects[0].1), request, lines_left: 0 };
+        [(Box::new(Connections::new(settings.clients_or(50), connect)) as Box<dyn Clients>, Operation::Put)]
+    };
+    let transaction = clients(("MULTI\r\nINCR hot\r\nEXPIRE hot 3600 NX\r\nEXEC\r\n", 6));
+    let subjects = &mut [("MULTI, INCR, EXPIRE NX, EXEC", transaction), ("INCR", clients(("INCR hot\r\n", 1)))];
+    driver.row(settings.rounds_or(10), subjects, ("one key", &[("INCR", AtLeast(0.5))]), |groups| {
+        generator::measure(groups, Duration::ZERO, settings.span_or(2.0))
+    });
+}
+
+pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
+    let mut servers = Servers::start(settings);
+    driver.row(settings.rounds_or(10), &mut servers.subjects, ("jobs", &[("Redis", AtLeast(0.5))]), |address| {
+        let mut node = Command::new(std::env::var_os("NODE").unwrap_or_else(|| "node".into()));
+        node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps/bullmq_load.mjs"));
+        let line = last_line(node.args([&settings.jobs.to_string(), "0"]).env("NODES", format!("{address},{address}")));
+        Figures::of(RATE, line.rsplit(' ').next().and_then(|rate| rate.parse().ok()).expect("BullMQ reports a rate"))
+    });
+}
+
+/// Sends commands, one on each line, and returns their replies, or the first error among them.
+pub(crate) fn try_ask(socket: &TcpStream, commands: &str) -> Result<String, String> {
+    (&*socket).write_all(format!("{commands}\nECHO end\n").as_bytes()).expect("the server reads");
+    read_replies(socket)
+}
+
+/// Reads up to the reply to `ECHO end`.
+pub(crate) fn read_replies(socket: &TcpStream) -> Result<String, String> {
+    let (mut reader, mut replies) = (BufReader::new(socket), String::new());
+    while !replies.ends_with("$3\r\nend\r\n") {
+        let count = reader.read_line(&mut replies).expect("the server answers");
+        assert!(count > 0, "the server has closed the connection after: {:?}", replies.lines().last());
+    }
+    replies.lines().find(|line| line.starts_with('-')).map(String::from).map_or(Ok(replies), Err)
+}
+
+pub(crate) fn ask(socket: &TcpStream, commands: &str) -> String {
+    try_ask(socket, commands).unwrap_or_else(|error| panic!("a command has failed: {error}"))
+}
+
+/// Adds elements of `bytes` bytes, in random order. In `pattern`, `ELEMENT` stands for one, and `NUMBER` for its number.
+pub(crate) fn fill(address: SocketAddr, command: &str, pattern: &str, count: usize, bytes: usize) {
+    let (socket, per_command) = (connect(address), if command.starts_with("XADD") { 1 } else { 100 });
+    let element = |number: usize| {
+        let mixed = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        pattern.replace("NUMBER", &number.to_string()).replace("ELEMENT", &format!("{mixed:0bytes$x}"))
+    };
+    for start in (0..count).step_by(2000) {
+        let elements: Vec<String> = (start..count.min(start + 2000)).map(element).collect();
+        let commands = elements.chunks(per_command).map(|some| format!("{command} {}", some.join(" ")));
+        ask(&socket, &commands.collect::<Vec<_>>().join("\n"));
+    }
+}
+
+/// The growth for a second collection. The first one fills the buffers and caches, whose size is fixed.
+pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
+    let elements = settings.keys_or(1_000_000);
+    for (name, command, pattern) in TYPES {
+        let mut servers = Servers::start(settings);
+        let (synod, name) = (servers.subjects[0].1, format!("{name}, {elements} elements of 100 bytes"));
+        driver.row(1, &mut servers.subjects, (&name, &[("Redis", AtMost(2.0))]), |&mut address| {
+            let [before, after] = ["a", "b"].map(|key| {
+                fill(address, &format!("{command} {key}"), pattern, elements, 100);
+                if address == synod {
+                    return servers.cluster.resident_mib() * MIB;
+                }
+                let info = ask(&connect(address), "INFO memory");
+                let resident = info.lines().find_map(|line| line.strip_prefix("used_memory_rss:")?.parse().ok());
+                resident.expect("Redis reports its memory")
+            });
+            Figures::of("resident bytes per element", (after - before) / elements as f64)
+        });
+    }
+}
+
+/// A sorted set, because it has two stored elements for each member.
+pub(crate) fn stalls(settings: &Settings, driver: &mut Driver) {
+    let (mut servers, members) = (Servers::start(settings), settings.keys_or(10_000_000));
+    let (address, cluster) = (servers.subjects[0].1, &mut servers.cluster);
+    fill(address, "ZADD large", "NUMBER ELEMENT", members, 16);
+    cluster.rest(Duration::from_secs(10));
+    let (socket, pinger) = (connect(address), connect(address));
+    let commands = |count: usize| {
+        for n in (0..count).map(|_| fastrand::usize(..members)) {
+            ask(&socket, &format!("ZADD large {n} m{n}\nZRANK large m{n}\nZRANGE large {n} {n}\nZREM large m{n}"));
+        }
+    };
+    let mut phase = |name: &str, phase: &mut dyn FnMut()| {
+        let (pings, ()) = beside(|work| work.probe(Duration::from_micros(500), || drop(ask(&pinger, "PING"))), phase);
+        driver.check(format!("{members} members, {name}: longest PING, ms"), pings.at(1.0), AtMost(20.0));
+    };
+    phase("idle", &mut || cluster.rest(Duration::from_secs(3)));
+    phase("single-element commands", &mut || commands(2000));
+    phase("snapshot", &mut || {
+        let leader = cluster.wait_for_leader();
+        let applied = cluster.status(leader).expect("the node answers")["applied"].as_u64();
+        cluster.ask(leader, "snapshot").expect("the node answers");
+        while cluster.status(leader).expect("the node answers")["snapshot_slot"].as_u64() < applied {
+            commands(50);
+        }
+    });
+    phase("DEL", &mut || {
+        ask(&socket, "DEL large");
+        // Long enough for an idle node to free it all.
+        cluster.rest(Duration::from_micros(3 * members as u64));
+    });
 }

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const START_TRIES: usize = 500;
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A `redis-server` that syncs every write. Dropping it kills the process.
 pub(crate) struct RedisServer {
@@ -44,11 +44,15 @@ impl RedisServer {
     }
 
     pub(crate) fn client(&self) -> Client {
-        let stream = TcpStream::connect(self.address).expect("the server listens");
-        stream.set_nodelay(true).expect("the socket is open");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("the socket is open");
-        Client { stream, reply: Vec::new() }
+        Client { stream: connect(self.address), reply: Vec::new() }
     }
+}
+
+/// Connects to the Redis port of any store.
+pub(crate) fn connect(address: SocketAddr) -> TcpStream {
+    let socket = TcpStream::connect(address).expect("the server listens");
+    socket.set_nodelay(true).and(socket.set_read_timeout(Some(TIMEOUT))).expect("the socket is open");
+    socket
 }
 
 impl Drop for RedisServer {

@@ -1,16 +1,17 @@
 //! References for the limits of this machine: an echo server, a bare replication loop, and the disk alone. They run in
 //! separate processes.
 //!
-//! The processes are started once and stay idle during other measurements. So a reference can be measured immediately
-//! before and after a figure.
+//! The processes are started once and stay idle during other measurements. So a reference can alternate with a
+//! cluster.
 
-use crate::figure::{Figure, Latencies, cpu_seconds};
+use crate::figure::{Figures, Latencies};
 use crate::net::Load;
-use crate::now;
-use crate::servers::preallocated;
+use crate::servers::Log;
+use crate::support::{self, now};
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Echo => "echo",
-            Kind::Memory => "bare loop, memory",
+            Kind::Memory => "bare loop in memory",
             Kind::Durable => "bare loop",
         }
     }
@@ -50,6 +51,19 @@ pub(crate) struct Shape {
     pub(crate) value_bytes: usize,
 }
 
+impl Shape {
+    /// With values of 256 bytes.
+    pub(crate) fn of(clients: usize, pipeline: usize) -> Shape {
+        Shape { clients, pipeline, value_bytes: 256 }
+    }
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} x {} in flight, {} bytes", self.clients, self.pipeline, self.value_bytes)
+    }
+}
+
 /// A child process that runs a server. It prints its port first.
 struct Process {
     child: Child,
@@ -60,7 +74,7 @@ impl Process {
     fn start(words: &[&str]) -> Process {
         let own = std::env::current_exe().expect("this program has a path");
         let mut command = Command::new(own);
-        let mut child = command.arg("serve").args(words).stdout(Stdio::piped()).spawn().expect("it runs");
+        let mut child = command.arg("--serve").args(words).stdout(Stdio::piped()).spawn().expect("it runs");
         let mut line = String::new();
         let out = child.stdout.take().expect("it is piped");
         BufReader::new(out).read_line(&mut line).expect("it says its port");
@@ -77,86 +91,60 @@ impl Drop for Process {
     }
 }
 
-/// A running reference.
-struct Running {
-    kind: Kind,
-    /// Clients connect to the first process.
-    processes: Vec<Process>,
-}
-
 /// The references. Each is started at its first use.
 pub(crate) struct References {
+    /// Clients connect to the first process of each.
+    running: BTreeMap<Kind, Vec<Process>>,
     directory: tempfile::TempDir,
-    running: Vec<Running>,
 }
 
 impl References {
     pub(crate) fn new() -> References {
-        References { directory: tempfile::tempdir().expect("the system has room for a directory"), running: Vec::new() }
+        References { running: BTreeMap::new(), directory: support::directory() }
     }
 
     /// Measures a reference. The echo server always gets small frames, whatever the value size.
-    pub(crate) fn measure(&mut self, kind: Kind, shape: Shape, span: Duration) -> Figure {
-        let directory = self.directory.path().to_path_buf();
-        let place = self.running.iter().position(|running| running.kind == kind).unwrap_or_else(|| {
-            self.running.push(Running::start(kind, &directory));
-            self.running.len() - 1
-        });
-        let processes = &self.running[place].processes;
-        let bytes = match kind {
-            Kind::Echo => ECHO_BYTES,
-            Kind::Memory | Kind::Durable => shape.value_bytes + REQUEST_BYTES,
-        };
+    pub(crate) fn measure(&mut self, kind: Kind, shape: Shape, span: Duration) -> Figures {
+        let processes = self.running.entry(kind).or_insert_with(|| start(kind, self.directory.path()));
+        let bytes = if kind == Kind::Echo { ECHO_BYTES } else { shape.value_bytes + REQUEST_BYTES };
         let mut load = Load::connect(processes[0].port, shape.clients, shape.pipeline, bytes);
         load.run(span / 4); // warm-up
-        let cpu = || {
-            let servers: f64 = processes.iter().map(|process| cpu_seconds(process.child.id())).sum();
-            (servers, cpu_seconds(std::process::id()))
-        };
-        let before = cpu();
-        let (latencies, took) = load.run(span);
-        let behind = cpu();
-        let million = latencies.count() as f64 / 1e6;
-        Figure {
-            servers_cpu: (behind.0 - before.0) / million,
-            client_cpu: (behind.1 - before.1) / million,
-            client_share: (behind.1 - before.1) / took.as_secs_f64(),
-            ..Figure::of(&latencies, took)
-        }
-    }
-
-    /// Measures small writes with fdatasync to a preallocated file, one after the other.
-    pub(crate) fn measure_sync(&self, span: Duration) -> Figure {
-        let file = preallocated(&self.directory.path().join("sync"));
-        let block = [7; SYNC_BYTES];
-        let (mut latencies, begun, mut at) = (Latencies::new(), now(), 0);
-        while begun.elapsed() < span {
-            let sent = now();
-            file.write_all_at(&block, at).expect("the disk takes it");
-            file.sync_data().expect("the disk syncs");
-            latencies.add(sent.elapsed());
-            at = (at + block.len() as u64) % (32 << 20);
-        }
-        Figure::of(&latencies, begun.elapsed())
+        let servers = || processes.iter().map(|process| cpu_seconds(process.child.id())).sum::<f64>();
+        let cpu = || [servers(), cpu_seconds(std::process::id())];
+        let (before, (latencies, took), after) = (cpu(), load.run(span), cpu());
+        let [servers, client] = [0, 1].map(|side| (after[side] - before[side]) / took.as_secs_f64());
+        latencies.figures(took).and_cpu(servers, client)
     }
 }
 
-impl Running {
-    fn start(kind: Kind, directory: &Path) -> Running {
-        let log = |name: &str| -> PathBuf { directory.join(name) };
-        let processes = match kind {
-            Kind::Echo => vec![Process::start(&["echo"])],
-            Kind::Memory | Kind::Durable => {
-                let path = |name: &str| match kind {
-                    Kind::Durable => log(name).display().to_string(),
-                    _ => "-".to_owned(),
-                };
-                let followers = ["1", "2"].map(|name| Process::start(&["follower", &path(name)]));
-                let ports = followers.each_ref().map(|follower| follower.port.to_string());
-                let leader = Process::start(&["leader", &path("0"), &ports[0], &ports[1]]);
-                std::iter::once(leader).chain(followers).collect()
-            }
-        };
-        Running { kind, processes }
+fn start(kind: Kind, directory: &Path) -> Vec<Process> {
+    if kind == Kind::Echo {
+        return vec![Process::start(&["echo"])];
     }
+    let log = |name| if kind == Kind::Durable { directory.join(name).display().to_string() } else { "-".into() };
+    let followers = ["1", "2"].map(|name| Process::start(&["follower", &log(name)]));
+    let ports = followers.each_ref().map(|follower| follower.port.to_string());
+    std::iter::once(Process::start(&["leader", &log("0"), &ports[0], &ports[1]])).chain(followers).collect()
+}
+
+/// Measures small writes with fdatasync to a preallocated file, one after the other.
+pub(crate) fn measure_sync(span: Duration) -> Figures {
+    let directory = support::directory();
+    let mut log = Log::open(&directory.path().join("sync").display().to_string());
+    let (mut latencies, begun) = (Latencies::new(), now());
+    while begun.elapsed() < span {
+        let sent = now();
+        log.append(&[7; SYNC_BYTES]);
+        latencies.add(sent.elapsed());
+    }
+    latencies.figures(begun.elapsed())
+}
+
+/// User and system time of a process in seconds, from `/proc` with a resolution of 10 ms. 0 if it is unavailable.
+fn cpu_seconds(pid: u32) -> f64 {
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The name in parentheses may contain blanks, so fields are counted after it.
+    let fields = stat.rsplit(')').next().unwrap_or("").split_whitespace();
+    fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_SECOND
 }

@@ -10,27 +10,14 @@ use byteorder::{BigEndian, ByteOrder};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 use std::collections::VecDeque;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 const ACCEPT: Token = Token(usize::MAX);
 /// Size of a log file, which is overwritten cyclically.
 const LOG_BYTES: u64 = 64 << 20;
 /// A batch begins with the number of its last entry, which has this many bytes.
 const NUMBER_BYTES: usize = 8;
-
-/// Creates a file of zeros that is written and synced, so that later writes change no metadata.
-pub(crate) fn preallocated(path: &Path) -> File {
-    let mut options = OpenOptions::new();
-    let file = options.create(true).write(true).truncate(true).open(path).expect("a file");
-    let zeros = vec![0; 1 << 20];
-    for at in (0..LOG_BYTES).step_by(zeros.len()) {
-        file.write_all_at(&zeros, at).expect("the disk has room");
-    }
-    file.sync_all().expect("the disk syncs");
-    file
-}
 
 /// A log that is synced after each batch, or no log.
 pub(crate) struct Log {
@@ -39,10 +26,17 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Creates a log at `path`, or none if the path is `-`.
+    /// Creates a log at `path`, or none if the path is `-`. It is filled with zeros, so that appends change no metadata.
     pub(crate) fn open(path: &str) -> Log {
-        let file = (path != "-").then(|| preallocated(path.as_ref()));
-        Log { file, at: 0 }
+        let preallocated = || {
+            let (file, zeros) = (File::create(path).expect("a file"), vec![0; 1 << 20]);
+            for at in (0..LOG_BYTES).step_by(zeros.len()) {
+                file.write_all_at(&zeros, at).expect("the disk has room");
+            }
+            file.sync_all().expect("the disk syncs");
+            file
+        };
+        Log { file: (path != "-").then(preallocated), at: 0 }
     }
 
     pub(crate) fn append(&mut self, batch: &[u8]) {
@@ -109,8 +103,18 @@ impl Server {
     }
 }
 
+/// Runs the server that the arguments of `--serve` describe.
+pub(crate) fn serve(words: &[String]) {
+    match (words[0].as_str(), &words[1..]) {
+        ("echo", []) => echo(),
+        ("follower", [log]) => follower(log),
+        ("leader", [log, followers @ ..]) => leader(log, followers),
+        _ => panic!("no server is called {words:?}"),
+    }
+}
+
 /// Returns its input.
-pub(crate) fn echo() {
+fn echo() {
     Server::bind().run(|conns, ready| {
         for place in ready {
             let Some(conn) = &mut conns[*place] else { continue };
@@ -123,7 +127,7 @@ pub(crate) fn echo() {
 }
 
 /// Appends batches, and replies with the number of the last durable entry.
-pub(crate) fn follower(log: &str) {
+fn follower(log: &str) {
     let mut log = Log::open(log);
     Server::bind().run(|conns, ready| {
         for place in ready {
@@ -144,11 +148,13 @@ pub(crate) fn follower(log: &str) {
 
 /// Numbers the clients' entries, and writes each turn's batch to its own log and to the followers. It replies when one
 /// follower has an entry, which makes two of three copies.
-pub(crate) fn leader(log: &str, followers: &[u16]) {
+fn leader(log: &str, followers: &[String]) {
     let (mut log, is_logged) = (Log::open(log), log != "-");
     let mut server = Server::bind();
     for port in followers {
-        server.add(TcpStream::connect(([127, 0, 0, 1], *port).into()).expect("the follower listens"));
+        server.add(
+            TcpStream::connect(format!("127.0.0.1:{port}").parse().expect("a port")).expect("the follower listens"),
+        );
     }
     let mut leader = Leader { followers: followers.len(), ..Leader::default() };
     server.run(move |conns, ready| {

@@ -125,7 +125,7 @@ pub fn launch(nodes: u16, flags: &[&str]) -> TestCluster {
     launch_in(directory(), nodes, flags)
 }
 
-fn directory() -> tempfile::TempDir {
+pub fn directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("the system has room for a directory")
 }
 
@@ -141,7 +141,8 @@ pub fn prepare(nodes: u16, flags: &[&str]) -> TestCluster {
     cluster
 }
 
-fn launch_build(
+/// Starts the founders of `synodd`, with ports for all nodes, without waiting for a leader.
+pub fn launch_build(
     synodd: &Path,
     directory: tempfile::TempDir,
     (founders, nodes): (u16, u16),

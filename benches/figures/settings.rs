@@ -1,0 +1,177 @@
+//! The settings of all tables. `make` passes its variables as environment: `make bench TABLES=tls PAIRS=3`.
+
+use crate::support;
+use std::path::PathBuf;
+use std::time::Duration;
+use synod_proto::units::parse_positive_duration;
+
+/// Benchmarks clusters of real processes. Lists are separated by spaces. Without a default here, each table has its own
+#[derive(clap::Parser)]
+pub(crate) struct Settings {
+    /// The tables to measure
+    #[arg(env = "TABLES", value_delimiter = ' ', default_value = "matrix")]
+    pub(crate) tables: Vec<String>,
+    /// Rounds, in each of which every subject runs every load
+    #[arg(long, env = "PAIRS")]
+    pairs: Option<usize>,
+    /// Duration of one measurement, seconds
+    #[arg(long, env = "SECS")]
+    secs: Option<f64>,
+    /// Further flags of every node; `--tls` encrypts all connections
+    #[arg(long, env = "FLAGS", default_value = "", allow_hyphen_values = true)]
+    flags: String,
+    /// Directory with the `synodd` to measure [default: this build]
+    #[arg(long, env = "BUILT", value_name = "DIR")]
+    built: Option<PathBuf>,
+    /// disks, links, instructions: directory with the `synodd` of an older build
+    #[arg(long, env = "SYNOD_RELEASE_DIR", value_name = "DIR")]
+    release: Option<PathBuf>,
+    /// Directory for the results as JSON, and for the profiles of callgrind
+    #[arg(long, env = "FIGURES", default_value = "target/figures", value_name = "DIR")]
+    pub(crate) figures: PathBuf,
+
+    #[arg(long, env = "ETCD", default_value = "etcd", value_name = "PROGRAM")]
+    pub(crate) etcd: PathBuf,
+    #[arg(long, env = "REDIS_SERVER", default_value = "redis-server", value_name = "PROGRAM")]
+    pub(crate) redis_server: PathBuf,
+    #[arg(long, env = "REDIS_BENCHMARK", default_value = "redis-benchmark", value_name = "PROGRAM")]
+    pub(crate) redis_benchmark: PathBuf,
+    #[arg(long, env = "WRK", default_value = "wrk", value_name = "PROGRAM")]
+    pub(crate) wrk: PathBuf,
+
+    /// Numbers of clients. Tables other than matrix take the first
+    #[arg(long, env = "CLIENTS", value_delimiter = ' ')]
+    pub(crate) clients: Vec<usize>,
+    /// Bytes of a value. Tables other than matrix take the first
+    #[arg(long, env = "SIZES", value_delimiter = ' ')]
+    pub(crate) sizes: Vec<usize>,
+    /// Numbers of keys or elements, ascending. Tables other than keys take the first
+    #[arg(long, env = "KEYS", value_delimiter = ' ')]
+    pub(crate) keys: Vec<usize>,
+    /// tls, watch, leases, overload, hold: connections
+    #[arg(long, env = "CONNECTIONS", value_parser = positive())]
+    pub(crate) connections: Option<usize>,
+    /// matrix: presets of `synod bench`
+    #[arg(long, env = "MIXES", value_delimiter = ' ', default_value = "put get mixed")]
+    pub(crate) mixes: Vec<String>,
+    /// matrix: operations in flight per client
+    #[arg(long, env = "PIPELINES", value_delimiter = ' ', default_value = "1")]
+    pub(crate) pipelines: Vec<usize>,
+    /// matrix: numbers of nodes
+    #[arg(long, env = "NODES", value_delimiter = ' ', default_value = "3")]
+    pub(crate) nodes: Vec<u16>,
+    /// matrix: clients read from any node, and not only from the leader
+    #[arg(long, env = "READ_ANYWHERE", value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) read_anywhere: bool,
+    /// disks, links, scan: the stores beside Synod. `synod` alone: none
+    #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
+    pub(crate) stores: Vec<Store>,
+    /// disks, links: only these loads, such as `w64`, or `r1+w8` for a reader beside eight writers
+    #[arg(long, env = "LOADS", value_delimiter = ' ')]
+    pub(crate) loads: Vec<String>,
+    /// disks: milliseconds added to every sync
+    #[arg(long, env = "SYNCS", value_delimiter = ' ', default_value = "0 2 10")]
+    pub(crate) syncs: Vec<u64>,
+    /// links: round trips between nodes, milliseconds
+    #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
+    pub(crate) links: Vec<u64>,
+    /// failover, tls, leases: how often the leader is killed
+    #[arg(long, env = "KILLS")]
+    pub(crate) kills: Option<usize>,
+    /// members: changes of each kind. watch: changes of the watched prefix
+    #[arg(long, env = "CHANGES")]
+    pub(crate) changes: Option<usize>,
+    /// watch: idle watches. A tenth as many watch the prefix that changes
+    #[arg(long, env = "WATCHES", default_value_t = 10_000)]
+    pub(crate) watches: usize,
+    /// leases: their number
+    #[arg(long, env = "LEASES", default_value_t = 10_000, value_parser = positive())]
+    pub(crate) leases: usize,
+    /// leases: time between two keep-alives of a lease
+    #[arg(long, env = "EVERY", default_value = "3s", value_parser = parse_positive_duration)]
+    pub(crate) every: Duration,
+    /// leases: their TTL. expiry: time from the first key until all expire, in which they must be written
+    #[arg(long, env = "TTL", value_parser = parse_positive_duration)]
+    pub(crate) ttl: Option<Duration>,
+    /// redis, redis-types: commands of one measurement; four times as many in pipelines
+    #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
+    pub(crate) requests: usize,
+    /// bullmq: jobs of one measurement
+    #[arg(long, env = "JOBS", default_value_t = 10_000)]
+    pub(crate) jobs: usize,
+    /// overload: offered load as a multiple of the highest throughput
+    #[arg(long, env = "TIMES", default_value_t = 2.0)]
+    pub(crate) times: f64,
+    /// overload: deadline of an operation
+    #[arg(long, env = "DEADLINE", default_value = "500ms", value_parser = parse_positive_duration)]
+    pub(crate) deadline: Duration,
+    /// instructions: the counters
+    #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
+    pub(crate) tools: Vec<Tool>,
+
+    /// Runs a reference server instead of tables
+    #[arg(long, hide = true, num_args = 1..)]
+    pub(crate) serve: Vec<String>,
+    /// Cargo passes this flag to every benchmark
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Store {
+    Synod,
+    /// The build in SYNOD_RELEASE_DIR
+    Older,
+    Etcd,
+    Redis,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Tool {
+    Callgrind,
+    Strace,
+}
+
+fn positive() -> clap::builder::RangedU64ValueParser<usize> {
+    clap::builder::RangedU64ValueParser::new().range(1..)
+}
+
+/// A list of the settings, or `default` if it is not set.
+pub(crate) fn list_or<'a>(list: &'a [usize], default: &'a [usize]) -> &'a [usize] {
+    if list.is_empty() { default } else { list }
+}
+
+impl Settings {
+    pub(crate) fn rounds_or(&self, default: usize) -> usize {
+        self.pairs.unwrap_or(default)
+    }
+
+    pub(crate) fn span_or(&self, default_secs: f64) -> Duration {
+        Duration::from_secs_f64(self.secs.unwrap_or(default_secs))
+    }
+
+    pub(crate) fn clients_or(&self, default: usize) -> usize {
+        list_or(&self.clients, &[default])[0]
+    }
+
+    pub(crate) fn size_or(&self, default: usize) -> usize {
+        list_or(&self.sizes, &[default])[0]
+    }
+
+    pub(crate) fn keys_or(&self, default: usize) -> usize {
+        list_or(&self.keys, &[default])[0]
+    }
+
+    /// The flags of every node, with those that a table needs. The segment size is the default, which tests reduce.
+    pub(crate) fn flags<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
+        ["--segment-bytes", "64MiB"].into_iter().chain(self.flags.split_whitespace()).chain(more.to_vec()).collect()
+    }
+
+    pub(crate) fn synodd(&self) -> PathBuf {
+        self.built.as_ref().map_or(support::SYNODD.into(), |built| built.join("synodd"))
+    }
+
+    pub(crate) fn older_synodd(&self) -> Option<PathBuf> {
+        self.release.as_ref().map(|release| release.join("synodd"))
+    }
+}
