@@ -15,6 +15,7 @@ mod generator;
 mod hold;
 mod http;
 mod instructions;
+mod large_units;
 mod leases;
 mod lockstep;
 mod matrix;
@@ -60,6 +61,7 @@ const TABLES: &[Table] = &[
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
     ("redis-memory", "memory of collections beside Redis", redis::memory),
     ("stalls", "the longest PING beside a very large sorted set", redis::stalls),
+    ("large-units", "a bystander's longest wait beside a large Redis script or transaction", large_units::large_units),
     ("keys", "speed, memory and restart time by the number of keys", scale::keys),
     ("memory", "memory per key and per TTL", scale::memory),
     ("snapshots", "snapshots, a restart and a disk replacement with large data", scale::snapshots),

@@ -28,13 +28,13 @@ const COMMANDS: [(&[&str], f64); 8] = [
     (&["XADD", "stream", "*", "field", "VALUE"], 0.85),
     (&["EVAL", SCRIPT, "1", "job:__rand_int__", "VALUE"], 0.6),
 ];
-/// A type, the command that adds to it, and the arguments for one element.
-const TYPES: [(&str, &str, &str); 5] = [
-    ("list", "RPUSH", "ELEMENT"),
-    ("set", "SADD", "ELEMENT"),
-    ("hash", "HSET", "NUMBER ELEMENT"),
-    ("sorted set", "ZADD", "NUMBER ELEMENT"),
-    ("stream", "XADD", "* f ELEMENT"),
+/// A type, the command that adds to it, the arguments for one element, and the elements of one command.
+const TYPES: [(&str, &str, &str, usize); 5] = [
+    ("list", "RPUSH", "ELEMENT", 100),
+    ("set", "SADD", "ELEMENT", 100),
+    ("hash", "HSET", "NUMBER ELEMENT", 100),
+    ("sorted set", "ZADD", "NUMBER ELEMENT", 100),
+    ("stream", "XADD", "* f ELEMENT", 1),
 ];
 
 /// Three nodes and a `redis-server`.
@@ -169,8 +169,13 @@ pub(crate) fn ask(socket: &TcpStream, commands: &str) -> String {
 }
 
 /// Adds elements of `bytes` bytes, in random order. In `pattern`, `ELEMENT` stands for one, and `NUMBER` for its number.
-pub(crate) fn fill(address: SocketAddr, command: &str, pattern: &str, count: usize, bytes: usize) {
-    let (socket, per_command) = (connect(address), if command.starts_with("XADD") { 1 } else { 100 });
+pub(crate) fn fill(
+    address: SocketAddr,
+    (command, pattern, per_command): (&str, &str, usize),
+    count: usize,
+    bytes: usize,
+) {
+    let socket = connect(address);
     let element = |number: usize| {
         let mixed = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         pattern.replace("NUMBER", &number.to_string()).replace("ELEMENT", &format!("{mixed:0bytes$x}"))
@@ -185,12 +190,12 @@ pub(crate) fn fill(address: SocketAddr, command: &str, pattern: &str, count: usi
 /// The growth for a second collection. The first one fills the buffers and caches, whose size is fixed.
 pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
     let elements = settings.keys_or(1_000_000);
-    for (name, command, pattern) in TYPES {
+    for (name, command, pattern, per_command) in TYPES {
         let mut servers = Servers::start(settings);
         let (synod, name) = (servers.subjects[0].1, format!("{name}, {elements} elements of 100 bytes"));
         driver.row(1, &mut servers.subjects, (&name, &[("Redis", AtMost(2.0))]), |&mut address| {
             let [before, after] = ["a", "b"].map(|key| {
-                fill(address, &format!("{command} {key}"), pattern, elements, 100);
+                fill(address, (&format!("{command} {key}"), pattern, per_command), elements, 100);
                 if address == synod {
                     return servers.cluster.resident_mib() * MIB;
                 }
@@ -207,7 +212,7 @@ pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
 pub(crate) fn stalls(settings: &Settings, driver: &mut Driver) {
     let (mut servers, members) = (Servers::start(settings), settings.keys_or(10_000_000));
     let (address, cluster) = (servers.subjects[0].1, &mut servers.cluster);
-    fill(address, "ZADD large", "NUMBER ELEMENT", members, 16);
+    fill(address, ("ZADD large", "NUMBER ELEMENT", 100), members, 16);
     cluster.rest(Duration::from_secs(10));
     let (socket, pinger) = (connect(address), connect(address));
     let commands = |count: usize| {

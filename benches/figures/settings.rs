@@ -99,6 +99,9 @@ pub(crate) struct Settings {
     /// bullmq: jobs of one measurement
     #[arg(long, env = "JOBS", default_value_t = 10_000)]
     pub(crate) jobs: usize,
+    /// large-units: their size as a share of the full one
+    #[arg(long, env = "SCALE", default_value_t = 1.0)]
+    pub(crate) scale: f64,
     /// overload: offered load as a multiple of the highest throughput
     #[arg(long, env = "TIMES", default_value_t = 2.0)]
     pub(crate) times: f64,
