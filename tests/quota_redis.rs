@@ -131,26 +131,50 @@ fn replies_are_freed_when_they_are_large_or_their_connection_closes() {
 
 #[test]
 fn a_command_that_consumes_more_than_the_log_can_keep_has_no_effect() {
-    let cluster = start("64MiB");
+    let mut cluster = start_cluster(1, &["--redis-bytes", "4MiB", "--redis-listen", REDIS_ADDRESS]);
+    cluster.wait_for_leader();
     let mut redis = Redis::connect(&cluster);
-    for _ in 0..3 {
+    for _ in 0..6 {
         redis.call(&["RPUSH", "jobs", &"x".repeat(800_000)]);
         redis.call(&["XADD", "events", "*", "event", &"x".repeat(800_000)]);
     }
     redis.ask("XGROUP CREATE events readers 0");
     redis.call(&["SET", "text", &"x".repeat(800_000)]);
     for reply in [
-        redis.ask("LPOP jobs 3"),
+        redis.ask("LPOP jobs 6"),
         redis.transaction(&["LRANGE jobs 0 -1", "DEL jobs"]),
         redis.ask("XREADGROUP GROUP readers r NOACK STREAMS events >"),
-        redis.transaction(&["GET text", "GET text", "GETSET text new"]),
-        redis.transaction(&["GET text", "GET text", "SET text new GET"]),
+        redis.transaction(&[&["GET text"; 5][..], &["GETSET text new"]].concat()),
+        redis.transaction(&[&["GET text"; 5][..], &["SET text new GET"]].concat()),
     ] {
-        assert!(reply.starts_with("-ERR nothing was done") && reply.contains("take fewer"), "{reply}");
+        assert!(reply.starts_with("-ERR nothing was done") && reply.contains("--redis-bytes"), "{reply}");
     }
     assert_eq!(redis.transaction(&["LRANGE jobs 0 -1", "EXPIRE jobs 600"]), "*2");
     assert_eq!(redis.ask("XREADGROUP GROUP readers r STREAMS events >"), "*1");
     assert_eq!(redis.ask("GETSET text new"), "$800000");
-    assert_eq!(redis.ask("LPOP jobs 2"), "*2");
+    assert_eq!(redis.ask("LPOP jobs 5"), "*5");
     assert_eq!(redis.ask("LLEN jobs"), ":1");
+}
+
+#[test]
+fn a_script_whose_changes_need_a_chain_runs_once_across_the_death_of_the_leader() {
+    let flags = ["--redis-listen", REDIS_ADDRESS, "--redis-steps", "1000000000"];
+    let mut cluster = start_cluster(3, &flags);
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+    let stream = TcpStream::connect(cluster.redis_address(follower)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut redis = Redis(BufReader::new(stream));
+    let applied = |nodes: &LocalCluster| nodes.status(follower).and_then(|status| status["applied"].as_u64());
+    let before = applied(&cluster).unwrap();
+    let script =
+        "for i = 1, 40 do redis.call('rpush', 'jobs', ('x'):rep(500000)) end return redis.call('llen', 'jobs')";
+    std::thread::scope(|scope| {
+        let reply = scope.spawn(|| redis.call(&["EVAL", script, "0"]));
+        // Usually the kill falls between the first and the last of the twenty parts.
+        crate::support::wait_for("a part is applied", || applied(&cluster) > Some(before));
+        cluster.kill_node(leader);
+        assert_eq!(reply.join().unwrap(), ":40");
+    });
+    assert_eq!(redis.ask("LLEN jobs"), ":40");
 }

@@ -77,7 +77,7 @@ impl Redis {
 
 #[test]
 fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error() {
-    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
+    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS, "--redis-bytes", "4MiB"]);
     let leader = cluster.wait_for_leader();
     let follower = leader % 3 + 1;
     let mut at_leader = Redis::connect(cluster.nodes.redis_address(leader));
@@ -93,9 +93,12 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     assert_eq!(client.talk("SET l x"), "+OK");
     assert_eq!(at_leader.talk("MULTI | SET l y | EXEC | GET l"), "+OK +QUEUED *-1 $1 x");
     // A command that is refused for its size does not stop those behind it.
-    let replies = client
-        .talk("SETRANGE a 1048575 x | MULTI | BITOP NOT b a | BITOP NOT c a | BITOP NOT d a | EXEC | DEL a b | GET l");
-    assert!(replies.contains("-ERR nothing was done: its changes exceed") && replies.ends_with(":1 $1 x"), "{replies}");
+    let replies =
+        client.talk(&format!("SETRANGE a 1048575 x | MULTI {}| EXEC | DEL a b | GET l", "| BITOP NOT b a ".repeat(4)));
+    assert!(
+        replies.contains("-ERR nothing was done: its changes and its reply exceed") && replies.ends_with(":1 $1 x"),
+        "{replies}"
+    );
     let facts = client.talk("INFO replication | CLIENT LIST");
     assert!(facts.contains("role:master") && facts.contains("addr=127.0.0.1:"), "{facts}");
 

@@ -18,10 +18,14 @@ use synod_paxos::LogTime;
 pub const UNIT_STEPS: u64 = 10_000_000;
 /// Default limit of a unit's changes, and of its request: `--redis-bytes`.
 pub const UNIT_BYTES: usize = 64 << 20;
+/// A script may always have a heap of this size, unless `--redis-bytes` is lower.
+pub const HEAP_BYTES: usize = 64 << 20;
 /// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
 pub const STEP_NANOS_MAX: u64 = 25;
 /// Bytes that can be copied, compared or hashed in one step.
 pub const BYTES_PER_STEP: usize = 32;
+
+const AFTER_UPGRADE: &str = "after `synod finish-upgrade`, --redis-bytes is the limit";
 
 /// Runs programs.
 pub trait Executor: fmt::Debug {
@@ -105,6 +109,16 @@ pub trait View {
     /// The steps that are left of the unit's budget.
     fn steps_left(&self) -> u64;
 
+    /// The bytes that a script may allocate.
+    fn heap_bytes(&self) -> usize {
+        HEAP_BYTES
+    }
+
+    /// Why a script gets no more than that.
+    fn heap_limit(&self) -> Stop {
+        Stop::HeapBytes(self.heap_bytes())
+    }
+
     /// Begins a unit with a fresh budget. Fails with [`Stop::Later`] if the turn has no time left.
     fn begin_unit(&mut self) -> Result<(), Stop>;
 
@@ -172,9 +186,9 @@ pub enum Stop {
     Later,
     /// It has spent its budget of this many steps.
     Steps(u64),
-    /// Its effects exceed [`EFFECTS_BYTES_MAX`].
+    /// Before version 4 of the protocol: its effects exceed [`EFFECTS_BYTES_MAX`].
     EffectBytes,
-    /// It removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
+    /// Before version 4: it removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
     ReplyBytes,
     /// An effect exceeds a limit, and was not applied.
     Invalid(EffectError),
@@ -186,6 +200,10 @@ pub enum Stop {
     DiskFull,
     /// This view cannot do that. The text says why.
     Unsupported(&'static str),
+    /// Its effects, with a reply that must not be lost, exceed this many bytes.
+    UnitBytes(usize),
+    /// A script's heap exceeds this many bytes.
+    HeapBytes(usize),
 }
 
 impl fmt::Display for Stop {
@@ -193,11 +211,19 @@ impl fmt::Display for Stop {
         match self {
             Stop::Later => write!(f, "it must wait for other writes"),
             Stop::Steps(budget) => write!(f, "it exceeds the limit of {budget} steps (--redis-steps)"),
-            Stop::EffectBytes => write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes"),
+            Stop::EffectBytes => {
+                write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")
+            }
+            Stop::UnitBytes(bytes) => {
+                write!(f, "its changes and its reply exceed the limit of {bytes} bytes (--redis-bytes)")
+            }
+            Stop::HeapBytes(bytes) => {
+                write!(f, "the script exceeds the memory limit of {} MiB (four times --redis-bytes)", bytes >> 20)
+            }
             Stop::ReplyBytes => write!(
                 f,
                 "it removes or replaces data, so its reply must survive a failover in the log, and exceeds the limit of \
-                 {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once"
+                 {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once; {AFTER_UPGRADE}"
             ),
             Stop::Invalid(error) => error.fmt(f),
             Stop::ReadOnly => write!(f, "a read-only program cannot write"),

@@ -23,7 +23,7 @@ mod tests;
 pub use error::{SalvageError, describe_gaps};
 
 use crate::kv::{EntryContent, State, TIMELINE_VERSION};
-use crate::machine::{catch_panic, decode_entry};
+use crate::machine::{catch_panic, completed_batch, decode_entry};
 use crate::storage::read_only::fingerprint;
 use crate::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name};
 use crate::storage::unreadable::confirmed;
@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use synod_paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot};
 use synod_proto::wire::body;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, VERSION_WITH_CHAINS};
 
 /// Maximum number of missing slots that [`AfterGap::Keep`] fills. No node votes this far ahead of its log.
 const GAP_SLOTS_MAX: u64 = 1 << 24;
@@ -324,10 +324,13 @@ fn last_slot(
 }
 
 fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageError> {
-    let decoded = decode_entry(slot, entry, PROTOCOL_VERSION_MAX);
-    let (stamp, content) = decoded.map_err(|reason| SalvageError::CannotDecode { slot, reason })?;
+    let cannot_decode = |reason| SalvageError::CannotDecode { slot, reason };
+    let batch = completed_batch(slot, entry, state).map_err(cannot_decode)?;
+    let entry = batch.as_ref().unwrap_or(entry);
+    let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
     // The entry that raised the version may be missing or skipped, and an older snapshot format cannot hold the new data.
     state.raise_version(match content {
+        EntryContent::Part(_) => VERSION_WITH_CHAINS,
         _ if stamp.ballot != Ballot::ZERO => TIMELINE_VERSION,
         EntryContent::Commands { unix_ms: Some(_), .. } => 2,
         _ => 1,

@@ -258,7 +258,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
     fn is_due(&mut self, context: &TurnContext<'_, Fs>) -> bool {
         let is_allowed = context.machine.is_founded() && context.machine.is_sound();
-        if context.machine.state().applied() <= self.newest_slot() || !is_allowed {
+        if context.machine.state().snapshot_slot() <= self.newest_slot() || !is_allowed {
             self.is_requested = false;
             return false;
         }

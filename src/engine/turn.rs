@@ -177,6 +177,11 @@ impl<F: Files> Turn<F> {
         self.machine.set_unit_bytes(bytes);
     }
 
+    /// See [`Machine::set_entry_bytes`].
+    pub fn set_entry_bytes(&mut self, bytes: usize) {
+        self.machine.set_entry_bytes(bytes);
+    }
+
     /// See [`Machine::set_executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
         self.machine.set_executor(executor);

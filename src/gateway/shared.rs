@@ -82,6 +82,7 @@ impl Shared {
         };
         shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
         shared.redis.shared.runner.unit_steps = shared.config.redis_steps;
+        shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;
         shared.redis.facts.run_id = shared.random_id();
         shared
     }

@@ -18,6 +18,8 @@ pub enum EntryKind {
     Version,
     /// A kind that this version does not know.
     Unknown(u8),
+    /// A part of a batch that is too large for one entry.
+    Part,
 }
 
 /// One entry of the log. The leader that first proposes it encodes the body once, and the same bytes go to every peer
@@ -62,6 +64,7 @@ impl fmt::Display for Entry {
             EntryKind::Batch => write!(f, "batch({} B crc={:08x})", self.body.len(), self.crc),
             EntryKind::Config => write!(f, "config({} B)", self.body.len()),
             EntryKind::Version => write!(f, "version"),
+            EntryKind::Part => write!(f, "part({} B crc={:08x})", self.body.len(), self.crc),
             EntryKind::Unknown(kind) => write!(f, "kind-{kind}({} B)", self.body.len()),
         }
     }

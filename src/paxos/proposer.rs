@@ -17,7 +17,7 @@
 pub(crate) use super::promises::QuorumReport;
 
 use super::promises::Promises;
-use super::{Ballot, Entry, Membership, NodeId, Slot, VoterSet, message};
+use super::{Ballot, Entry, EntryKind, Membership, NodeId, Slot, VoterSet, message};
 use crate::rules::Rules;
 use crate::time::Time;
 use std::collections::BTreeMap;
@@ -149,15 +149,20 @@ impl Phase2 {
         self.next_slot = self.next_slot.max(slot.next());
     }
 
-    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`.
-    pub(crate) fn next_to_send(&mut self, limit: Slot, now: Time) -> Option<(Slot, Entry)> {
+    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`. The parts of a chain are all
+    /// proposed at once, so each waits until the open slots before it have less than `window_bytes`.
+    pub(crate) fn next_to_send(&mut self, limit: Slot, window_bytes: usize, now: Time) -> Option<(Slot, Entry)> {
         if *self.open.last_key_value()?.0 <= self.sent_upto {
             return None; // most calls end here, without a search
         }
-        let unsent = self.open.range_mut(self.sent_upto.next()..).next();
-        let (slot, open) = unsent.filter(|(slot, _)| **slot <= limit)?;
-        (self.sent_upto, open.sent_at) = (*slot, now);
-        Some((*slot, open.entry.clone()))
+        let (&slot, open) = self.open.range(self.sent_upto.next()..).next()?;
+        let sent_bytes = || self.iter_open().map(|(_, open)| open.entry.body.len()).sum::<usize>();
+        if slot > limit || (open.entry.kind == EntryKind::Part && sent_bytes() >= window_bytes) {
+            return None;
+        }
+        let open = self.open.get_mut(&slot)?;
+        (self.sent_upto, open.sent_at) = (slot, now);
+        Some((slot, open.entry.clone()))
     }
 
     /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
@@ -321,7 +326,7 @@ mod tests {
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, at(0));
         for slot in 1..=4 {
             phase2.open(Slot(slot), entry(b"a"), at(0));
-            phase2.next_to_send(Slot(slot), at(0));
+            phase2.next_to_send(Slot(slot), usize::MAX, at(0));
         }
         phase2.note_voted(Slot(2), at(90));
         assert_eq!(phase2.oldest_sent(), Some(at(0)), "slot 1 was passed over");

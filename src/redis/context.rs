@@ -90,9 +90,13 @@ impl From<Stop> for Halt {
             Stop::OverQuota(detail) => Error::new(format!("OOM nothing was done: {detail}")),
             Stop::DiskFull => Error::new("MISCONF no space left on the disks, nothing was done"),
             Stop::Unsupported(why) => Error::new(format!("ERR {why}")),
-            Stop::Steps(_) | Stop::EffectBytes | Stop::ReplyBytes | Stop::Invalid(_) | Stop::ReadOnly => {
-                Error::new(format!("ERR nothing was done: {stop}"))
-            }
+            Stop::Steps(_)
+            | Stop::UnitBytes(_)
+            | Stop::HeapBytes(_)
+            | Stop::EffectBytes
+            | Stop::ReplyBytes
+            | Stop::Invalid(_)
+            | Stop::ReadOnly => Error::new(format!("ERR nothing was done: {stop}")),
         })
     }
 }
@@ -247,6 +251,16 @@ impl<'a> Context<'a> {
     /// A random number.
     pub fn random(&mut self) -> u64 {
         self.view.random()
+    }
+
+    /// See [`View::heap_bytes`].
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.view.heap_bytes()
+    }
+
+    /// Ends the unit, because a script needs more than that.
+    pub(crate) fn halt_at_heap_limit(&mut self) -> Error {
+        self.halt(self.view.heap_limit().into())
     }
 
     /// See [`View::mark_consuming`].

@@ -11,6 +11,7 @@ use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HEADER_BYTES, HELLO_B
 use synod::wire::hello::Base;
 use synod::wire::record::{self, RecordKind};
 use synod::wire::{Code, Frame, Outcome, Record, Request, RosterEntry, Served, body};
+use synod_proto::kv::Part;
 
 /// Length and checksum.
 const PREFIX_BYTES: usize = 8;
@@ -267,6 +268,12 @@ fn describe_entry(bytes: &[u8]) -> String {
             let again = body::config(stamp.ballot, &next);
             assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::Config(next)));
             "a configuration".into()
+        }
+        Ok((stamp, EntryContent::Part(Part { first, last, bytes }))) => {
+            let again = body::part(stamp.ballot, &Part { first, last, bytes: &bytes });
+            let joined = body::join(bytes.to_vec()).and_then(|batch| body::commands(&batch));
+            assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::Part(Part { first, last, bytes })));
+            format!("a part{}", if joined.is_ok() { " with a whole batch" } else { "" })
         }
         Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
             let is_batch = entry.kind == EntryKind::Batch;

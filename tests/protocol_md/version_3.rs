@@ -35,6 +35,10 @@ pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
         ("body-barrier", body::stamped_noop(barrier, 0)),
         ("body-noop-3", body::stamped_noop(stamp, UNIX_MS)),
         ("body-effects", effects(stamp)),
+        (
+            "body-part",
+            body::part(stamp.ballot, &synod_proto::kv::Part { first: Slot(9), last: Slot(12), bytes: b"blue" }),
+        ),
     ]
 }
 

@@ -9,11 +9,13 @@
 //! * A value shares the memory of the entry that brought it. The node keeps the last entries anyway, for peers that
 //!   catch up.
 
+use super::headroom::Headroom;
 use super::key::Key;
 use bytes::Bytes;
 use std::collections::VecDeque;
+use synod_paxos::time::Time;
 
-/// Most memory that the changes take, bytes. An entry counts whole while one of its values is here.
+/// Most memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
 const CHANGES_BYTES_MAX: usize = 32 << 20;
 
 /// One change of a key.
@@ -37,6 +39,7 @@ pub(super) struct Changes {
     /// The memory of the values, one block for each entry.
     blocks: VecDeque<Block>,
     bytes: usize,
+    headroom: Headroom,
     /// All changes after this revision are here.
     complete_after: u64,
     /// The entry that is being applied.
@@ -111,10 +114,24 @@ impl Changes {
     /// The next changes come from this entry.
     pub(super) fn share(&mut self, entry: &Bytes) {
         (self.entry, self.is_new_entry) = (entry.clone(), true);
+        self.headroom.begin_entry();
+    }
+
+    /// A turn begins.
+    pub(super) fn on_turn(&mut self, now: Time) {
+        self.entry = Bytes::new();
+        if self.headroom.on_turn(now) {
+            self.forget();
+        }
+    }
+
+    fn is_over_bound(&self) -> bool {
+        self.bytes > CHANGES_BYTES_MAX + self.headroom.bytes()
     }
 
     /// Notes the change of a key. Without a value, the key was removed.
     pub(super) fn push(&mut self, revision: u64, key: Key, value: Option<&[u8]>) {
+        let bytes_before = self.bytes;
         let value = value.map(|value| self.keep(value));
         let change = Recorded {
             revision,
@@ -127,7 +144,10 @@ impl Changes {
         };
         self.bytes += change.head_bytes();
         self.recent.push_back(change);
-        if self.bytes > CHANGES_BYTES_MAX || revision <= self.complete_after {
+        if !self.entry.is_empty() {
+            self.headroom.add(self.bytes - bytes_before);
+        }
+        if self.is_over_bound() || revision <= self.complete_after {
             self.forget();
         }
     }
@@ -189,7 +209,7 @@ impl Changes {
     /// Forgets the oldest changes until the rest is within the bound, and whole revisions only.
     fn forget(&mut self) {
         while let Some(first) = self.recent.front()
-            && (self.bytes > CHANGES_BYTES_MAX || first.revision <= self.complete_after)
+            && (self.is_over_bound() || first.revision <= self.complete_after)
         {
             self.complete_after = first.revision;
             self.bytes -= first.head_bytes();
@@ -264,14 +284,27 @@ mod tests {
             changes.push(2 * revision + 1, key(b'd', 1), Some(&entry[30..40]));
         }
         let kept: Vec<&Recorded> = changes.after(changes.complete_after()).expect("they are there").collect();
-        assert_eq!(kept.len(), 4 * 31, "whole revisions, and no entry beyond the bound");
-        assert_eq!(kept[0].value().map(|value| value[..].to_vec()), Some(vec![70; 10]));
+        assert_eq!(kept.len(), 4 * 32, "whole revisions, and one entry beyond the bound");
+        assert_eq!(kept[0].value().map(|value| value[..].to_vec()), Some(vec![69; 10]));
         assert_eq!(kept[2].value().map(|value| &value[..]), Some(&b"a sum"[..]));
         let last = kept[kept.len() - 1].value().expect("a value");
         assert_eq!(last.as_ptr(), changes.entry[30..].as_ptr());
         let counted: usize = changes.blocks.iter().map(|block| block.bytes).sum();
         let heads: usize = kept.iter().map(|change| change.head_bytes()).sum();
         assert_eq!(changes.bytes, counted + heads);
+    }
+
+    #[test]
+    fn an_entry_beyond_the_bound_stays_for_a_while_and_displaces_nothing() {
+        let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
+        for (revisions, value) in [(1..=1, &value[..1]), (2..=41, &value[..]), (42..=42, &value[..1])] {
+            changes.share(&Bytes::from_static(b"entry"));
+            revisions.for_each(|revision| changes.push(revision, key(b'k', 1), Some(value)));
+        }
+        changes.on_turn(Time(29_000_000_000));
+        assert_eq!(revisions(&changes, 0), Some(Vec::from_iter(1..=42)));
+        changes.on_turn(Time(31_000_000_000));
+        assert!(changes.bytes <= CHANGES_BYTES_MAX);
     }
 
     #[test]

@@ -159,6 +159,11 @@ impl ClientRecords {
         now > until || replies.is_some_and(|replies| number < replies.low() || replies.find(number).is_some())
     }
 
+    /// Whether client `id` may still repeat this number, and get its answer.
+    pub(crate) fn keeps(&self, id: u128, number: u64) -> bool {
+        self.replies_of(id).is_some_and(|replies| replies.find(number).is_some())
+    }
+
     pub(super) fn replies_of(&self, id: u128) -> Option<&Replies> {
         self.records.get(id).map(Record::replies)
     }

@@ -5,18 +5,18 @@
 //!
 //! * [`command`]: commands of clients, and their answers. [`txn`]: transactions. [`query`]: reads of several keys. These
 //!   three come from `synod_proto`.
-//! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
-//!   answers to queries.
+//! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes, and
+//!   `headroom`: their space for one large entry. `pages`: the answers to queries.
 //! * `actions`: what transactions do to the map. `read_txn`: those that only read. `decimal`: sums of decimal numbers.
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
 //! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `room`: its limits.
-//!   `unit_keys`: its changes.
+//!   `unit_keys`: its changes. `footprint`: their memory.
 //!   `journal`: what they have replaced. `spares`: the overlay's second copies of busy collections.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
-//! * [`state`]: all of this, applied entry by entry. `write`: the steps of one write.
+//! * [`state`]: all of this, applied entry by entry. `write`: the steps of one write. `chain`: a batch in several entries.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
 //! * `tree`: the elements of a collection.
 //! * [`databases`]: the key prefixes whose keys are counted separately.
@@ -26,6 +26,7 @@
 //!   `cut`: the map's share of it. `snapshot_cursor`: how far it has been read.
 
 mod actions;
+mod chain;
 mod changes;
 pub mod clients;
 mod collection;
@@ -34,6 +35,8 @@ pub mod databases;
 pub(crate) mod digest;
 mod draft;
 mod expiry;
+mod footprint;
+mod headroom;
 pub mod item;
 mod journal;
 mod key;
@@ -85,7 +88,7 @@ pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
 pub(crate) use replies::{CLIENT_REPLY_BYTES_MAX, REPLY_OVERHEAD_BYTES};
-pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX};
+pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX, UnitLimits};
 pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};
 pub use state::State;

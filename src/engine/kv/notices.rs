@@ -5,12 +5,14 @@
 //! `publish-once`: A notice is added when its effect is applied, and never for a repeat or a copy that was refused.
 
 use super::effect::Effect;
+use super::headroom::Headroom;
 use super::key::Key;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::Slot;
+use synod_paxos::time::Time;
 
-/// Maximum memory of the notices, bytes. Only a turn that catches up adds so much.
+/// Maximum memory of the notices beside their [`Headroom`], bytes. Only a turn that catches up adds so much.
 const NOTICES_BYTES_MAX: usize = 64 << 20;
 /// Turns for which a notice is kept. The gateway spreads the delivery to many subscribers over several turns.
 const KEPT_TURNS: usize = 64;
@@ -41,6 +43,7 @@ pub enum What {
 pub(super) struct Notices {
     recent: VecDeque<Notice>,
     bytes: usize,
+    headroom: Headroom,
     /// The number of notices of the program that is being applied.
     unfinished: usize,
     /// All notices after this slot are here.
@@ -64,6 +67,10 @@ impl Notices {
             _ => return,
         };
         let notice = Notice { slot, revision: 0, what };
+        if self.recent.back().is_none_or(|last| last.slot != slot) {
+            self.headroom.begin_entry();
+        }
+        self.headroom.add(notice.bytes());
         self.bytes += notice.bytes();
         self.recent.push_back(notice);
         self.unfinished += 1;
@@ -77,7 +84,8 @@ impl Notices {
     }
 
     /// A turn begins.
-    pub(super) fn on_turn(&mut self) {
+    pub(super) fn on_turn(&mut self, now: Time) {
+        self.headroom.on_turn(now);
         self.turns.push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
         if self.turns.len() > KEPT_TURNS
             && let Some(old) = self.turns.pop_front()
@@ -88,7 +96,8 @@ impl Notices {
 
     /// Forgets the notices up to a slot, and those that exceed the memory.
     fn forget(&mut self, old: Slot) {
-        while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > NOTICES_BYTES_MAX)
+        let bytes_max = NOTICES_BYTES_MAX + self.headroom.bytes();
+        while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > bytes_max)
             && let Some(first) = self.recent.pop_front()
         {
             self.bytes -= first.bytes();

@@ -1,14 +1,15 @@
 //! A running program's view: the applied state, seen through an overlay that takes the program's effects. Invariants:
 //! * `programs-wait-for-native-writes`: A program reads no key that an open native write may change, and scans past none.
-//! * `units-are-bounded`: A unit that exceeds its steps, its bytes of effects or the quota has no effect. Once it has met
+//! * `units-are-bounded`: A unit that exceeds its steps, its bytes of effects, the free memory or the quota has no effect. Once it has met
 //!   such a bound, every later call fails too, so no script can catch the error and go on.
 
 use super::command::Command;
 use super::draft::{self, Drafts};
 use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
+use super::footprint::Footprint;
 use super::key::Key;
 use super::overlay::Overlay;
-use super::room::{EntryRoom, Progress};
+use super::room::{EntryRoom, Progress, UnitLimits};
 use super::state::State;
 use super::unit_keys::UnitKeys;
 use crate::program::{Allowance, BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
@@ -85,11 +86,13 @@ pub struct Run<'a> {
     growth: u64,
     /// `None`: no leader runs the program, so only its terms limit it.
     room: Option<EntryRoom<'a>>,
+    limits: UnitLimits,
     /// Whether a unit has reserved its reply.
     has_reply: bool,
-    /// These two are of the present unit.
+    /// These are of the present unit.
     allowance: Allowance,
     removes_data: bool,
+    footprint: Footprint,
 }
 
 /// What a program has left.
@@ -180,6 +183,8 @@ impl<'a> Run<'a> {
             is_conditional: false,
             growth: 0,
             room: None,
+            limits: UnitLimits::DEFAULT,
+            footprint: Footprint::default(),
             has_reply: false,
             allowance: Allowance::Quota,
             removes_data: false,
@@ -204,6 +209,17 @@ impl<'a> Run<'a> {
     /// Limits the program to the space that its leader has.
     pub(crate) fn set_room(&mut self, room: Option<EntryRoom<'a>>) {
         self.room = room;
+    }
+
+    /// Sets how large each unit may be.
+    pub(crate) fn set_limits(&mut self, limits: UnitLimits) {
+        self.limits = limits;
+    }
+
+    /// Whether the memory suffices for this unit, if the log holds `reply_bytes` beside its effects.
+    fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
+        let logged_bytes = self.effects.as_bytes().len() - self.unit_start + reply_bytes;
+        self.limits.check_memory(self.footprint.total(logged_bytes, self.keys.usage_before()))
     }
 
     /// Ends the program. A unit that has not ended is undone.
@@ -231,15 +247,14 @@ impl<'a> Run<'a> {
     }
 
     /// The steps of `effect` that depend on the present values.
-    fn cost(&self, effect: Effect<'_>, key: &[u8]) -> u64 {
+    fn cost(&self, effect: Effect<'_>, key: &[u8], is_first: bool) -> u64 {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
         // The state copies and hashes a whole string, whichever part of it changes.
         let string_steps = |key| match value_of(key) {
             Some(Value::String(value)) => 2 * steps_for(value.len()),
             _ => 0,
         };
-        let is_first = !self.keys.has_changed(key);
-        let work = match effect {
+        match effect {
             Effect::Copy { from, .. } => string_steps(from),
             Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
             Effect::Write { offset, .. } => (2 * steps_for(offset as usize)).saturating_sub(string_steps(key)),
@@ -253,8 +268,7 @@ impl<'a> Run<'a> {
                 _ => 0,
             },
             _ => 0,
-        };
-        work + if is_first { CHANGED_KEY_COST } else { 0 }
+        }
     }
 
     /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
@@ -374,17 +388,24 @@ impl View for Run<'_> {
         if let Effect::Copy { from, .. } = effect {
             self.touch(from, 0)?;
         }
+        let mut work = 0;
         if let Some(key) = effect.changed_key() {
-            self.touch(key, self.cost(effect, key))?;
+            let is_first = !self.keys.has_changed(key);
+            work = self.cost(effect, key, is_first);
+            self.touch(key, work + if is_first { CHANGED_KEY_COST } else { 0 })?;
+            if is_first {
+                self.footprint.add_key();
+            }
         }
+        self.footprint.add(effect, work * BYTES_PER_STEP as u64);
         let before = self.effects.as_bytes().len();
         self.effects.push(effect).map_err(Stop::Invalid)?;
         let after = self.effects.as_bytes().len();
-        if after > EFFECTS_BYTES_MAX {
-            // Without the units before it, this one may fit.
-            let stop = if self.unit_start > 0 { Stop::Later } else { Stop::EffectBytes };
-            return Err(self.meter.stop(stop));
+        if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
+            return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
         }
+        let checked = self.limits.check_effects(after).and_then(|()| self.check_memory(0));
+        checked.map_err(|stop| self.meter.stop(stop))?;
         self.meter.spend(4 * steps_for(after - before))?;
         self.removes_data |= matches!(effect, Effect::Remove { .. } | Effect::Cut { .. });
         draft::apply(effect, &mut self.keys);
@@ -419,6 +440,14 @@ impl View for Run<'_> {
         self.meter.left()
     }
 
+    fn heap_bytes(&self) -> usize {
+        self.limits.heap_bytes()
+    }
+
+    fn heap_limit(&self) -> Stop {
+        self.limits.heap_limit()
+    }
+
     fn begin_unit(&mut self) -> Result<(), Stop> {
         self.undo_unit();
         self.unit_us = None;
@@ -443,7 +472,12 @@ impl View for Run<'_> {
             has_earlier_units: self.has_reply,
             removes_data: self.removes_data,
         };
-        self.room.map_or(Ok(()), |room| room.check(progress))?;
+        if let Some(room) = self.room {
+            room.check(progress, &self.limits)?;
+            if room.logs_reply(progress.effect_bytes, bytes, &self.limits) {
+                self.check_memory(bytes)?;
+            }
+        }
         self.has_reply = true;
         Ok(())
     }
@@ -472,7 +506,7 @@ impl View for Run<'_> {
             self.effects.truncate(self.unit_start);
         }
         self.keys.undo();
-        (self.allowance, self.removes_data) = (Allowance::Quota, false);
+        (self.allowance, self.removes_data, self.footprint) = (Allowance::Quota, false, Footprint::default());
     }
 }
 

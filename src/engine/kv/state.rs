@@ -16,10 +16,13 @@
 
 use super::TIMELINE_VERSION;
 use super::actions::Clock;
+use super::chain::Chain;
 use super::changes::Recorded;
 use super::clients::ClientRecords;
 use super::collection::HoldsCollection;
-use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
+use super::command::{
+    Answer, Applied, Command, Done, EntryContent, Op, Part, Refusal, SessionRef, Stamp, Versioned, Writer,
+};
 use super::digest::{self, Digest, content_of};
 use super::effect::Effects;
 use super::item::{ItemRef, Mismatch, Position, Summary};
@@ -33,10 +36,11 @@ use super::timeline::{Timeline, revision_after_restore};
 use super::tree::settle_allocator;
 use super::write::{PendingChange, admit, expire_keys_of};
 use bytes::Bytes;
-use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
+use synod_paxos::{Configurations, Entry, EntryKind};
+use synod_proto::wire::{DecodeError, body};
 
 /// Commands whose sessions and keys are prefetched at once. With values of some hundred bytes, this number fits the
 /// processor's inner caches.
@@ -67,6 +71,8 @@ pub struct State {
     /// The snapshot that is being read.
     snapshot: Option<SnapshotCursor>,
     notices: Notices,
+    /// The chain that the last entry was a part of, unless it was the last part.
+    chain: Option<Chain>,
 }
 
 impl Default for State {
@@ -97,6 +103,7 @@ impl State {
             expired_keys: 0,
             clock: LogTime(0),
             notices: Notices::default(),
+            chain: None,
             snapshot: None,
         }
     }
@@ -121,7 +128,7 @@ impl State {
     }
 
     /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
-    /// configuration and a void entry have none.
+    /// configuration, a part and a void entry have none. [`State::complete_chain`] must see each entry first.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -133,10 +140,9 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         let stamp = stamp.into();
+        let chain = self.chain.take();
         if self.is_void(stamp) {
-            self.advance_slot(slot);
-            self.timeline.floor = slot;
-            return self.digest.void();
+            return self.apply_void(slot);
         }
         match content {
             EntryContent::Commands { unix_ms, commands } => {
@@ -148,7 +154,53 @@ impl State {
                 let takes_effect = self.configurations.apply(slot, next);
                 self.digest.configuration(next, takes_effect);
             }
+            EntryContent::Part(part) => self.apply_part(slot, stamp, part, chain),
         }
+    }
+
+    fn apply_void(&mut self, slot: Slot) {
+        self.advance_slot(slot);
+        self.timeline.floor = slot;
+        self.digest.void();
+    }
+
+    /// `chain-is-atomic`, `snapshot-precedes-chain`. No chain goes on after the last slot of a configuration.
+    fn apply_part(&mut self, slot: Slot, stamp: Stamp, part: &Part<impl AsRef<[u8]>>, before: Option<Chain>) {
+        let ends_configuration = self.configurations.pending().is_some_and(|next| next.first <= slot.next());
+        self.chain = Chain::after(before, slot, stamp.ballot, part).filter(|_| !ends_configuration);
+        match &self.chain {
+            Some(chain) => {
+                assert!(slot < chain.last(), "chain-is-atomic: the chain that ends in slot {slot} was not completed");
+                self.applied = slot;
+            }
+            None => self.apply_void(slot),
+        }
+    }
+
+    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place.
+    ///
+    /// # Errors
+    /// The part cannot be decoded, or the chain holds no batch.
+    pub fn complete_chain(&mut self, entry: &Entry) -> Result<Option<Entry>, DecodeError> {
+        let slot = self.applied.next();
+        if entry.kind != EntryKind::Part || self.chain.as_ref().is_none_or(|chain| chain.last() != slot) {
+            return Ok(None);
+        }
+        let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
+            unreachable!("an entry of the kind part decodes to a part");
+        };
+        let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
+        whole.map(|chain| body::join(chain.into_body())).transpose()
+    }
+
+    /// Bytes of the parts that wait for the rest of their chain.
+    pub fn collected_bytes(&self) -> usize {
+        self.chain.as_ref().map_or(0, Chain::bytes)
+    }
+
+    /// The slot of a snapshot that begins now: the applied one, or the one before an incomplete chain.
+    pub fn snapshot_slot(&self) -> Slot {
+        self.chain.as_ref().map_or(self.applied, Chain::base)
     }
 
     /// Whether an entry with this stamp only advances the slot (`void-older-ballots`).
@@ -334,8 +386,9 @@ impl State {
     }
 
     /// A turn begins.
-    pub(crate) fn on_turn(&mut self) {
-        self.notices.on_turn();
+    pub(crate) fn on_turn(&mut self, now: Time) {
+        self.store.on_turn(now);
+        self.notices.on_turn(now);
     }
 
     /// Frees a small part of the collections that are no longer used. Returns whether any are left.
@@ -476,7 +529,7 @@ impl State {
     /// The summary for a snapshot of the present state.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary {
-            slot: self.applied,
+            slot: self.snapshot_slot(),
             revision: self.store.revision(),
             log_time: self.log_time,
             digest: self.digest.value(),
@@ -575,6 +628,7 @@ impl State {
             expired_keys: 0,
             clock: LogTime::default(),
             notices: Notices::beginning_after(summary.slot),
+            chain: None,
             snapshot: None,
         }
     }
@@ -629,8 +683,8 @@ impl State {
         let mut done = Done {
             slot: at.slot,
             revision: 0,
-            answer: match &effects.reply {
-                Some(reply) => Answer::Program(shared_copy(reply.as_ref())),
+            answer: match effects.kept_reply() {
+                Some(reply) => Answer::Program(shared_copy(reply)),
                 None => Answer::ReplyLost,
             },
         };

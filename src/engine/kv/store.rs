@@ -130,6 +130,11 @@ impl Store {
         self.recent.share(entry);
     }
 
+    /// A turn begins.
+    pub(super) fn on_turn(&mut self, now: synod_paxos::time::Time) {
+        self.recent.on_turn(now);
+    }
+
     pub(super) fn leases(&self) -> &Leases {
         &self.leases
     }

@@ -54,6 +54,11 @@ impl<'a> UnitKeys<'a> {
         after.saturating_sub(self.usage_before)
     }
 
+    /// The usage that the changed keys had before this unit, bytes.
+    pub(super) fn usage_before(&self) -> u64 {
+        self.usage_before
+    }
+
     /// Ends the unit, and keeps its changes.
     pub(super) fn commit(&mut self) {
         self.overlay.commit();

@@ -61,7 +61,7 @@ impl State {
             | Op::Cas { key, .. } => value_bytes(key),
             // The reply of a program is known only when it runs.
             Op::Put { .. } | Op::Del { .. } | Op::Settle | Op::Load(_) | Op::Program(_) => 0,
-            Op::Effects(effects) => effects.reply.as_ref().map_or(0, |reply| reply.len()),
+            Op::Effects(effects) => effects.kept_reply().map_or(0, <[u8]>::len),
             Op::Txn(txn) => usize::max(
                 Self::answers_bytes_max(&txn.then, value_bytes),
                 Self::answers_bytes_max(&txn.otherwise, value_bytes),

@@ -8,10 +8,16 @@ use super::memory::{Memory, unmarked};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use synod_paxos::NodeId;
+use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 
 /// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
 /// refuses nothing that worked.
 const VERSION_WITH_QUOTA: u16 = 3;
+/// Beside the unused quota, a unit may take this fraction of the quota, so that a full store can be emptied in large steps.
+/// The default quota and a lowered one both leave that much memory in reserve.
+const QUOTA_PER_UNIT_RESERVE: u64 = 8;
+/// A unit may always take this much memory, bytes.
+const UNIT_MEMORY_MIN: u64 = 32 << 20;
 
 impl Machine {
     /// The usage, and the quotas that this node knows of.
@@ -35,6 +41,17 @@ impl Machine {
             (false, true) => (unmarked(view.own), self.settings.node),
             (false, false) => (Quota::NONE.bytes, self.settings.node),
         }
+    }
+
+    /// `units-fit-memory`. Learners apply every chain too, so their quotas count here.
+    pub(super) fn update_unit_limits(&mut self) {
+        let learners = self.replica.membership().learners().iter();
+        let reported = learners.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
+        let (quota, node) = reported.fold(self.quota().lowest, Ord::min);
+        let free = quota.saturating_sub(self.state.usage()).saturating_add(quota / QUOTA_PER_UNIT_RESERVE);
+        let limits = &mut self.clients.runner.limits;
+        limits.free = (free.max(UNIT_MEMORY_MIN), node);
+        limits.has_chains = self.state.version() >= VERSION_WITH_CHAINS;
     }
 
     /// The last measurement of this node's memory.

@@ -24,10 +24,12 @@ use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
 use super::watches::Watches;
 use super::{apply_guard, translate};
+use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Applied, EntryContent, State};
 use crate::program::Executor;
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Hello, InitRequest, Record};
@@ -53,6 +55,8 @@ pub struct Machine {
     pub(super) reply_bytes_max: u64,
     pub(super) leadership: Leadership,
     pub(super) batch_wait: BatchWait,
+    /// A longer batch is cut into a chain.
+    pub(super) entry_bytes: usize,
     pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
@@ -96,6 +100,7 @@ impl Machine {
             reply_bytes_max: 0,
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
+            entry_bytes: BODY_BYTES_MAX,
             sync_times: SyncTimes::default(),
             lag: Lag::new(settings.election_timeout),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
@@ -125,12 +130,17 @@ impl Machine {
 
     /// Sets the size limit of a unit, `--redis-bytes`.
     pub fn set_unit_bytes(&mut self, bytes: usize) {
-        self.clients.runner.unit_bytes = bytes;
+        self.clients.runner.limits.bytes = bytes;
     }
 
     /// The size limit of a unit.
     pub fn unit_bytes(&self) -> usize {
-        self.clients.runner.unit_bytes
+        self.clients.runner.limits.bytes
+    }
+
+    /// Makes this node cut every batch above `bytes` into a chain, once the version in force allows that. For tests.
+    pub fn set_entry_bytes(&mut self, bytes: usize) {
+        self.entry_bytes = bytes.min(BODY_BYTES_MAX);
     }
 
     /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].
@@ -149,7 +159,8 @@ impl Machine {
             }
         }
         while let Some((slot, entry)) = self.replica.next_to_apply() {
-            self.apply_entry(slot, &entry)?;
+            let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
+            self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
         }
         Ok(())
     }
@@ -378,7 +389,9 @@ impl Machine {
         self.is_pausing = false;
         self.reports.forget_lowered_quotas(now);
         self.clients.on_turn(now, unix_ms);
-        self.state.on_turn();
+        self.state.on_turn(now);
+        self.clients.writes.large_replies.drop_released(&self.state);
+        self.update_unit_limits();
         let chosen = self.replica.learner().observed_upto();
         self.lag.on_turn(now, self.state.applied(), chosen, self.has_quorum(now));
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
@@ -483,7 +496,8 @@ impl Machine {
             let Some((slot, entry)) = self.replica.next_to_apply() else {
                 return Ok(());
             };
-            let (content, applied) = self.apply_entry(slot, &entry)?;
+            let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
+            let (content, applied) = self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
             self.clients.shares.on_applied(now, content.commands(), &self.state);
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
@@ -504,14 +518,17 @@ impl Machine {
         Ok(())
     }
 
-    /// Returns the content of the entry, and the results of its commands unless it is void.
+    /// Returns the content of the entry, and the results of its commands unless it is void, or a part without its batch.
     fn apply_entry<'a>(&mut self, slot: Slot, entry: &'a Entry) -> Result<AppliedEntry<'a>, String> {
         let (stamp, content) = translate::content(slot, entry, self.settings.version)?;
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         self.state.share(&entry.body);
-        let is_void = self.state.is_void(stamp);
+        let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
         apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
         self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
+        if entry.body.len() > ANSWER_BYTES_MAX {
+            self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);
+        }
         self.replica.note_digest(slot, self.state.digest());
         Ok((content, (!is_void).then_some(applied)))
     }

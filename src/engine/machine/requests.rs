@@ -261,6 +261,7 @@ impl Machine {
     fn propose_writes(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.update_batch_wait(now);
         while let Some(stamps) = self.stamps_for_batch() {
+            self.update_unit_limits();
             let agreement = Agreement::of(&self.replica, &self.identity);
             let (state, limit) = (&self.state, self.quota_limit());
             let times = self.time.unit_times(stamps);
@@ -270,10 +271,11 @@ impl Machine {
                 times: &times,
                 quota: QuotaCheck { state, limit },
                 reply_room: self.reply_room(),
-                has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
+                replica: &self.replica,
+                disk_reserve: self.clients.disk_space_for_data(),
             };
             let Clients { writes, runner, .. } = &mut self.clients;
-            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {
+            let Some(mut batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {
                 return;
             };
             self.time.on_times_used(&times);
@@ -282,10 +284,7 @@ impl Machine {
                 is_fast: self.is_disk_fast(),
                 is_syncing: !self.is_synced(self.last_record()),
             };
-            let slot = self
-                .replica
-                .propose(now, batch.entry.clone(), &mut self.out)
-                .expect("this node leads: only then can writes be proposed");
+            let slot = self.propose_batch(now, stamps.0.ballot, &mut batch);
             self.time.on_write_proposed(now, slot, &self.state);
             self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
             self.clients.writes.on_proposed(slot, batch);

@@ -1,6 +1,7 @@
 //! Tests of a single machine, which the test steps by hand.
 
 mod addresses;
+mod chains;
 mod cluster;
 mod log_time;
 mod memory;

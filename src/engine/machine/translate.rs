@@ -2,9 +2,9 @@
 
 use super::identity::Identity;
 use super::io::{Directive, Note};
-use crate::kv::{EntryContent, Stamp};
+use crate::kv::{EntryContent, Stamp, State};
 use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
-use synod_proto::wire::hello::VERSION_WITH_CONFIG;
+use synod_proto::wire::hello::{VERSION_WITH_CHAINS, VERSION_WITH_CONFIG};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Record, body, frame};
 
@@ -74,6 +74,14 @@ pub(super) fn directive(output: Output, identity: &Identity, bytes_max: usize) -
     })
 }
 
+/// See [`State::complete_chain`].
+///
+/// # Errors
+/// In words, why the chain cannot be applied.
+pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> Result<Option<Entry>, String> {
+    state.complete_chain(entry).map_err(|error| format!("slot {slot}: cannot be applied: {error}"))
+}
+
 /// `apply-without-holes`: stamp and content of a chosen entry, borrowed from it. `version_max`: that of this build.
 ///
 /// # Errors
@@ -83,6 +91,7 @@ pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(St
         EntryKind::Batch | EntryKind::Noop => true,
         EntryKind::Version => version_max > 1,
         EntryKind::Config => version_max >= VERSION_WITH_CONFIG,
+        EntryKind::Part => version_max >= VERSION_WITH_CHAINS,
         EntryKind::Unknown(_) => false,
     };
     if !is_known {

@@ -49,6 +49,7 @@ fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {
         EntryKind::Noop => "no-op",
         EntryKind::Config => "members",
         EntryKind::Version => "version",
+        EntryKind::Part => "part of a large write",
         EntryKind::Unknown(_) => "unknown",
     };
     vec![name.into()]

@@ -33,6 +33,8 @@ pub struct Shared {
     pub scripts: Scripts,
     /// Whether all scripts are refused (`--redis-scripts off`).
     pub refuses_scripts: bool,
+    /// The largest burst of messages that does not count towards a subscriber's limit, bytes.
+    pub(crate) burst_bytes_max: usize,
     /// Runs commands at this node.
     pub runner: Runner,
     /// What the connections have done.

@@ -8,6 +8,7 @@
 //! | module | checks |
 //! |---|---|
 //! | `messages`, `elections` | messages between nodes |
+//! | `chains` | which chains take effect, and that no snapshot ends inside one |
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
 //! | `read_leases` | the lease of a leader against the grants of the acceptors |
@@ -22,6 +23,7 @@
 //!
 //! Not here: linearizability of all replies, and liveness (`liveness`).
 
+mod chains;
 mod configurations;
 mod elections;
 mod expected;
@@ -100,6 +102,7 @@ pub(super) struct Checks {
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
+    chains: chains::ChainCounts,
     acknowledged: Acknowledged,
     asked_positions: AskedPositions,
     followed: Followed,
@@ -256,6 +259,7 @@ impl Checks {
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
+            chains: chains::ChainCounts::default(),
             acknowledged: Acknowledged::default(),
             asked_positions: AskedPositions::default(),
             followed: Followed::default(),
@@ -345,6 +349,8 @@ impl Checks {
         counts.marks("transactions", self.operations.transactions());
         counts.marks("programs", self.programs.checked);
         counts.marks("configurations", self.newest_configuration().number - 1);
+        counts.marks("chains", self.chains.whole);
+        counts.marks("chains discarded", self.chains.begun - self.chains.whole);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
         counts.marks("clusters of version 3", u64::from(self.version() >= 3));
@@ -539,6 +545,7 @@ impl Checks {
             if let Some(next) = self.configurations.on_chosen(self.chosen_upto, next.stamp, &next.content) {
                 self.on_configuration(self.chosen_upto, &next)?;
             }
+            self.join_chain(self.chosen_upto)?;
         }
         Ok(())
     }
@@ -565,6 +572,7 @@ impl Checks {
     /// Something that was durable is missing.
     pub(crate) fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
         self.elections.starts(node);
+        self.check_snapshot_slot(node, base)?;
         let before = std::mem::take(self.disk_mut(node));
         self.disk_mut(node).written = before.written;
         self.disk_mut(node).log_growth = before.log_growth;

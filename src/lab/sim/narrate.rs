@@ -100,6 +100,7 @@ pub(super) fn entry(entry: &Entry) -> String {
     match (entry.kind, body::content(entry)) {
         (EntryKind::Batch, Ok(EntryContent::Commands { commands: held, .. })) => commands(&held),
         (_, Ok(EntryContent::Config(next))) => next.announcement().to_string(),
+        (_, Ok(EntryContent::Part(part))) => format!("a part of the chain in slots {} to {}", part.first, part.last),
         _ => entry.to_string(),
     }
 }
@@ -332,7 +333,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 70] = [
+pub const RULES: [(&str, &str); 72] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -370,6 +371,11 @@ pub const RULES: [(&str, &str); 70] = [
     ),
     ("void-older-ballots", "an entry of a replaced leader must not take effect after its successor has served reads"),
     ("effects-need-their-base", "a program must do what it would have done at its place in the log"),
+    ("chain-is-atomic", "a write that needs several entries must take effect whole, or not at all"),
+    (
+        "snapshot-precedes-chain",
+        "a node that starts inside a chain would lack its first parts, and drop what others apply",
+    ),
     ("dates-by-majority", "one wrong wall clock must not end keys early"),
     ("permit-every-key", "a user must not read or change a single key without the right to it"),
     ("permit-by-present-file", "whoever loses a right must not go on using it"),

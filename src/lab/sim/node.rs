@@ -87,6 +87,8 @@ pub(super) struct SimNode {
     pub never_blocks: bool,
     /// Its `--redis-timeout`.
     pub redis_timeout: Duration,
+    /// As a leader, it cuts a longer batch into a chain.
+    pub entry_bytes: usize,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -220,6 +222,7 @@ impl SimNode {
             speed: DiskSpeed::FAST,
             usual_speed: DiskSpeed::FAST,
             never_blocks: false,
+            entry_bytes: usize::MAX,
             redis_timeout: synod_gateway::redis::session::TIMEOUT,
             process: None,
             has_power: true,
@@ -412,6 +415,7 @@ impl SimNode {
         if self.never_blocks {
             process.turn.never_block();
         }
+        process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

@@ -76,7 +76,7 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageRes
         match option.split_once('=').unwrap_or((option, "")) {
             ("confirmation", "off") => settings.features &= !FEATURE_READ_CONFIRMATION,
             ("alpha", alpha) => enable_changes(settings, alpha)?,
-            ("machines", _) => {}
+            ("machines" | "entry_bytes", _) => {}
             ("lists", count) => settings.nodes = first_nodes(count)?,
             ("cache_bytes", bytes) => settings.cache_bytes = number(bytes, 0..=1 << 30)? as usize,
             ("read_lease", span) => settings.read_lease = duration(span)?,

@@ -6,6 +6,7 @@
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
+//! cluster 3 version=4 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
 //! cluster 3 alpha=2 [machines=5]    members can change: version 3 with this α, PROGRESS every 100 ms, and promotion
 //!                              after a second; machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
@@ -199,6 +200,9 @@ impl Stage {
         for id in &ids {
             self.add(settings(*id, ids.clone(), &options)?);
         }
+        let entry_bytes = options.iter().find_map(|option| option.strip_prefix("entry_bytes="));
+        self.entry_bytes =
+            entry_bytes.map(|bytes| number(bytes, 96..=1 << 20)).transpose()?.map(|bytes| bytes as usize);
         self.session.id = 1;
         let leader = match words[..] {
             [] => None,

@@ -125,6 +125,8 @@ pub struct Stage {
     saved: BTreeMap<NodeId, (Settings, Vec<Record>)>,
     /// The slots in which leaders began. Before version 3, only its slot distinguishes a barrier from a gap filler.
     barriers: BTreeSet<Slot>,
+    /// Leaders cut a longer batch into a chain; `None`: as real nodes do.
+    entry_bytes: Option<usize>,
     shown: Shown,
     is_quiet: bool,
     lines: Vec<Line>,
@@ -213,6 +215,9 @@ impl Stage {
         node.settings.start = next;
         let mut machine = Machine::new(node.settings.clone());
         machine.set_executor(Box::<synod_redis::Executor>::default());
+        if let Some(bytes) = self.entry_bytes {
+            machine.set_entry_bytes(bytes);
+        }
         if let Some(state) = self.restored(id)? {
             machine.restore(state);
         }

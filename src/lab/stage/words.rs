@@ -5,7 +5,7 @@ use super::{Node, Stage, programs};
 use std::fmt;
 use synod_command::render;
 use synod_engine::input::TurnInput;
-use synod_engine::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
+use synod_engine::kv::{Action, Answer, Done, EntryContent, Expect, Op, Part, Stamp, Test, Versioned};
 use synod_engine::machine::{Input, Note};
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
@@ -128,6 +128,10 @@ fn applied_entry(node: &Node, slot: Slot) -> Option<Entry> {
     pending.or_else(|| node.disk.chosen(slot, slot).pop())
 }
 
+fn of_part(slot: Slot, part: &Part) -> String {
+    format!("part {} of {}", slot.0 + 1 - part.first.0, part.last.0 + 1 - part.first.0)
+}
+
 fn decoded(entry: &Entry) -> (Stamp, EntryContent) {
     body::decode(entry).expect("the machines of this script made it")
 }
@@ -185,6 +189,7 @@ impl Stage {
         let words = match content {
             EntryContent::Version(_) => entry.to_string(),
             EntryContent::Config(next) => return format!("[{}]", next.announcement()),
+            EntryContent::Part(part) => of_part(slot, &part),
             _ if entry.is_unstamped() && (has_ballot || self.barriers.contains(&slot)) => "barrier".into(),
             _ if entry.is_unstamped() => "noop".into(),
             _ if entry.kind == EntryKind::Noop => format!("noop time={}ms", stamp.time.0),
@@ -228,6 +233,7 @@ impl Stage {
 pub(super) fn value_of(entry: &Entry) -> String {
     match decoded(entry).1 {
         EntryContent::Version(_) => "setup".into(),
+        EntryContent::Part(_) => "a part".into(),
         EntryContent::Config(next) => format!("members {}", next.number),
         EntryContent::Commands { commands, .. } if commands.is_empty() => "no-op".into(),
         EntryContent::Commands { commands, .. } => {

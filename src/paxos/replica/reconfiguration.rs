@@ -143,8 +143,10 @@ impl Replica {
     /// reached.
     pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
         let limit = self.window_end();
+        // Half of a backlog, so that no follower has to drop a part.
+        let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
         while let Proposer::Leader(leader) = &mut self.proposer {
-            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, now) {
+            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {
                 self.send_accept(now, slot, entry, out);
             } else if self.last_slot.is_some_and(|last| leader.phase2.next_slot <= last) {
                 let slot = leader.phase2.next_slot;

@@ -93,6 +93,19 @@ pub enum EntryContent<B = Bytes> {
     Version(u16),
     /// The next configuration of members.
     Config(Arc<Configuration>),
+    /// Version 4: a part of a batch that is too large for one entry.
+    Part(Part<B>),
+}
+
+/// One entry of a *chain*: a batch whose body is cut into parts, in consecutive slots. `B`: as in [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part<B = Bytes> {
+    /// The slot of the chain's first part.
+    pub first: Slot,
+    /// The slot of its last part, which is after the first.
+    pub last: Slot,
+    /// The next bytes of the batch's body.
+    pub bytes: B,
 }
 
 impl<B> Command<B> {
@@ -115,7 +128,7 @@ impl<B> EntryContent<B> {
     pub fn commands(&self) -> &[Command<B>] {
         match self {
             EntryContent::Commands { commands, .. } => commands,
-            EntryContent::Version(_) | EntryContent::Config(_) => &[],
+            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => &[],
         }
     }
 }

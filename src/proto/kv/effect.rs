@@ -6,15 +6,16 @@
 //! Not here: their layout (`wire::effect`), and what they do to the map (`synod_engine::kv`).
 
 use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use super::txn::ANSWER_BYTES_MAX;
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::{LogTime, Slot};
 
 /// Longest program, bytes. It must fit the frame that forwards it.
 pub const PROGRAM_BYTES_MAX: usize = 7 << 19;
-/// Maximum bytes of the encoded effects of one program.
+/// Maximum bytes of the encoded effects of one program, before version 4.
 pub const EFFECTS_BYTES_MAX: usize = 5 << 19;
-/// Longest reply of a program, bytes. The log keeps it only up to [`ANSWER_BYTES_MAX`](super::txn::ANSWER_BYTES_MAX).
+/// Longest reply of a program, bytes. A client's record keeps it only up to [`ANSWER_BYTES_MAX`].
 pub const PROGRAM_REPLY_BYTES_MAX: usize = 64 << 20;
 /// Maximum bytes of an element: its subkey and its value together. A hash field and its value can both be values.
 pub const ELEMENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
@@ -85,6 +86,13 @@ pub enum EffectError {
     ElementTooLong,
     /// A deadline is after [`DEADLINE_MAX`].
     DeadlineTooLate,
+}
+
+impl<B: AsRef<[u8]>> Effects<B> {
+    /// The reply, unless it is too large for the client's record.
+    pub fn kept_reply(&self) -> Option<&[u8]> {
+        self.reply.as_ref().map(B::as_ref).filter(|reply| reply.len() <= ANSWER_BYTES_MAX)
+    }
 }
 
 impl<'a> Effect<'a> {

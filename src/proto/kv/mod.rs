@@ -18,8 +18,8 @@ pub mod txn;
 pub mod typed;
 
 pub use command::{
-    Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, Stamp, TIMELINE_VERSION,
-    ValueRef, Versioned, Writer,
+    Answer, Applied, Command, Done, EntryContent, Expect, Op, Part, Previous, Refusal, SessionRef, Stamp,
+    TIMELINE_VERSION, ValueRef, Versioned, Writer,
 };
 pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use elements::{ElementPage, Load};

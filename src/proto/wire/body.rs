@@ -3,8 +3,8 @@
 //! `kind u8 | format u8 | stamp u64`, followed in a batch by `count u32 | commands`, and in a change of the version in
 //! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
 //! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. A
-//! configuration has those fields too, followed by its members (`configuration`). All
-//! kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
+//! configuration has those fields too, followed by its members (`configuration`), and so has a part of a chain,
+//! followed by `first slot | last slot | bytes`. All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
 //! apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored beside it.
 //!
 //! Not here: the layout of a command (`command`); the messages and records that contain bodies (`agreement`,
@@ -12,11 +12,13 @@
 
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
-use crate::kv::{Command, EntryContent, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX};
+use crate::kv::{
+    Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX,
+};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 use std::sync::Arc;
-use synod_paxos::{Ballot, Configuration, Entry, EntryKind, LogTime};
+use synod_paxos::{Ballot, Configuration, Entry, EntryKind, LogTime, Slot};
 
 /// Bytes at the start of every body: kind, format and stamp.
 pub const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
@@ -30,6 +32,10 @@ const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
 pub const COMMAND_BYTES_MAX: usize = command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
 pub const BODY_BYTES_MAX: usize = 3 << 20;
+/// Longest body of a batch that is cut into a chain: the highest `--redis-bytes`, and the rest of its batch.
+pub const CHAIN_BYTES_MAX: usize = (1 << 30) + BODY_BYTES_MAX;
+/// Bytes before the content of a part.
+const PART_HEAD_BYTES: usize = BODY_HEAD_BYTES + ORIGIN_BYTES + 2 * 8;
 
 const _: () = assert!(
     command::COMMAND_BYTES_MIN + TXN_BYTES_MAX <= COMMAND_BYTES_MAX,
@@ -42,6 +48,7 @@ const KIND_BATCH: u8 = 1;
 const KIND_NOOP: u8 = 2;
 const KIND_CONFIG: u8 = 3;
 const KIND_VERSION: u8 = 4;
+const KIND_PART: u8 = 5;
 /// The format of every kind.
 const FORMAT: u8 = 1;
 /// The format of batches from version 2 of the protocol on.
@@ -157,6 +164,37 @@ pub fn config(ballot: Ballot, next: &Configuration) -> Entry {
     seal(EntryKind::Config, stamp.time, body)
 }
 
+/// A part of a chain that the leader of `ballot` proposes. It has no stamp, because the batch in the chain has one.
+pub fn part(ballot: Ballot, part: &Part<&[u8]>) -> Entry {
+    let stamp = Stamp { ballot, ..Stamp::default() };
+    let mut body = Vec::with_capacity(PART_HEAD_BYTES + part.bytes.len());
+    put_head_with_ballot(&mut body, KIND_PART, stamp, 0);
+    let mut writer = Writer::new(&mut body);
+    part.first.put(&mut writer);
+    part.last.put(&mut writer);
+    writer.slice(part.bytes);
+    seal(EntryKind::Part, stamp.time, body)
+}
+
+/// Cuts `batch`, which is longer than `part_bytes`, into the entries of the slots from `first` on.
+pub fn cut(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> impl Iterator<Item = Entry> {
+    let pieces = batch.body.chunks(part_bytes);
+    let last = Slot(first.0 + pieces.len() as u64 - 1);
+    assert!(first < last && batch.body.len() <= CHAIN_BYTES_MAX, "entries-decode: {batch} is cut at {part_bytes}");
+    pieces.map(move |bytes| part(ballot, &Part { first, last, bytes }))
+}
+
+/// The batch whose body the parts of a chain have carried.
+///
+/// # Errors
+/// It is the body of another kind of entry, or of none.
+pub fn join(body: Vec<u8>) -> Result<Entry, DecodeError> {
+    match take_head(&mut Reader::copying(&body))? {
+        (EntryKind::Batch, FORMAT_WITH_BALLOT, stamp) => Ok(seal(EntryKind::Batch, stamp, body)),
+        _ => Err(DecodeError::Unknown { field: "content of a chain", byte: body[0] }),
+    }
+}
+
 /// The entry with this encoded body. The kind may be unknown.
 ///
 /// # Errors
@@ -179,7 +217,7 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
 pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
     match content(entry)? {
         EntryContent::Commands { commands, .. } => Ok(commands),
-        EntryContent::Version(_) | EntryContent::Config(_) => Ok(Vec::new()),
+        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => Ok(Vec::new()),
     }
 }
 
@@ -217,7 +255,7 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
     let mut stamp = Stamp::from(time);
     let unix_ms = match (kind, format) {
         (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
-        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config, FORMAT_WITH_BALLOT) => {
+        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Part, FORMAT_WITH_BALLOT) => {
             Some(take_origin(&mut reader, &mut stamp)?)
         }
         _ => None,
@@ -231,8 +269,9 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
         (EntryKind::Config, FORMAT_WITH_BALLOT) => {
             EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
         }
+        (EntryKind::Part, FORMAT_WITH_BALLOT) => EntryContent::Part(take_part(&mut reader)?),
         (EntryKind::Unknown(byte), _) => return Err(unknown_kind(byte)),
-        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version, byte) => {
+        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version | EntryKind::Part, byte) => {
             let field = "entry format";
             return Err(DecodeError::Unknown { field, byte });
         }
@@ -251,6 +290,14 @@ fn take_origin(reader: &mut Reader<'_>, stamp: &mut Stamp) -> Result<u64, Decode
     let earliest = reader.count("earliest unix time")?;
     stamp.latest_unix_ms = reader.count("latest unix time")?;
     Ok(earliest)
+}
+
+fn take_part<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Part<B>, DecodeError> {
+    let (first, last) = (Slot::take(reader, "first slot")?, Slot::take(reader, "last slot")?);
+    if last <= first {
+        return Err(DecodeError::OutOfRange { field: "last slot", value: last.0 });
+    }
+    Ok(Part { first, last, bytes: B::take(reader, reader.left(), "part")? })
 }
 
 fn unknown_kind(byte: u8) -> DecodeError {
@@ -293,6 +340,7 @@ fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), Decode
         KIND_NOOP => EntryKind::Noop,
         KIND_CONFIG => EntryKind::Config,
         KIND_VERSION => EntryKind::Version,
+        KIND_PART => EntryKind::Part,
         other => EntryKind::Unknown(other),
     };
     let format = reader.u8("entry format")?;
@@ -335,7 +383,6 @@ pub(super) fn checked_length(length: u32) -> Result<usize, DecodeError> {
 mod tests {
     use super::*;
     use crate::kv::{Expect, Op, SessionRef};
-    use synod_paxos::Slot;
 
     fn command(op: Op) -> Command {
         Command { writer: SessionRef { id: 7, opened: Slot(1) }.into(), number: 2, low: 1, op }
@@ -379,6 +426,24 @@ mod tests {
         });
         assert_eq!(command_bytes(&largest), COMMAND_BYTES_MAX);
         assert!(batch(LogTime(1), &[largest]).body.len() <= BODY_BYTES_MAX);
+    }
+
+    #[test]
+    fn the_parts_of_a_batch_join_to_it_and_to_nothing_else() {
+        let ballot = Ballot { round: 3, node: synod_paxos::NodeId(1) };
+        let mut whole = Batch::new(Stamp { time: LogTime(5), ballot, latest_unix_ms: 9 }, Some(8), 0);
+        whole.push(&command(Op::Close));
+        let (whole, mut joined) = (whole.seal(), Vec::new());
+        for entry in cut(&whole, ballot, Slot(7), 30) {
+            let Ok((stamp, EntryContent::Part(part))) = decode::<&[u8]>(&entry) else { panic!("{entry}") };
+            assert_eq!((stamp.ballot, part.first, part.last), (ballot, Slot(7), Slot(9)));
+            assert!(join(entry.body.to_vec()).is_err(), "chains do not nest");
+            joined.extend(part.bytes);
+        }
+        assert_eq!(join(joined), Ok(whole));
+        assert!(join(Vec::new()).is_err());
+        let alone = part(ballot, &Part { first: Slot(7), last: Slot(7), bytes: b"x" });
+        assert_eq!(commands(&alone), Err(DecodeError::OutOfRange { field: "last slot", value: 7 }));
     }
 
     #[test]

@@ -5,8 +5,7 @@
 
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::key_value::{put_key, put_value, take_key, take_value};
-use crate::kv::effect::{Deadline, EFFECTS_BYTES_MAX, Effect, EffectError, Effects};
-use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::effect::{Deadline, Effect, EffectError, Effects, PROGRAM_REPLY_BYTES_MAX};
 use bytes::Bytes;
 use std::ops::Range;
 use synod_paxos::{LogTime, Slot};
@@ -187,10 +186,10 @@ pub(super) fn put_effects(effects: &Effects<impl AsRef<[u8]>>, out: &mut Writer<
 pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Effects<B>, DecodeError> {
     let base = Slot::take(from, "base")?;
     let is_conditional = from.flag("conditional")?;
-    let encoded: B = take_at_most(from, EFFECTS_BYTES_MAX, "effects")?;
+    let encoded: B = take_value(from, "effects")?;
     EffectReader::new(encoded.as_ref()).try_for_each(|effect| effect.map(drop))?;
     let reply = match from.flag("has reply")? {
-        true => Some(take_at_most(from, ANSWER_BYTES_MAX, "reply")?),
+        true => Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?),
         false => None,
     };
     Ok(Effects { base, is_conditional, encoded, reply })

@@ -23,7 +23,7 @@ pub(super) fn words(env: Env<'_>, values: &[Value]) -> Result<Option<Vec<Bytes>>
         };
         env.meter.spend_value(word.len())?;
         bytes += word.len();
-        if bytes > super::library::MEMORY_BYTES_MAX {
+        if bytes > env.meter.memory_bytes.get() {
             return Err(Halt::Memory.into());
         }
         words.push(word);

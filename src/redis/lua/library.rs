@@ -8,8 +8,6 @@ use super::{json, msgpack};
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 use std::rc::Rc;
 
-/// The memory limit of a script, and of each string that a library builds for it.
-pub(super) const MEMORY_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of results of one function, as in Lua 5.1.
 pub(super) const RESULTS_MAX: usize = 8000;
 
@@ -81,7 +79,7 @@ impl Env<'_> {
 
     /// Charges for a value of this size that is about to be appended to `out`.
     pub(super) fn reserve(self, out: &[u8], bytes: usize) -> Result<(), Failure> {
-        if out.len() + bytes > MEMORY_BYTES_MAX {
+        if out.len() + bytes > self.meter.memory_bytes.get() {
             return Err(Halt::Memory.into());
         }
         Ok(self.meter.spend_value(bytes)?)

@@ -40,6 +40,8 @@ pub(super) enum Halt {
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     clocks: Option<Clocks>,
+    /// The memory limit of the script, and of each string that a library builds for it.
+    pub(super) memory_bytes: Cell<usize>,
     budget: Cell<u64>,
     spent: Cell<u64>,
     halt: Cell<Option<Halt>>,

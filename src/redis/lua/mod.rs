@@ -33,7 +33,7 @@ use crate::spec::{Keys, NO_SCRIPT, Spec, WRITE, spec};
 use bytes::Bytes;
 use cache::{AtQuota, Flags, Script};
 use host::Host;
-use library::{Failure, MEMORY_BYTES_MAX};
+use library::Failure;
 use meter::Halt;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use synod_engine::program::BYTES_PER_STEP;
@@ -187,7 +187,7 @@ fn run(
     cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);
     let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
-    if memory_bytes < MEMORY_BYTES_MAX && matches!(ended, Err(Failure::Halt(Halt::Memory))) {
+    if memory_bytes < cx.heap_bytes() && matches!(ended, Err(Failure::Halt(Halt::Memory))) {
         cx.expect(u64::MAX)?;
     }
     let ended = ended.map_err(|failure| halt(cx, failure))?;
@@ -202,8 +202,8 @@ fn run(
 /// it. So a short attempt gets only what it has the time to fill.
 fn memory_for(cx: &Context<'_>) -> usize {
     match cx.is_short_attempt() {
-        true => (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(MEMORY_BYTES_MAX),
-        false => MEMORY_BYTES_MAX,
+        true => (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(cx.heap_bytes()),
+        false => cx.heap_bytes(),
     }
 }
 
@@ -215,7 +215,7 @@ fn halt(cx: &mut Context<'_>, failure: Failure) -> Error {
             Err(error) => return error,
             Ok(()) => "the script exceeds the limit of one operation".into(),
         },
-        Failure::Halt(Halt::Memory) => format!("the script exceeds the memory limit of {} MiB", MEMORY_BYTES_MAX >> 20),
+        Failure::Halt(Halt::Memory) => return cx.halt_at_heap_limit(),
         Failure::Halt(Halt::Recursion) => "the script exceeds the limit of nested calls or tables".into(),
         Failure::Raise(why) => format!("the interpreter failed: {}", convert::line(why.as_bytes())),
     };

@@ -98,6 +98,7 @@ impl Vm {
     ) -> Result<Ended, Failure> {
         let env = Env { lua: &self.lua, meter: &self.meter };
         let used = self.lua.used_memory();
+        self.meter.memory_bytes.set(memory_bytes);
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
@@ -105,7 +106,7 @@ impl Vm {
                     library::results(env, host(env, &request.into_vec()))
                 })?;
                 // The keys and arguments count, but the length of a request bounds them.
-                self.lua.set_memory_limit(used + memory_bytes)?;
+                self.lua.set_memory_limit(used.saturating_add(memory_bytes))?;
                 self.run.call((script, keys, arguments, seed, host))
             })?;
             if !is_ok {

@@ -18,6 +18,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         EntryKind::Noop => "noop".to_owned(),
         EntryKind::Config => "config".to_owned(),
         EntryKind::Version => "version".to_owned(),
+        EntryKind::Part => "part".to_owned(),
         EntryKind::Unknown(byte) => format!("unknown {byte}"),
     };
     let mut fields = as_object(json!({
@@ -42,6 +43,11 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         Ok((stamp, EntryContent::Config(next))) => {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
             fields.insert("configuration".into(), configuration(&next));
+        }
+        Ok((stamp, EntryContent::Part(part))) => {
+            fields.insert("created_at".into(), stamp.ballot.to_string().into());
+            fields.insert("first_slot".into(), part.first.0.into());
+            fields.insert("last_slot".into(), part.last.0.into());
         }
         Err(error) => {
             fields.insert("not_applicable".into(), error.to_string().into());

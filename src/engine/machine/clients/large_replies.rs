@@ -1,15 +1,18 @@
-//! Replies of programs that are too large for the log. The leader holds them in memory until the program is applied.
+//! Replies of programs that are too large for a client's record, and so for the replicated state.
+//!
+//! If the log has such a reply, every node holds it from then on until the client releases it, so the next leader can
+//! answer a repeat. Any other is held only by the leader, until its program is applied.
 //!
 //! A frame cannot hold one either, so a node that forwarded the program fetches the reply part by part. It asks for each
 //! part after the last has arrived, which keeps heartbeats on the same connection from waiting for long.
 
 use super::reply::Requester;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Answer, Done};
+use crate::kv::{Answer, Applied, Command, Done, Op, State};
 use bytes::Bytes;
-use std::collections::BTreeMap;
-use synod_paxos::NodeId;
+use std::collections::{BTreeMap, VecDeque};
 use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::{Code, Outcome, Served};
 
 /// Bytes of one part.
@@ -17,10 +20,21 @@ const PART_BYTES: usize = 1 << 20;
 /// No further program runs while the replies in memory take this many bytes.
 pub(super) const HELD_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX;
 
-/// The replies that peers are fetching, by peer and relay number.
+/// The large replies of applied programs.
 #[derive(Debug, Default)]
 pub(in crate::machine) struct LargeReplies {
+    /// Those that peers are fetching, by peer and relay number.
     fetched: BTreeMap<(NodeId, u64), Fetched>,
+    /// Those that the log had, oldest first.
+    logged: VecDeque<Logged>,
+}
+
+#[derive(Debug)]
+struct Logged {
+    client: u128,
+    number: u64,
+    slot: Slot,
+    reply: Bytes,
 }
 
 #[derive(Debug)]
@@ -36,8 +50,47 @@ impl LargeReplies {
         self.fetched.is_empty()
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.fetched.values().map(|fetched| fetched.reply.len()).sum()
+    pub(in crate::machine) fn bytes(&self) -> usize {
+        let fetched = self.fetched.values().map(|fetched| fetched.reply.len()).sum();
+        self.logged_bytes().max(fetched) // most of the fetched ones are logged
+    }
+
+    fn logged_bytes(&self) -> usize {
+        self.logged.iter().map(|logged| logged.reply.len()).sum()
+    }
+
+    /// Keeps the large replies of the programs that ran in `slot`.
+    pub(in crate::machine) fn on_applied(&mut self, slot: Slot, commands: &[Command<&[u8]>], applied: &[Applied]) {
+        for (command, applied) in commands.iter().zip(applied) {
+            if let (Op::Effects(effects), Applied::Done(done)) = (&command.op, applied)
+                && let Some(reply) = effects.reply.filter(|_| done.answer == Answer::ReplyLost && done.slot == slot)
+            {
+                // A leader stops at half of this, unless it has started without the earlier ones.
+                while self.logged_bytes() + reply.len() > 2 * HELD_BYTES_MAX && self.logged.pop_front().is_some() {}
+                let (client, number, reply) = (command.writer.id(), command.number, Bytes::copy_from_slice(reply));
+                self.logged.push_back(Logged { client, number, slot, reply });
+            }
+        }
+    }
+
+    /// Drops the replies that their clients' records no longer wait for.
+    pub(in crate::machine) fn drop_released(&mut self, state: &State) {
+        self.logged.retain(|logged| state.clients().keeps(logged.client, logged.number));
+    }
+
+    /// As [`LargeReplies::begin`], if this node has the reply from the log. Otherwise it is lost.
+    pub(super) fn begin_logged<B>(
+        &mut self,
+        requester: Requester,
+        command: &Command<B>,
+        done: Done,
+        deadline: Time,
+    ) -> Outcome {
+        let name = (command.writer.id(), command.number, done.slot);
+        match self.logged.iter().find(|logged| (logged.client, logged.number, logged.slot) == name) {
+            Some(logged) => self.begin(requester, done, logged.reply.clone(), deadline),
+            None => Outcome::Done(Served::Done(done)),
+        }
     }
 
     /// The first outcome for the requester of a program that was applied as `done`.

@@ -52,6 +52,7 @@ use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use write_queue::{QueuedWrite, request_bytes};
+pub(super) use writes::ProposedBatch;
 use writes::Writes;
 
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.

@@ -7,6 +7,8 @@
 //!   that it has seen may never be chosen.
 //! * `programs-make-progress`: A program that waits for a slot stays ahead of the native writes, so none can mark its keys
 //!   again. None runs while open effects are known not to apply, or for a number that would not run.
+//! * `programs-wait-for-chains`: No program runs while a chain is open. So the overlay can forget the chain's effects with
+//!   its first part, and the memory that a unit finds free is not taken by the one before.
 //!
 //! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
 
@@ -16,7 +18,6 @@ use super::attempt::Attempt;
 use super::reply::refuse;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
-use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{
     Access, Command, EntryRoom, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
 };
@@ -29,13 +30,13 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use synod_paxos::{Ballot, Entry, Slot};
+use synod_paxos::{Ballot, Entry, Replica, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
 use synod_proto::wire::{Code, Outcome};
 
 /// Upper bound on the bytes of a command beside its effects and its reply.
 const COMMAND_HEAD_BYTES: usize = 128;
-/// A program runs only in a batch up to this size, so that its effects always fit.
+/// A program runs only in a batch up to this size, so that its effects fit without a chain.
 const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD_BYTES;
 
 /// What the leader of one ballot expects of its open entries.
@@ -75,11 +76,16 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
-    /// Whether the disks of a quorum have space for writes that add data.
-    pub(in crate::machine) has_disk_space: bool,
+    pub(in crate::machine) replica: &'a Replica,
+    /// The free disk space that a quorum must keep after a write that adds data, bytes.
+    pub(in crate::machine) disk_reserve: u64,
 }
 
 impl NextEntry<'_> {
+    fn has_disk_space(&self, bytes: usize) -> bool {
+        self.replica.has_room_at_quorum(self.disk_reserve.saturating_add(bytes as u64))
+    }
+
     /// Whether a reply of `bytes` to `command` can be kept, after the writes that add `pending`.
     pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
         let state = self.quota.state;
@@ -154,6 +160,12 @@ impl Programs {
         }
     }
 
+    /// `programs-wait-for-chains`: that entry was cut into a chain, which ends in `last`.
+    pub(super) fn on_chain(&mut self, last: Slot) {
+        self.unmarked.clear();
+        self.waits_for = Some(last);
+    }
+
     pub(super) fn on_applied(&mut self, applied: Slot) {
         self.overlay.on_applied(applied);
         self.waits_for.take_if(|slot| *slot <= applied);
@@ -204,7 +216,7 @@ impl Programs {
             return self.wait_for(self.last_native);
         }
         self.mark_native_writes(batch, next.slot);
-        let has_space = |_| next.has_disk_space.then_some(()).ok_or(Stop::DiskFull);
+        let has_space = |_| next.has_disk_space(0).then_some(()).ok_or(Stop::DiskFull);
         let refusal = Cell::new(None);
         let room = EntryRoom {
             quota: &|growth, allowance| next.quota.check(growth, pending.data, allowance).map_err(Stop::OverQuota),
@@ -213,6 +225,7 @@ impl Programs {
                 checked.map_err(|outcome| refusal.set(Some(outcome))).is_ok()
             },
             entry_bytes: UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes()),
+            has_disk_space: &|bytes| next.has_disk_space(bytes),
         };
         let terms = Terms {
             slot: next.slot,
@@ -227,12 +240,10 @@ impl Programs {
         self.overlay = ran.overlay;
         let mut large_reply = None;
         match end {
-            End::Reply(reply) => {
-                match reply.len() <= ANSWER_BYTES_MAX && effects.encoded.len() + reply.len() <= room.entry_bytes {
-                    true => effects.reply = Some(reply),
-                    false => large_reply = Some(reply),
-                }
-            }
+            End::Reply(reply) => match room.logs_reply(effects.encoded.len(), reply.len(), &runner.limits) {
+                true => effects.reply = Some(reply),
+                false => large_reply = Some(reply),
+            },
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),

@@ -7,9 +7,9 @@ use super::attempt::{Attempt, Connection};
 use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitTimes};
+use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitLimits, UnitTimes};
 use crate::machine::io::Settings;
-use crate::program::{Executor, Origin, UNIT_BYTES};
+use crate::program::{Executor, Origin};
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_paxos::LogTime;
@@ -24,8 +24,7 @@ const PROGRAM_BYTES_PER_STEP: usize = 8;
 pub(in crate::machine) struct Runner {
     executor: Option<Box<dyn Executor>>,
     unit_steps: u64,
-    /// `--redis-bytes`.
-    pub(in crate::machine) unit_bytes: usize,
+    pub(in crate::machine) limits: UnitLimits,
     /// This node's wall clock in this turn.
     unix_ms: u64,
     random: fastrand::Rng,
@@ -67,7 +66,7 @@ impl Runner {
         Runner {
             executor: None,
             unit_steps: settings.unit_steps,
-            unit_bytes: UNIT_BYTES,
+            limits: UnitLimits::DEFAULT,
             unix_ms: 0,
             random: fastrand::Rng::with_seed(settings.seed),
             slow: SlowQueue::new(settings),
@@ -135,6 +134,7 @@ impl Runner {
         run.limit_attempt(attempt_steps);
         run.set_times(call.times);
         run.set_room(call.room);
+        run.set_limits(self.limits);
         let end = match self.execute(call.program, &mut run) {
             End::Later if run.is_cut_short() && attempt_steps < FAST_STEPS => End::Slow(Attempt::Second),
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),

@@ -10,7 +10,7 @@ use crate::machine::quota::QuotaCheck;
 use crate::machine::reply_room::ReplyRoom;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
-use synod_paxos::{Ballot, LogTime, Message, Output};
+use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
 use synod_proto::wire::{Served, body};
 
 const OWN: NodeId = NodeId(1);
@@ -110,7 +110,8 @@ impl Node {
             times: &Default::default(),
             quota: QuotaCheck { state, limit },
             reply_room: ReplyRoom::new(u64::MAX, 1),
-            has_disk_space: true,
+            replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
+            disk_reserve: 0,
         };
         let batch = self.with(|clients, agreement, directives| {
             clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)

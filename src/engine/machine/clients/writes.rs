@@ -32,7 +32,7 @@ pub(in crate::machine) struct Writes {
     queue: WriteQueue,
     proposed: BTreeMap<Slot, ProposedBatch>,
     pub(super) programs: Programs,
-    large_replies: LargeReplies,
+    pub(in crate::machine) large_replies: LargeReplies,
     /// For these see [`Settings`].
     window_slots: u64,
     window_bytes: usize,
@@ -281,6 +281,11 @@ impl Writes {
         self.proposed.insert(slot, batch);
     }
 
+    /// The last batch was cut into a chain, which ends in `last`.
+    pub(in crate::machine) fn on_chain_proposed(&mut self, last: Slot) {
+        self.programs.on_chain(last);
+    }
+
     /// Takes the batch that this node proposed in `slot`, once the slot is applied.
     pub(in crate::machine) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
         self.programs.on_applied(slot);
@@ -312,6 +317,9 @@ impl Writes {
                     if done.answer == Answer::ReplyLost && done.slot == state.applied() =>
                 {
                     self.large_replies.begin(requester, done, reply, waiter.deadline)
+                }
+                (Applied::Done(done), _) if done.answer == Answer::ReplyLost => {
+                    self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline)
                 }
                 (Applied::Done(done), _) => Outcome::Done(Served::Done(done)),
                 (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),

@@ -76,6 +76,17 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             let (value, deadline) = (&vec![b'x'; number() as usize], Deadline::Never);
             view.emit(Effect::Put { key, value, deadline })?;
         }
+        "spread" => {
+            let (value, deadline) = (&[b'x'; 100_000], Deadline::Never);
+            for key in (0..number()).map(|index| format!("{}{index}", words[1])) {
+                view.emit(Effect::Put { key: key.as_bytes(), value, deadline })?;
+            }
+        }
+        "stretch" => {
+            for key in (0..number()).map(|index| format!("{}{index}", words[1])) {
+                view.emit(Effect::Write { key: key.as_bytes(), offset: 999_999, part: b"x" })?;
+            }
+        }
         "expire" => {
             let deadline = Deadline::At(LogTime(view.now().0 + number()));
             view.emit(Effect::SetDeadline { key, deadline })?;
@@ -128,7 +139,7 @@ pub(super) fn reply(cluster: &Cluster, request: u64) -> String {
     }
 }
 
-fn write(cluster: &mut Cluster, at: NodeId, text: &str) -> String {
+pub(super) fn write(cluster: &mut Cluster, at: NodeId, text: &str) -> String {
     let request = cluster.write(at, program(text));
     cluster.run(SOON);
     reply(cluster, request)
@@ -281,7 +292,7 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
     let (mut cluster, leader) = started();
     assert_eq!(write(&mut cluster, leader, "append k a"), ";");
     let refusal = write(&mut cluster, leader, "take k 210000");
-    assert!(refusal.contains("limit of 2097152 bytes") && refusal.ends_with("take fewer elements at once;"));
+    assert!(refusal.contains("limit of 2097152 bytes") && refusal.contains("after `synod finish-upgrade`"));
     assert_eq!(write(&mut cluster, leader, "get k"), "a;");
 
     // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.

@@ -5,7 +5,7 @@
 //! protocol demands. `RECORD=1` writes them again: only after a deliberate change of the format, and with a new format
 //! number if old bytes get another meaning. Files of older formats never change: a build reads them or refuses them by
 //! name. Format 1 had the first eight kinds of records and no snapshots. Format 2 had zeros after the last unit of every
-//! segment. Format 3 has no entries of version 2 of the protocol, and format 4 none of version 3.
+//! segment. Format 3 has no entries of version 2 of the protocol, and so on.
 
 use super::super::identity::IDENTITY_NAME;
 use super::super::inspect::{self, Kind, Part, log::LogWalk};
@@ -125,6 +125,15 @@ fn unit_of_version_3() -> Vec<Record> {
     (10..).zip(entries).map(accepted).collect()
 }
 
+/// The entries that the sixth format added: the parts of a chain.
+fn unit_of_version_4() -> Vec<Record> {
+    let stamp = Stamp { time: LogTime(15), ballot: ballot(4), latest_unix_ms: 1_700_000_000_009 };
+    let batch = body::Batch::new(stamp, Some(1_700_000_000_002), 0).seal();
+    let entries = [body::version(LogTime(14), 4)].into_iter().chain(body::cut(&batch, ballot(4), Slot(15), 24));
+    let accepted = |(slot, entry)| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
+    (14..).zip(entries).map(accepted).collect()
+}
+
 /// The records of a golden directory, unit by unit.
 fn units_of(format: u32) -> Vec<Vec<Record>> {
     let [first, second] = units();
@@ -132,7 +141,8 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
         1 => vec![first],
         2 | 3 => vec![first, second],
         4 => vec![first, second, unit_of_version_2()],
-        _ => vec![first, second, unit_of_version_2(), unit_of_version_3()],
+        5 => vec![first, second, unit_of_version_2(), unit_of_version_3()],
+        _ => vec![first, second, unit_of_version_2(), unit_of_version_3(), unit_of_version_4()],
     }
 }
 

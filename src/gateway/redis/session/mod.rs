@@ -85,6 +85,8 @@ pub struct Session {
     /// The name and time of the last command.
     last: (&'static str, Time),
     reader: Reader,
+    /// The most bytes of messages that one turn has delivered since the client last had read everything.
+    burst_bytes: usize,
     protocol: Protocol,
     reply_mode: ReplyMode,
     db: u8,
@@ -161,6 +163,7 @@ impl Session {
             protocol: Protocol::default(),
             reply_mode: ReplyMode::default(),
             db: 0,
+            burst_bytes: 0,
             name: Bytes::new(),
             library: (Bytes::new(), Bytes::new()),
             transaction: None,

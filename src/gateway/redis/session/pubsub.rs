@@ -13,7 +13,7 @@ use crate::redis::resp::{Protocol, Reply};
 use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
 
-/// A subscriber with more unread bytes is disconnected, as in Redis.
+/// A subscriber with more unread bytes, beside its largest burst, is disconnected.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 
 impl Session {
@@ -44,13 +44,20 @@ impl Session {
 
     /// Writes the messages that are due to this connection.
     pub(super) fn deliver(&mut self, context: &mut Context<'_>) {
+        let unread_before = context.unread_bytes();
+        if unread_before == 0 {
+            self.burst_bytes = 0;
+        }
         for Delivery { pattern, channel, message } in context.shared.subscribers.take(self.id) {
+            // `large-entry-ends-no-watch`: nobody can read the messages of one unit before all of them are written.
+            let burst_bytes = (context.unread_bytes() - unread_before).min(context.shared.burst_bytes_max);
+            self.burst_bytes = self.burst_bytes.max(burst_bytes);
             if self.has_ended {
                 return;
             }
             // At the node's memory limit, only subscribers that keep up get more, and only a little.
             let is_over_budget = context.is_memory_full && context.unread_bytes() + message.len() > SMALL_ANSWER_BYTES;
-            if is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX {
+            if is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX + self.burst_bytes {
                 // It would not read an error either.
                 context.shared.killed.push(self.id);
                 self.has_ended = true;

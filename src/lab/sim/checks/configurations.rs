@@ -38,6 +38,11 @@ impl Configurations {
         self.chosen.get(number as usize - 1).map(|found| &**found)
     }
 
+    /// Whether a chosen configuration has its first slot among these.
+    pub(super) fn begins_within(&self, slots: std::ops::RangeInclusive<Slot>) -> bool {
+        self.chosen.iter().any(|configuration| slots.contains(&configuration.first))
+    }
+
     /// The size of a quorum at `ballot`.
     pub(super) fn quorum(&self, ballot: Ballot) -> usize {
         let voters = self.numbered(ballot.config()).map(|found| found.ids(MemberRole::Voter));

@@ -9,8 +9,9 @@ use synod_engine::machine::Machine;
 use synod_engine::snapshots::SnapshotInfo;
 use synod_engine::storage::snapshot::temporary_name;
 use synod_engine::storage::{DAMAGED_SUFFIX, Files};
-use synod_paxos::{NodeId, Role, Slot};
+use synod_paxos::{EntryKind, NodeId, Role, Slot};
 use synod_proto::kv::Applied;
+use synod_proto::kv::EntryContent;
 
 impl Checks {
     /// Checks a node after its turn.
@@ -132,6 +133,11 @@ impl Checks {
             }
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
             let data_before = data_bytes(&self.reference);
+            let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
+            if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
+                let what = if is_whole { "ends a whole chain, which is dropped" } else { "applies a broken chain" };
+                return fail("chain-is-atomic", format!("slot {slot} {what}"));
+            }
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());

@@ -135,7 +135,7 @@ impl TimeCheck {
             self.barriers.push(slot);
             self.in_force_since.get_or_insert(created);
         }
-        if !entry.is_unstamped() {
+        if !entry.is_unstamped() && !matches!(content, EntryContent::Part(_)) {
             self.check_stamp(before, stamp, content, created)?;
             self.check_expiries(slot, stamp.time, created)?;
         }

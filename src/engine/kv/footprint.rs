@@ -1,0 +1,44 @@
+//! An upper estimate of the memory that a unit's changes take at a node until they are applied (`units-fit-memory`).
+//!
+//! The size of the effects alone would not do: twenty bytes of them can copy a whole string, or a path of a collection.
+
+use super::effect::Effect;
+use super::tree::PATH_BYTES;
+
+/// A leader holds the overlay, the batch and its parts. Every node then holds the parts, the batch and the new data.
+const COPIES: u64 = 3;
+/// A changed key's places in the overlay, the undo journal, the staging list and the recent changes.
+const KEY_BYTES: u64 = 320;
+/// A message's or event's place among the notices.
+const NOTICE_BYTES: u64 = 96;
+
+/// What the effects of one unit take beside their own bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Footprint {
+    bytes: u64,
+    /// Each may copy a path of a collection that the state shares.
+    element_changes: u64,
+}
+
+impl Footprint {
+    /// The unit changes a further key.
+    pub(super) fn add_key(&mut self) {
+        self.bytes += KEY_BYTES;
+    }
+
+    /// Adds `effect`. `string_bytes`: what it copies or fills of a string that it does not contain.
+    pub(super) fn add(&mut self, effect: Effect<'_>, string_bytes: u64) {
+        match effect {
+            Effect::Write { .. } | Effect::Copy { .. } | Effect::SetDeadline { .. } => self.bytes += string_bytes,
+            Effect::Insert { .. } | Effect::Cut { .. } => self.element_changes += 1,
+            Effect::Publish { .. } | Effect::Event { .. } => self.bytes += NOTICE_BYTES,
+            Effect::Put { .. } | Effect::Remove { .. } | Effect::Create { .. } => {}
+        }
+    }
+
+    /// The estimate for a unit that logs `logged_bytes`, and whose keys took `usage_before` bytes.
+    pub(super) fn total(&self, logged_bytes: usize, usage_before: u64) -> u64 {
+        let paths = (self.element_changes * PATH_BYTES as u64).min(usage_before);
+        COPIES * logged_bytes as u64 + self.bytes + paths
+    }
+}

@@ -1,0 +1,121 @@
+//! Changes that exceed one entry.
+
+use super::cluster::Cluster;
+use super::programs::{hold_votes, program, reply, write};
+use super::upgrade::others;
+use crate::kv::SessionRef;
+use crate::machine::{Input, Quota};
+use std::time::Duration;
+use synod_paxos::{LogTime, Message, NodeId};
+use synod_proto::wire::{Request, RequestOp};
+
+const SOON: Duration = Duration::from_millis(200);
+
+fn started() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[4; 3]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    (cluster, leader)
+}
+
+/// A program that can be repeated.
+fn request(text: &str) -> Request {
+    let op = RequestOp::WriteOnce { valid_until: LogTime(30_000), op: program(text) };
+    Request {
+        session: SessionRef { id: 900, ..SessionRef::default() },
+        number: 1,
+        low: 1,
+        ..Request::without_session(op)
+    }
+}
+
+#[test]
+fn a_chain_runs_once_wherever_its_leader_dies() {
+    for received in 0..=4 {
+        let (mut cluster, leader) = started();
+        cluster.machine_mut(leader).set_entry_bytes(96);
+        let first = cluster.machine(leader).replica().first_open().0;
+        cluster.holds = Some(Box::new(
+            move |_, input| matches!(input, Input::Paxos { message: Message::Accept { slot, .. }, .. } if slot.0 >= first + received),
+        ));
+        cluster.submit(leader, None, request("append k a"));
+        cluster.deliver();
+        assert_eq!(cluster.machine(leader).replica().first_open().0, first + 4);
+        cluster.stop_node(leader);
+        cluster.holds = None;
+        let new = cluster.leader();
+        cluster.run(SOON);
+        assert_eq!(write(&mut cluster, new, "get k"), if received == 4 { "a;" } else { ";" }, "{received} parts");
+        let repeat = cluster.submit(new, None, request("append k a"));
+        cluster.start_node(leader, 4);
+        cluster.run(SOON);
+        assert_eq!((reply(&cluster, repeat), write(&mut cluster, new, "get k")), (";".into(), "a;".into()));
+        assert_eq!(cluster.machine(leader).state().get(b"k").unwrap().value, "a");
+    }
+}
+
+#[test]
+fn a_leader_sends_a_window_of_parts_and_no_program_runs_until_the_last_is_applied() {
+    let (mut cluster, leader) = started();
+    let first = cluster.machine(leader).replica().first_open();
+    hold_votes(&mut cluster);
+    let requests = ["spread k 75", "get k74"].map(|text| cluster.write(leader, program(text)));
+    cluster.run(Duration::from_millis(60));
+    assert_eq!(cluster.machine(leader).replica().open_size().0, 8);
+    let acceptor = cluster.machine(others(leader)[0]).replica().acceptor().unwrap();
+    assert_eq!(acceptor.votes_from(first).count(), 4);
+    cluster.release();
+    cluster.run(SOON);
+    assert_eq!(requests.map(|request| reply(&cluster, request).len()), [1, 100_001]);
+}
+
+#[test]
+fn the_next_leader_has_a_large_reply_until_its_client_releases_it() {
+    let (mut cluster, leader) = started();
+    let first = cluster.submit(leader, None, request("take k 450000"));
+    cluster.run(SOON);
+    cluster.stop_node(leader);
+    let new = cluster.leader();
+    cluster.run(SOON);
+    let follower = others(leader).into_iter().find(|node| *node != new).unwrap();
+    let repeat = cluster.submit(follower, None, request("take k 450000"));
+    cluster.run(SOON);
+    assert!(reply(&cluster, first).len() == 4_500_001 && reply(&cluster, repeat) == reply(&cluster, first));
+    cluster.submit(new, None, Request { number: 2, low: 2, ..request("get k") });
+    cluster.run(SOON);
+    assert_eq!([new, follower].map(|node| cluster.machine(node).clients.writes.large_replies.bytes()), [0, 0]);
+}
+
+#[test]
+fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
+    let (mut old, leader) = super::programs::started();
+    assert!(write(&mut old, leader, "spread k 30").contains("after `synod finish-upgrade`, --redis-bytes"));
+
+    let (mut cluster, leader) = started();
+    cluster.machine_mut(leader).set_unit_bytes(4 << 20);
+    for unit in ["spread k 42", "take k 420000"] {
+        assert!(write(&mut cluster, leader, unit).ends_with("limit of 4194304 bytes (--redis-bytes);"), "{unit}");
+    }
+    let reserve = cluster.machine(leader).settings.disk_reserve;
+    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + (3 << 20)));
+    cluster.run(SOON);
+    assert_eq!(write(&mut cluster, leader, "spread k 40"), "the disks of a quorum are full;");
+    assert_eq!(cluster.machine(leader).state().keys(), 0);
+}
+
+#[test]
+fn a_unit_is_stopped_before_it_fills_the_memory_of_the_smallest_member() {
+    let (mut cluster, leader) = started();
+    let small = others(leader)[0];
+    cluster.quotas.insert(small, Quota { bytes: 30 << 20, is_explicit: true });
+    cluster.stop_node(small);
+    cluster.start_node(small, 4);
+    cluster.run(SOON);
+    // The results would fit the quota.
+    for unit in ["spread k 150", "stretch k 25"] {
+        let refusal = write(&mut cluster, leader, unit);
+        assert!(refusal.contains(&format!("leaves free at {small}")) && refusal.contains("--quota"), "{refusal}");
+    }
+    assert_eq!(write(&mut cluster, leader, "spread k 50"), ";");
+    assert_eq!(cluster.machine(small).state().keys(), 50);
+}
