@@ -61,6 +61,7 @@ pub enum Event {
     XgroupDelconsumer = 54,
     New = 55,
     Restore = 56,
+    Pfadd = 57,
 }
 
 /// Each event with its name and its class in `notify-keyspace-events`, in the order of the codes.
@@ -121,6 +122,7 @@ const EVENTS: &[(Event, &str, u8)] = &[
     (Event::XgroupDelconsumer, "xgroup-delconsumer", b't'),
     (Event::New, "new", b'n'),
     (Event::Restore, "restore", b'g'),
+    (Event::Pfadd, "pfadd", b'$'),
 ];
 
 impl Event {

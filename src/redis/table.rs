@@ -102,7 +102,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "geospatial indexes",
         "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore",
     ),
-    ("HyperLogLog", "pfadd pfcount pfdebug pfmerge pfselftest"),
     ("Redis functions (use EVAL)", "fcall fcall_ro function"),
     ("Redis modules", "module"),
     ("swapping databases, which are key prefixes", "swapdb"),
@@ -110,7 +109,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("Redis ACLs (use the users file)", "acl"),
     ("Redis persistence (every write is on disk; use synod backup)", "bgrewriteaof bgsave lastsave save"),
     ("Redis replication (use synod backup or synod export)", "failover psync replconf replicaof slaveof sync"),
-    ("the diagnostics of Redis (use INFO, or the metrics)", "debug latency monitor slowlog"),
+    ("the diagnostics of Redis (use INFO, or the metrics)", "debug latency monitor pfdebug pfselftest slowlog"),
     ("stopping a node by command (send it SIGTERM)", "shutdown"),
 ];
 

@@ -4,6 +4,7 @@ mod bits;
 mod common;
 pub(crate) mod expiry;
 mod hashes;
+mod hyperloglog;
 mod keys;
 pub(crate) mod keyspace;
 mod lcs;
@@ -29,6 +30,7 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("generic", serialize::COMMANDS),
     ("generic", sort::COMMANDS),
     ("hash", hashes::COMMANDS),
+    ("hyperloglog", hyperloglog::COMMANDS),
     ("list", lists::COMMANDS),
     ("pubsub", server::PUBSUB),
     ("set", sets::COMMANDS),

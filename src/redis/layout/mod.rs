@@ -11,6 +11,7 @@
 //! | | `s`, score, member | empty |
 //! | [`stream`] | see there | |
 
+pub(crate) mod hyperloglog;
 pub mod list;
 pub mod sorted_set;
 pub mod stream;

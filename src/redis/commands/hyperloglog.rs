@@ -1,0 +1,107 @@
+//! HyperLogLog: PFADD, PFCOUNT and PFMERGE. [`layout::hyperloglog`](crate::layout) has the format and the arithmetic.
+
+use super::strings::write_at;
+use crate::context::{Context, Key};
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, estimate};
+use crate::reply::{OK, Reply};
+use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, spec};
+use bytes::Bytes;
+use synod_proto::kv::Deadline;
+
+/// Steps for a pass over all registers.
+const PASS_STEPS: u64 = REGISTERS as u64 / 5;
+/// A change is logged as blocks of this size if it touches at most [`BLOCKS_MAX`], and otherwise as the whole string.
+const BLOCK_BYTES: usize = 32;
+const BLOCKS_MAX: usize = 8;
+
+#[rustfmt::skip]
+pub(crate) static COMMANDS: &[Spec] = &[
+    spec("pfadd", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog"),
+    spec("pfcount", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements"),
+    spec("pfmerge", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another"),
+];
+
+fn load(cx: &mut Context<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
+    let Some(bytes) = cx.string(key)? else { return Ok(None) };
+    let (sketch, length) = (Sketch::decode(bytes), bytes.len().min(2 * REGISTERS));
+    cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 32 } else { 2 })?;
+    sketch.map(Some).map_err(|invalid| match invalid {
+        Invalid::Foreign => error::fixed("WRONGTYPE Key is not a valid HyperLogLog string value."),
+        Invalid::Corrupt => error::fixed("INVALIDOBJ Corrupted HLL object detected"),
+    })
+}
+
+/// Most additions change one register, and should not put 12 KiB into the log.
+fn store(cx: &mut Context<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
+    let new = sketch.encode();
+    let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
+        let blocks = old.chunks(BLOCK_BYTES).zip(new.chunks(BLOCK_BYTES)).enumerate();
+        // The header is always written, because a merge that changes nothing still counts for WATCH.
+        let changed = blocks.filter(|(number, (old, new))| *number == 0 || old != new);
+        changed.map(|(number, (_, new))| (number * BLOCK_BYTES, new)).collect::<Vec<_>>()
+    });
+    cx.spend_bytes(2 * new.len())?;
+    match changed.filter(|blocks| blocks.len() <= BLOCKS_MAX) {
+        Some(blocks) => blocks.into_iter().try_for_each(|(offset, block)| write_at(cx, key, offset, block))?,
+        None => cx.put(key, &new, Deadline::Keep)?,
+    }
+    cx.notify(key, Event::Pfadd)
+}
+
+/// Steps for raising one register, which may move all runs.
+fn raise_steps(sketch: &Sketch) -> u64 {
+    2 + sketch.runs() as u64 / 64
+}
+
+/// The highest value of each register, and whether any of the sketches is dense.
+fn union(cx: &mut Context<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS], bool), Error> {
+    let (mut registers, mut is_dense) = ([0; REGISTERS], false);
+    for name in names {
+        if let Some(sketch) = load(cx, &cx.key(name)?)? {
+            cx.spend(if sketch.is_dense() { PASS_STEPS } else { sketch.runs() as u64 })?;
+            sketch.merge_into(&mut registers);
+            is_dense |= sketch.is_dense();
+        }
+    }
+    cx.spend(PASS_STEPS).map(|()| (registers, is_dense))
+}
+
+fn pfadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let found = load(cx, &key)?;
+    let (mut has_changed, mut sketch) = (found.is_none(), found.unwrap_or_default());
+    for element in &args[1..] {
+        cx.spend_bytes(element.len())?;
+        cx.spend(raise_steps(&sketch))?;
+        has_changed |= sketch.add(element);
+    }
+    if has_changed {
+        store(cx, &key, &sketch)?;
+    }
+    Ok(Reply::yes(has_changed))
+}
+
+/// Unlike Redis, this does not cache the count in the string: it is a read, which any node serves.
+fn pfcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    if let [name] = args
+        && let Some(count) = load(cx, &cx.key(name)?)?.map_or(Some(0), |sketch| sketch.cached_count())
+    {
+        return Ok(Reply::Number(count));
+    }
+    Ok(Reply::Number(estimate(&union(cx, args)?.0)))
+}
+
+fn pfmerge(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let ((registers, is_dense), key) = (union(cx, args)?, cx.key(&args[0])?);
+    let mut sketch = load(cx, &key)?.unwrap_or_default();
+    if is_dense {
+        sketch.make_dense();
+    }
+    for (index, value) in registers.into_iter().enumerate().filter(|(_, value)| *value > 0) {
+        cx.spend(raise_steps(&sketch))?;
+        sketch.raise(index, value);
+    }
+    store(cx, &key, &sketch).map(|()| OK)
+}

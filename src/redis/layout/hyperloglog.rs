@@ -1,0 +1,300 @@
+//! A HyperLogLog is a string in the format of Redis, so that dumps, GET and SET move it between the two.
+//!
+//! ```text
+//! header = "HYLL" | 0 (dense) or 1 (sparse) | 3 unused bytes | cached count, u64 little-endian; top bit: stale
+//! dense  = 16,384 registers of 6 bits, lowest bits first
+//! sparse = runs of equal registers, each one of
+//!          00llllll            l + 1 zeros
+//!          01llllll llllllll   l + 1 zeros
+//!          1vvvvvll            l + 1 registers with the value v + 1
+//! ```
+//!
+//! The same registers have many sparse forms. [`Sketch::raise`] splits and joins runs where Redis does, so that the bytes
+//! are equal too, and a sketch becomes dense at the same element.
+
+const INDEX_BITS: u32 = 14;
+pub(crate) const REGISTERS: usize = 1 << INDEX_BITS;
+/// The bits of a hash that remain beside the index.
+const RANK_BITS: usize = 64 - INDEX_BITS as usize;
+
+const MAGIC: &[u8] = b"HYLL";
+const HEADER_BYTES: usize = 16;
+const ENCODING_AT: usize = 4;
+const DENSE_BYTES: usize = REGISTERS * 6 / 8;
+/// A sparse string does not grow beyond this: Redis' default for `hll-sparse-max-bytes`.
+const SPARSE_BYTES_MAX: usize = 3000;
+/// The limits of the three kinds of run.
+const SHORT_ZEROS_MAX: u16 = 64;
+const RUN_VALUE_MAX: u8 = 32;
+const RUN_LENGTH_MAX: u16 = 4;
+/// After a change, this many attempts are made to join a run with the next.
+const JOIN_ATTEMPTS: usize = 5;
+
+/// Why a string cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Invalid {
+    /// It has no header, or the wrong length.
+    Foreign,
+    /// Its runs do not add up.
+    Corrupt,
+}
+
+/// A decoded HyperLogLog.
+#[derive(Debug)]
+pub(crate) struct Sketch {
+    header: [u8; HEADER_BYTES],
+    body: Body,
+}
+
+#[derive(Debug)]
+enum Body {
+    /// The runs in order, and their encoded size.
+    Sparse(Vec<Run>, usize),
+    /// The stored bytes.
+    Dense(Vec<u8>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    start: u16,
+    length: u16,
+    value: u8,
+    /// It takes two bytes.
+    is_long: bool,
+}
+
+impl Run {
+    fn new(start: u16, end: u16, value: u8) -> Run {
+        Run { start, length: end - start, value, is_long: end - start > SHORT_ZEROS_MAX }
+    }
+
+    fn end(self) -> u16 {
+        self.start + self.length
+    }
+
+    fn bytes(&self) -> usize {
+        1 + usize::from(self.is_long)
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        let length = self.length - 1;
+        match self.value {
+            0 if self.is_long => out.extend((0x4000 | length).to_be_bytes()),
+            0 => out.push(length as u8),
+            value => out.push(0x80 | (value - 1) << 2 | length as u8),
+        }
+    }
+}
+
+impl Default for Sketch {
+    fn default() -> Sketch {
+        let mut header = [0; HEADER_BYTES];
+        header[..MAGIC.len()].copy_from_slice(MAGIC);
+        Sketch { header, body: Body::Sparse(vec![Run::new(0, REGISTERS as u16, 0)], 2) }
+    }
+}
+
+impl Sketch {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Sketch, Invalid> {
+        let parts = bytes.split_first_chunk::<HEADER_BYTES>().filter(|(header, _)| header.starts_with(MAGIC));
+        let (header, body) = parts.ok_or(Invalid::Foreign)?;
+        let body = match header[ENCODING_AT] {
+            0 if body.len() == DENSE_BYTES => Body::Dense(body.to_vec()),
+            1 => Body::Sparse(decode_runs(body).ok_or(Invalid::Corrupt)?, body.len()),
+            _ => return Err(Invalid::Foreign),
+        };
+        Ok(Sketch { header: *header, body })
+    }
+
+    /// The stored string, with its cached count marked as stale.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.header.to_vec();
+        bytes[ENCODING_AT] = u8::from(!self.is_dense());
+        bytes[HEADER_BYTES - 1] |= 0x80;
+        match &self.body {
+            Body::Sparse(runs, _) => runs.iter().for_each(|run| run.encode(&mut bytes)),
+            Body::Dense(packed) => bytes.extend_from_slice(packed),
+        }
+        bytes
+    }
+
+    /// The count that Redis has left in the header, unless it is stale.
+    pub(crate) fn cached_count(&self) -> Option<i64> {
+        self.header.last_chunk().map(|count| i64::from_le_bytes(*count)).filter(|count| *count >= 0)
+    }
+
+    pub(crate) fn is_dense(&self) -> bool {
+        matches!(self.body, Body::Dense(_))
+    }
+
+    /// The number of runs, which the time of a change depends on.
+    pub(crate) fn runs(&self) -> usize {
+        if let Body::Sparse(runs, _) = &self.body { runs.len() } else { 0 }
+    }
+
+    pub(crate) fn make_dense(&mut self) {
+        if let Body::Sparse(runs, _) = &self.body {
+            let mut packed = vec![0; DENSE_BYTES];
+            for run in runs.iter().filter(|run| run.value > 0) {
+                (run.start..run.end()).for_each(|index| _ = raise_packed(&mut packed, index.into(), run.value));
+            }
+            self.body = Body::Dense(packed);
+        }
+    }
+
+    /// Returns whether the element has changed a register.
+    pub(crate) fn add(&mut self, element: &[u8]) -> bool {
+        let hash = murmur64a(element);
+        let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
+        self.raise(hash as usize % REGISTERS, zeros as u8 + 1)
+    }
+
+    /// Makes a register at least `value`. Returns whether it was lower.
+    pub(crate) fn raise(&mut self, index: usize, value: u8) -> bool {
+        match &mut self.body {
+            Body::Dense(packed) => raise_packed(packed, index, value),
+            Body::Sparse(runs, bytes) => raise_run(runs, bytes, index as u16, value).unwrap_or_else(|| {
+                self.make_dense();
+                self.raise(index, value)
+            }),
+        }
+    }
+
+    /// Raises each of `registers` to this sketch's.
+    pub(crate) fn merge_into(&self, registers: &mut [u8; REGISTERS]) {
+        let mut raise = |index: usize, value: u8| registers[index] = registers[index].max(value);
+        match &self.body {
+            Body::Sparse(runs, _) => {
+                for run in runs.iter().filter(|run| run.value > 0) {
+                    (run.start..run.end()).for_each(|index| raise(index.into(), run.value));
+                }
+            }
+            Body::Dense(packed) => (0..REGISTERS).for_each(|index| raise(index, unpack(packed, index).0)),
+        }
+    }
+}
+
+/// `None`: the runs do not cover exactly all registers.
+fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
+    let (mut bytes, mut runs, mut start) = (bytes.iter().copied(), Vec::new(), 0);
+    while usize::from(start) < REGISTERS {
+        let first = bytes.next()?;
+        let (length, value) = match first >> 6 {
+            0 => (first.into(), 0),
+            1 => (u16::from_be_bytes([first & 0x3f, bytes.next()?]), 0),
+            _ => ((first & 3).into(), (first >> 2 & 0x1f) + 1),
+        };
+        runs.push(Run { start, length: length + 1, value, is_long: first >> 6 == 1 });
+        start += length + 1;
+    }
+    (usize::from(start) == REGISTERS && bytes.next().is_none()).then_some(runs)
+}
+
+/// Returns whether the register was lower. `None`: the change needs the dense form.
+fn raise_run(runs: &mut Vec<Run>, bytes: &mut usize, index: u16, value: u8) -> Option<bool> {
+    let at = runs.partition_point(|run| run.end() <= index);
+    let old = runs[at];
+    if value <= old.value {
+        return Some(false);
+    }
+    let parts = [(old.start, index, old.value), (index, index + 1, value), (index + 1, old.end(), old.value)];
+    let parts = parts.into_iter().map(|(start, end, value)| Run::new(start, end, value)).filter(|run| run.length > 0);
+    let after = *bytes - old.bytes() + parts.clone().map(|run| run.bytes()).sum::<usize>();
+    if value > RUN_VALUE_MAX || after > *bytes && HEADER_BYTES + after > SPARSE_BYTES_MAX {
+        return None;
+    }
+    runs.splice(at..=at, parts);
+    *bytes = after;
+    let mut at = at.saturating_sub(1);
+    for _ in 0..JOIN_ATTEMPTS {
+        match runs.get(at..at + 2) {
+            Some([one, next])
+                if one.value > 0 && one.value == next.value && one.length + next.length <= RUN_LENGTH_MAX =>
+            {
+                runs[at].length += runs.remove(at + 1).length;
+                *bytes -= 1;
+            }
+            _ => at += 1,
+        }
+    }
+    Some(true)
+}
+
+/// A register, and where it is. Four registers fill three bytes: the offset of those, their value, and the register's shift.
+fn unpack(packed: &[u8], index: usize) -> (u8, (usize, u32, usize)) {
+    let (at, shift) = (index / 4 * 3, index % 4 * 6);
+    let group = u32::from_le_bytes([packed[at], packed[at + 1], packed[at + 2], 0]);
+    ((group >> shift & 0x3f) as u8, (at, group, shift))
+}
+
+fn raise_packed(packed: &mut [u8], index: usize, value: u8) -> bool {
+    let (old, (at, group, shift)) = unpack(packed, index);
+    if value > old {
+        packed[at..at + 3].copy_from_slice(&(group + (u32::from(value - old) << shift)).to_le_bytes()[..3]);
+    }
+    value > old
+}
+
+/// MurmurHash64A, with the seed that Redis uses.
+fn murmur64a(bytes: &[u8]) -> u64 {
+    const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
+    let fold = |word: u64| word ^ word >> 47;
+    let (words, tail) = bytes.as_chunks::<8>();
+    let mut hash = 0xadc8_3b19 ^ (bytes.len() as u64).wrapping_mul(FACTOR);
+    for word in words {
+        let mixed = fold(u64::from_le_bytes(*word).wrapping_mul(FACTOR)).wrapping_mul(FACTOR);
+        hash = (hash ^ mixed).wrapping_mul(FACTOR);
+    }
+    if !tail.is_empty() {
+        hash = (hash ^ tail.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte))).wrapping_mul(FACTOR);
+    }
+    fold(fold(hash).wrapping_mul(FACTOR))
+}
+
+/// The number of distinct elements, by the improved estimator in Otmar Ertl, "New cardinality estimation algorithms for
+/// HyperLogLog sketches" (2017).
+pub(crate) fn estimate(registers: &[u8; REGISTERS]) -> i64 {
+    let mut histogram = [0_u32; 64];
+    registers.iter().for_each(|value| histogram[usize::from(*value)] += 1);
+    let m = REGISTERS as f64;
+    let saturated = m * tau(1.0 - f64::from(histogram[RANK_BITS + 1]) / m);
+    let sum = histogram[1..=RANK_BITS].iter().rfold(saturated, |sum, count| (sum + f64::from(*count)) / 2.0);
+    let alpha = std::f64::consts::LOG2_E / 2.0;
+    (alpha * m * m / (sum + m * sigma(f64::from(histogram[0]) / m))).round() as i64
+}
+
+/// The paper's correction for empty registers.
+fn sigma(mut x: f64) -> f64 {
+    if x == 1.0 {
+        return f64::INFINITY;
+    }
+    let mut weight = 0.5;
+    converge(x, || {
+        (x, weight) = (x * x, weight * 2.0);
+        x * weight
+    })
+}
+
+/// The paper's correction for saturated registers.
+fn tau(mut x: f64) -> f64 {
+    if x == 0.0 {
+        return 0.0;
+    }
+    let mut weight = 1.0;
+    let sum = converge(1.0 - x, || {
+        (x, weight) = (x.sqrt(), weight / 2.0);
+        -(1.0 - x) * (1.0 - x) * weight
+    });
+    sum / 3.0
+}
+
+/// Adds terms until one no longer changes the sum.
+fn converge(mut sum: f64, mut term: impl FnMut() -> f64) -> f64 {
+    loop {
+        let next = sum + term();
+        if next == sum {
+            return sum;
+        }
+        sum = next;
+    }
+}
