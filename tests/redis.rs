@@ -100,7 +100,8 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
         "{replies}"
     );
     let facts = client.talk("INFO replication | CLIENT LIST");
-    assert!(facts.contains("role:master") && facts.contains("addr=127.0.0.1:"), "{facts}");
+    assert!(facts.contains("role:master") && facts.contains(" addr=127.0.0.1:"), "{facts}");
+    assert!(facts.contains(" laddr=127.0.0.1:"), "{facts}");
 
     for number in 1..=300 {
         if number == 100 {

@@ -20,6 +20,8 @@ pub(crate) struct Client {
     pub(crate) id: u64,
     /// `None`: there is no socket. Another node has sent this command, and has authorized it.
     pub(crate) remote: Option<SocketAddr>,
+    /// The node's end of the socket, if it is known.
+    pub(crate) local: Option<SocketAddr>,
     /// The port whose connection limit it counts towards.
     pub(crate) port: Option<Port>,
     pub(crate) channel: Channel,
@@ -86,6 +88,7 @@ impl Client {
         Client {
             id,
             remote,
+            local: None,
             port: None,
             channel: Channel::Plain,
             identity: Identity::Nobody,

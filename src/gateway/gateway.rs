@@ -153,13 +153,13 @@ impl Gateway {
 /// Connections and their bytes.
 impl Gateway {
     /// Opens a session for a connection that was accepted on any port but [`Port::Binary`]. `has_descriptors`: the node can
-    /// afford another socket.
+    /// afford another socket. `local`: the address that the client has connected to.
     ///
     /// # Errors
     /// The connection must be closed, after an attempt to write these bytes.
     pub fn open(
         &mut self,
-        (id, remote): (u64, SocketAddr),
+        (id, remote, local): (u64, SocketAddr, Option<SocketAddr>),
         port: Port,
         has_descriptors: bool,
         now: Time,
@@ -169,7 +169,7 @@ impl Gateway {
             self.shared.redis.shared.counts.rejected_connections += u64::from(port == Port::Redis);
             return Err(refusal);
         }
-        let mut client = Client::new(id, Some(remote), Buffers::default());
+        let mut client = Client { local, ..Client::new(id, Some(remote), Buffers::default()) };
         let (port, session) = protocols::open(&mut self.shared, port, &mut client, now);
         self.add(client, Some(port), session, now);
         self.evict(id, now);

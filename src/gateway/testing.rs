@@ -63,7 +63,7 @@ impl Bench {
             let (buffers, hello) = (Buffers::default(), Hello::of_client(String::new(), 0));
             self.gateway.adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
         } else {
-            self.gateway.open((id, remote), port, true, self.now).unwrap();
+            self.gateway.open((id, remote, None), port, true, self.now).unwrap();
             self.gateway.secured(id, name);
         }
         id

@@ -40,10 +40,9 @@ impl RedisSession {
     pub(crate) fn new(shared: &mut Shared, client: &mut Client, now: Time) -> RedisSession {
         client.buffers.keep_input();
         shared.redis.shared.counts.connections += 1;
-        RedisSession {
-            commands: session::Session::new(client.id, client.address(), now),
-            cluster: LocalClient::default(),
-        }
+        let mut commands = session::Session::new(client.id, client.address(), now);
+        commands.local_address = client.local;
+        RedisSession { commands, cluster: LocalClient::default() }
     }
 
     /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.

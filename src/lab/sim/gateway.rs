@@ -115,7 +115,7 @@ impl SimGateway {
 
     /// A connection to another port than the binary one was accepted. If that port is closed, the client gets a reset.
     pub(super) fn open(&mut self, id: u64, port: Port, channel: Channel, now: Time) {
-        if !self.closed_ports.contains(&port) && self.gateway.open((id, REMOTE), port, true, now).is_ok() {
+        if !self.closed_ports.contains(&port) && self.gateway.open((id, REMOTE, None), port, true, now).is_ok() {
             self.gateway.secured(id, channel.name().cloned());
             let unread = BytesMut::new();
             self.sockets.insert(id, Socket { port, unread });

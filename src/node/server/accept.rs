@@ -208,7 +208,7 @@ impl Server {
 
     fn add_client(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
         let (number, has_descriptors) = (self.links.next_number(), self.links.len() < self.sockets_max);
-        match self.gateway.open((number, remote), port, has_descriptors, now) {
+        match self.gateway.open((number, remote, stream.local_addr().ok()), port, has_descriptors, now) {
             Ok(()) => self.add_stream(stream, remote, port, now),
             // A new socket has room for this.
             Err(refusal) => drop(stream.write(refusal)),

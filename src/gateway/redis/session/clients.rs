@@ -26,12 +26,10 @@ impl Session {
     }
 
     pub(super) fn kill_clients(&mut self, filter: &KillFilter, context: &mut Context<'_>) -> Reply {
-        // A node has one Redis port, so only the port of a local address matters.
-        let own_port = format!(":{}", context.node.facts().port);
         let has = |client: &ClientInfo, field: &str| match field.split_once('=') {
             Some(("id", id)) => id.parse() == Ok(client.id),
             Some(("addr", address)) => address == client.address,
-            Some(("laddr", address)) => address.ends_with(&own_port),
+            Some(("laddr", address)) => client.local_address.is_some_and(|local| address.parse() == Ok(local)),
             Some(("user", user)) => user == client.user,
             _ => false, // no connection is of the type master or replica
         };
@@ -66,7 +64,8 @@ impl Session {
 
     pub(crate) fn client_info(&self, now: Time, user: &str) -> ClientInfo {
         let (address, is_subscriber) = (self.address.clone(), !self.subscriptions.is_empty());
-        ClientInfo { id: self.id, address, user: user.into(), is_subscriber, line: self.describe(now, user) }
+        let Session { id, local_address, .. } = *self;
+        ClientInfo { id, address, local_address, user: user.into(), is_subscriber, line: self.describe(now, user) }
     }
 
     /// The line of this connection in CLIENT LIST. `user`: the name of its user.
@@ -83,9 +82,11 @@ impl Session {
         };
         let [channels, patterns] = [false, true].map(|is_pattern| self.subscriptions.count(is_pattern));
         let (Session { id, address, db, .. }, (command, active)) = (self, self.last);
+        let local = self.local_address.map(|local| local.to_string()).unwrap_or_default();
         format!(
-            "id={id} addr={address} name={name} age={} idle={} flags={flags} db={db} sub={channels} psub={patterns} \
-             multi={queued} watch={} cmd={command} resp={} user={user} lib-name={library} lib-ver={version}",
+            "id={id} addr={address} laddr={local} name={name} age={} idle={} flags={flags} db={db} sub={channels} \
+             psub={patterns} multi={queued} watch={} cmd={command} resp={} user={user} lib-name={library} \
+             lib-ver={version}",
             now.since(self.begun).as_secs(),
             now.since(active).as_secs(),
             self.watched.len(),

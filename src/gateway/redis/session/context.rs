@@ -3,6 +3,7 @@
 use crate::access::{Identity, Users};
 use crate::redis::shared::Shared;
 use crate::redis::subscribers::Position;
+use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::time::Time;
 
@@ -33,6 +34,7 @@ pub trait Node {
 pub struct ClientInfo {
     pub(super) id: u64,
     pub(super) address: String,
+    pub(super) local_address: Option<SocketAddr>,
     pub(super) user: String,
     pub(super) is_subscriber: bool,
     /// Its line in CLIENT LIST.

@@ -46,6 +46,7 @@ use bytes::{Bytes, BytesMut};
 use data::Pending;
 use failure::Pipeline;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 use subscriptions::Subscriptions;
 use synod_paxos::time::Time;
@@ -79,6 +80,8 @@ pub enum Ask {
 pub struct Session {
     /// Whether the commands of a Sentinel come here.
     pub(super) is_sentinel: bool,
+    /// The node's end of the connection, for CLIENT LIST.
+    pub(super) local_address: Option<SocketAddr>,
     id: u64,
     address: String,
     begun: Time,
@@ -155,6 +158,7 @@ impl Session {
     pub fn new(id: u64, address: String, now: Time) -> Session {
         Session {
             is_sentinel: false,
+            local_address: None,
             id,
             address,
             begun: now,
