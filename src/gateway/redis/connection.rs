@@ -292,7 +292,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             unix_us,
             facts: &port.facts,
             position: port.position,
-            has_programs: port.has_programs,
+            version: port.version,
             users: shared.users.as_ref(),
             others: *others,
         },
@@ -318,7 +318,7 @@ struct NodeView<'a> {
     unix_us: u64,
     facts: &'a Facts,
     position: Position,
-    has_programs: bool,
+    version: u16,
     users: Option<&'a Users>,
     others: &'a dyn OtherClients,
 }
@@ -337,7 +337,11 @@ impl session::Node for NodeView<'_> {
     }
 
     fn has_programs(&self) -> bool {
-        self.has_programs
+        super::has_programs(self.version)
+    }
+
+    fn version(&self) -> u16 {
+        self.version
     }
 
     fn facts(&self) -> Facts {

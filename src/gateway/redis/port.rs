@@ -27,7 +27,7 @@ pub(crate) struct RedisPort {
     pub(crate) facts: Facts,
     pub(crate) cluster: ClusterView,
     pub(crate) position: Position,
-    pub(crate) has_programs: bool,
+    pub(crate) version: u16,
     /// Empty between steps. Replies are encoded here first, so that they need no allocation.
     pub(crate) out: Vec<u8>,
     /// What Sentinel clients are told.
@@ -55,7 +55,7 @@ impl RedisPort {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
-        self.has_programs = super::has_programs(machine.cluster_version());
+        self.version = machine.cluster_version();
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (clients, config.max_connections);

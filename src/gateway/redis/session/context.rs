@@ -6,6 +6,7 @@ use crate::redis::subscribers::Position;
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// The node of a session.
 pub trait Node {
@@ -17,6 +18,10 @@ pub trait Node {
     fn position(&self) -> Position;
     /// Whether the cluster runs programs, as far as the node knows.
     fn has_programs(&self) -> bool;
+    /// The protocol version in force, as far as the node knows.
+    fn version(&self) -> u16 {
+        if self.has_programs() { PROTOCOL_VERSION_MAX } else { 2 }
+    }
     /// What INFO shows.
     fn facts(&self) -> Facts;
     /// The other connections of this kind.

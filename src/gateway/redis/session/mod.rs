@@ -38,7 +38,7 @@ use super::error::{self, Error};
 use super::keyspace::Task;
 use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-use super::run::{Batch, Failure, RedisCommand, UPGRADE_NEEDED, Watched};
+use super::run::{Batch, Failure, RedisCommand, Watched};
 use super::shared::Signal;
 use super::subscribers::Position;
 use blocking::Blocked;
@@ -373,8 +373,8 @@ impl Session {
                 _ => self.catch_up(context),
             });
         }
-        if self.needs_upgrade(&item, context) {
-            self.refuse(&item, UPGRADE_NEEDED, context);
+        if let Some(error) = self.upgrade_refusal(&item, context) {
+            self.refuse(&item, error, context);
             return None;
         }
         match item {

@@ -1,25 +1,43 @@
-//! What a connection does differently in a cluster whose protocol version is below 3, and which runs no programs.
+//! What a connection does differently until `synod finish-upgrade` has run.
 //!
-//! Only clusters founded by release 0.1.0 or 0.2.0 need this file, until `synod finish-upgrade` has run. The port decides
-//! once per turn which kind of cluster it serves ([`Node::has_programs`](super::Node::has_programs)).
+//! Below version 4, the leader may lack some commands. Below version 3, the cluster runs no programs. The port decides once
+//! per turn which kind of cluster it serves ([`Node::version`](super::Node::version)).
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
 use super::{Context, Item, Session, scripts};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
-use crate::redis::{keyspace, run};
+use crate::redis::error::{self, Error};
+use crate::redis::keyspace;
+use crate::redis::run::{self, RedisCommand};
+
+const NEEDS_VERSION_4: Error =
+    error::fixed("ERR this command needs protocol version 4: upgrade all nodes, then run synod finish-upgrade");
+
+/// Whether a leader of version 3 lacks the command. It would run the rest of a transaction without it.
+fn is_of_version_4(command: &RedisCommand) -> bool {
+    match command.spec.name {
+        "pfadd" | "pfcount" | "pfmerge" => true,
+        "zrank" | "zrevrank" => command.words.len() > 3,
+        _ => false,
+    }
+}
 
 impl Session {
-    /// Whether a request cannot run before `synod finish-upgrade`.
-    pub(super) fn needs_upgrade(&self, item: &Item, context: &Context<'_>) -> bool {
-        !context.node.has_programs()
-            && match item {
-                Item::Data(command) => {
-                    !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
-                }
-                Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => *db > 0,
-                _ => false,
+    /// The error, if a request cannot run before `synod finish-upgrade`.
+    pub(super) fn upgrade_refusal(&self, item: &Item, context: &Context<'_>) -> Option<Error> {
+        let needs_programs = match item {
+            Item::Data(command) if is_of_version_4(command) && context.node.version() < 4 => {
+                return Some(NEEDS_VERSION_4);
             }
+            _ if context.node.has_programs() => false,
+            Item::Data(command) => {
+                !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
+            }
+            Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => *db > 0,
+            _ => false,
+        };
+        needs_programs.then_some(run::UPGRADE_NEEDED)
     }
 
     /// Whether this node must first apply all that is chosen, for a subscription or to learn the cluster's version.
@@ -33,9 +51,9 @@ impl Session {
             Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {
                 (has_programs || is_unsure()) && self.transaction.is_none()
             }
-            _ if has_programs => false,
             // These and scripts always ask, because the upgrade may have ended just now.
-            _ if self.needs_upgrade(item, context) => true,
+            _ if self.upgrade_refusal(item, context).is_some() => true,
+            _ if has_programs => false,
             // The replies to GET and SET do not depend on the version.
             Item::Data(command) => {
                 scripts::is_call(command) || !matches!(command.spec.name, "get" | "set") && is_unsure()

@@ -10,8 +10,8 @@ use synod_engine::kv::{Overlay, Run, Terms};
 use synod_engine::program::Executor as _;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
-use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::kv::{Answer, Done, EntryContent, Op, Refusal};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::Executor;
 
@@ -21,7 +21,7 @@ pub(super) struct TestNode {
     pub(super) other_clients: Vec<ClientInfo>,
     unix_ms: u64,
     position: Position,
-    has_programs: bool,
+    version: u16,
     /// The node has just started. It finds a leader and the upgrade with its first request.
     pub(super) is_starting: bool,
 }
@@ -40,7 +40,11 @@ impl Node for TestNode {
     }
 
     fn has_programs(&self) -> bool {
-        self.has_programs
+        crate::redis::has_programs(self.version)
+    }
+
+    fn version(&self) -> u16 {
+        self.version
     }
 
     fn facts(&self) -> Facts {
@@ -94,7 +98,11 @@ impl Store {
     }
 
     pub(super) fn upgrade(&mut self) {
-        let (slot, content) = (self.log.state.applied().next(), EntryContent::<Bytes>::Version(TIMELINE_VERSION));
+        self.upgrade_to(PROTOCOL_VERSION_MAX);
+    }
+
+    pub(super) fn upgrade_to(&mut self, version: u16) {
+        let (slot, content) = (self.log.state.applied().next(), EntryContent::<Bytes>::Version(version));
         self.log.state.apply_entry(slot, self.log.now, &content, &mut Vec::new());
     }
 
@@ -207,7 +215,7 @@ impl Client {
         self.node.unix_ms = store.log.unix_ms;
         if !self.node.is_starting {
             self.node.position = Position::of(&store.log.state);
-            self.node.has_programs = !self.is_behind && crate::redis::has_programs(store.log.state.version());
+            self.node.version = if self.is_behind { 2 } else { store.log.state.version() };
         }
         store.shared.key_counts = *store.log.state.key_counts();
         let mut context = Context {
