@@ -42,7 +42,7 @@
 ##   make test-gateway [FILTER=word]                    the unit tests of one package; also
 ##                                                      test-paxos, -proto, -platform, -client, -command, -engine, -redis, -node, -workload and -lab
 ##   make scripts                                       record the golden scripts again; review the diff
-##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.0 again; review the diff
+##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make check-package                                 package every crate, and build the packages
 ##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin

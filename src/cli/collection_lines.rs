@@ -11,7 +11,7 @@ use synod_command::render::put_bytes;
 use synod_command::text::escape;
 use synod_redis::dump::{Builder, Element};
 use synod_redis::layout::Kind;
-use synod_redis::layout::stream::{Counters, Group, Id, Pending};
+use synod_redis::layout::stream::{Activity, Counters, Group, Id, Pending};
 use synod_redis::number;
 
 /// A line ends when its elements reach this size.
@@ -91,8 +91,12 @@ fn to_json(element: &Element<'_>) -> Value {
         Element::Group(name, group) => {
             json!({ "group": text(name), "last_id": group.last_id.to_string(), "entries_read": group.entries_read })
         }
-        Element::Consumer(group, name, seen_ms) => {
-            json!({ "group": text(group), "consumer": text(name), "seen_ms": seen_ms })
+        Element::Consumer(group, name, Activity { seen_ms, active_ms }) => {
+            let mut consumer = json!({ "group": text(group), "consumer": text(name), "seen_ms": seen_ms });
+            if *active_ms != Some(*seen_ms) {
+                consumer["active_ms"] = json!(active_ms);
+            }
+            consumer
         }
         Element::Pending(group, id, pending) => json!({
             "group": text(group),
@@ -141,7 +145,11 @@ fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
         };
         builder.add(&Element::Pending(&name("group")?, id("pending")?, pending))
     } else if has("consumer") {
-        builder.add(&Element::Consumer(&name("group")?, &name("consumer")?, count("seen_ms")?))
+        let mut activity = Activity::at(count("seen_ms")?);
+        if element.get("active_ms").is_some() {
+            activity.active_ms = has("active_ms").then(|| count("active_ms")).transpose()?;
+        }
+        builder.add(&Element::Consumer(&name("group")?, &name("consumer")?, activity))
     } else if has("group") {
         let entries_read = has("entries_read").then(|| count("entries_read")).transpose()?;
         builder.add(&Element::Group(&name("group")?, Group { last_id: id("last_id")?, entries_read }))

@@ -1,6 +1,6 @@
 //! A collection as its users see it, without the [layout](crate::layout): what `export` writes and `import` reads.
 
-use crate::layout::stream::{self, Counters, Group, Id, Pending};
+use crate::layout::stream::{self, Activity, Counters, Group, Id, Pending};
 use crate::layout::{Kind, list, sorted_set};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
@@ -31,8 +31,8 @@ pub enum Element<'a> {
     Entry(Id, Vec<&'a [u8]>),
     /// A consumer group.
     Group(&'a [u8], Group),
-    /// A group, one of its consumers, and when that was last seen in Unix milliseconds.
-    Consumer(&'a [u8], &'a [u8], u64),
+    /// A group, one of its consumers, and what that has last done.
+    Consumer(&'a [u8], &'a [u8], Activity),
     /// A group, and one of its pending entries.
     Pending(&'a [u8], Id, Pending<'a>),
 }
@@ -71,7 +71,7 @@ impl<'a> Element<'a> {
             (Kind::Stream, [stream::GROUP, name @ ..]) => Element::Group(name, Group::decode(value)),
             (Kind::Stream, [stream::CONSUMER, rest @ ..]) => {
                 let (group, name) = in_group(rest)?;
-                Element::Consumer(group, name, stream::decode_seen_ms(value))
+                Element::Consumer(group, name, Activity::decode(value))
             }
             (Kind::Stream, [stream::PENDING, rest @ ..]) => {
                 Element::Pending(in_group(rest)?.0, Id::of_subkey(subkey), Pending::decode(value))
@@ -147,9 +147,9 @@ impl Builder {
                 self.insert(&id.subkey(&[stream::ENTRY]), &stream::encode_fields(fields))
             }
             (Kind::Stream, Element::Group(name, group)) => self.insert(&stream::group_subkey(name), &group.encode()),
-            (Kind::Stream, Element::Consumer(group, name, seen_ms)) => {
+            (Kind::Stream, Element::Consumer(group, name, activity)) => {
                 self.check_group(group)?;
-                self.insert(&[&stream::consumers_prefix(group), *name].concat(), &seen_ms.to_be_bytes())
+                self.insert(&[&stream::consumers_prefix(group), *name].concat(), &activity.encode())
             }
             (Kind::Stream, Element::Pending(group, id, pending)) => self.add_pending(group, *id, pending),
             (kind, _) => Err(format!("a {} cannot have such an element", kind.name())),
@@ -175,7 +175,7 @@ impl Builder {
             return Err(format!("the entry {id} is pending twice in one group"));
         }
         if !self.tree.contains(&[&stream::consumers_prefix(group), pending.owner].concat()) {
-            self.add(&Element::Consumer(group, pending.owner, pending.delivered_ms))?;
+            self.add(&Element::Consumer(group, pending.owner, Activity::at(pending.delivered_ms)))?;
         }
         // Import writes this element together with its index.
         word(&[group, pending.owner].concat())?;

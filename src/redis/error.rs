@@ -76,6 +76,13 @@ impl Error {
         Error::new(text)
     }
 
+    /// The arguments do not fit a subcommand.
+    pub fn subcommand_syntax(command: &str, subcommand: &str) -> Error {
+        Error::new(format!(
+            "ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP."
+        ))
+    }
+
     /// `command` has no such subcommand.
     pub fn unknown_subcommand(command: &str, subcommand: &[u8]) -> Error {
         Error::new(format!("ERR unknown subcommand '{}'. Try {} HELP.", quoted(subcommand, 0), command.to_uppercase()))

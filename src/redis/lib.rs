@@ -14,7 +14,7 @@
 //! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and
 //!    `import`, and [`rdb`] reads and writes values in the format of Redis.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
-//!    patterns, all as in Redis 7.0.
+//!    patterns, all as in the version of Redis that [`info`] names.
 //!
 //! Not here: connections, MULTI queues, waiting and subscriptions (`synod-gateway`); the overlay and the log
 //! (`synod-engine`).
@@ -30,6 +30,7 @@ pub mod error;
 pub mod event;
 pub mod executor;
 pub mod glob;
+pub mod info;
 pub mod layout;
 pub mod lua;
 pub mod number;

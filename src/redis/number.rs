@@ -76,9 +76,23 @@ fn hexadecimal(text: &str) -> Option<f64> {
     Some(value * 2_f64.powi(exponent))
 }
 
-/// A double as Redis 7.0 prints it, which is C's `%.17g`.
+/// A double as Redis 7.2 prints it: with the fewest digits that identify it.
 pub fn format_double(value: f64) -> String {
-    format_general(value, 17)
+    if !value.is_finite() || value == 0.0 {
+        return value.to_string().to_lowercase();
+    }
+    if value.fract() == 0.0 && value.abs() <= (1_u64 << 62) as f64 {
+        return (value as i64).to_string();
+    }
+    let scientific = format!("{value:e}");
+    let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
+    // The zeros between the last digit and the point; negative: the digits after the point.
+    let zeros = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
+    match (-6..=7).contains(&zeros) || exponent.abs() < 4 {
+        true => value.to_string(),
+        false => format!("{digits}e{exponent:+}"),
+    }
 }
 
 /// A double with 1 to 17 significant digits, as C's `%g` prints it.
@@ -127,13 +141,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn doubles_are_printed_with_17_digits() {
+    fn doubles_are_printed_as_by_redis() {
         let table = [
-            (0.1, "0.10000000000000001"),
+            (0.1, "0.1"),
             (-3.0, "-3"),
-            (1e17, "1e+17"),
-            (1e16, "10000000000000000"),
-            (0.000_025, "2.5000000000000001e-05"),
+            (4e18, "4000000000000000000"),
+            (5e18, "5e+18"),
+            (1.234_567_890_123_456_7e23, "123456789012345670000000"),
+            (1.234_567_890_123_456_8e24, "1.2345678901234568e+24"),
+            (0.000_001, "0.000001"),
+            (-1.5e-7, "-1.5e-7"),
+            (0.000_123_456_78, "1.2345678e-4"),
+            (1_234.567_890_123_456_7, "1234.5678901234567"),
+            (12_345_678.123_456_79, "1.234567812345679e+7"),
             (f64::NEG_INFINITY, "-inf"),
         ];
         for (value, text) in table {

@@ -10,6 +10,6 @@ pub struct Options {
     pub clocks: Option<Clocks>,
     /// Whether every script fails (`--redis-scripts off`).
     pub refuses_scripts: bool,
-    /// The node's subscribers, for the reply of PUBLISH.
+    /// The node's subscribers, for the replies of PUBLISH and PUBSUB.
     pub subscribers: SubscriberCounts,
 }

@@ -113,47 +113,9 @@ impl Spec {
         &words[if self.name.contains('|') { 2 } else { 1 }..]
     }
 
-    /// The first key, the last key and the step, as COMMAND reports them, and whether the request decides on further keys.
-    pub fn key_positions(&self) -> ((i8, i8, i8), bool) {
-        match self.keys {
-            Keys::Range(first, last, step) => ((first, last, step), false),
-            Keys::Into { target, first, last } => {
-                ((target.min(first), if last < 0 { last } else { target.max(last) }, 1), false)
-            }
-            Keys::IntoCounted | Keys::Sort => ((1, 1, 1), true),
-            Keys::Counted(_) | Keys::Streams => ((0, 0, 0), true),
-        }
-    }
-
     /// The keys that a request with this row names. If its arguments are invalid, some may be missing.
     pub fn keys<'a>(&self, words: &'a [Bytes]) -> Vec<NamedKey<'a>> {
-        let place = |at: i8| {
-            if at < 0 { words.len().saturating_add_signed(at.into()) } else { at as usize }
-        };
-        let between = |first: i8, last: i8| words.get(place(first)..=place(last)).unwrap_or_default();
-        let counted = |at: i8| {
-            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count)?).ok());
-            count.and_then(|count| words.get(place(at) + 1..)?.get(..count)).unwrap_or_default()
-        };
-        let named = |keys: &'a [Bytes], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
-        let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
-        match self.keys {
-            Keys::Range(0, ..) => Vec::new(),
-            Keys::Range(first, last, step) => {
-                named(between(first, last), self.is_write()).step_by(step as usize).collect()
-            }
-            Keys::Counted(at) => named(counted(at), self.is_write()).collect(),
-            Keys::Into { target, first, last } => copied(between(target, target), between(first, last)),
-            Keys::IntoCounted => copied(between(1, 1), counted(2)),
-            Keys::Streams => {
-                let streams = option_values(words, 1, "streams", &[("group", 2), ("count", 1), ("block", 1)]);
-                named(&streams[..streams.len() / 2], self.is_write()).collect()
-            }
-            Keys::Sort => {
-                let target = option_values(words, 2, "store", &[("limit", 2), ("by", 1), ("get", 1)]);
-                copied(target.get(..1).unwrap_or_default(), between(1, 1))
-            }
-        }
+        self.keys.find(words, self.is_write())
     }
 
     /// The value of BLOCK in a request of XREAD or XREADGROUP.
@@ -171,6 +133,49 @@ impl Spec {
             _ => timeout_ms(words.last()?).ok(),
         };
         milliseconds.filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms as u64))
+    }
+}
+
+impl Keys {
+    /// The first key, the last key and the step, as COMMAND reports them, and whether the request decides on further keys.
+    pub fn positions(self) -> ((i8, i8, i8), bool) {
+        match self {
+            Keys::Range(first, last, step) => ((first, last, step), false),
+            Keys::Into { target, first, last } => {
+                ((target.min(first), if last < 0 { last } else { target.max(last) }, 1), false)
+            }
+            Keys::IntoCounted | Keys::Sort => ((1, 1, 1), true),
+            Keys::Counted(_) | Keys::Streams => ((0, 0, 0), true),
+        }
+    }
+
+    /// The keys among the words of a request. `is_write`: whether its command may have effects.
+    pub fn find<'a>(self, words: &'a [Bytes], is_write: bool) -> Vec<NamedKey<'a>> {
+        let place = |at: i8| {
+            if at < 0 { words.len().saturating_add_signed(at.into()) } else { at as usize }
+        };
+        let between = |first: i8, last: i8| words.get(place(first)..=place(last)).unwrap_or_default();
+        let counted = |at: i8| {
+            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count)?).ok());
+            count.and_then(|count| words.get(place(at) + 1..)?.get(..count)).unwrap_or_default()
+        };
+        let named = |keys: &'a [Bytes], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
+        let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
+        match self {
+            Keys::Range(0, ..) => Vec::new(),
+            Keys::Range(first, last, step) => named(between(first, last), is_write).step_by(step as usize).collect(),
+            Keys::Counted(at) => named(counted(at), is_write).collect(),
+            Keys::Into { target, first, last } => copied(between(target, target), between(first, last)),
+            Keys::IntoCounted => copied(between(1, 1), counted(2)),
+            Keys::Streams => {
+                let streams = option_values(words, 1, "streams", &[("group", 2), ("count", 1), ("block", 1)]);
+                named(&streams[..streams.len() / 2], is_write).collect()
+            }
+            Keys::Sort => {
+                let target = option_values(words, 2, "store", &[("limit", 2), ("by", 1), ("get", 1)]);
+                named(between(1, 1), false).chain(named(target.get(..1).unwrap_or_default(), true)).collect()
+            }
+        }
     }
 }
 

@@ -43,6 +43,16 @@ impl SubscriberCounts {
         self.0.borrow().patterns.len()
     }
 
+    /// The channels that have subscribers, in order.
+    pub(crate) fn channels(&self) -> Vec<Bytes> {
+        self.0.borrow().channels.keys().cloned().collect()
+    }
+
+    /// The subscribers of a channel, without patterns.
+    pub(crate) fn count(&self, channel: &[u8]) -> usize {
+        self.0.borrow().channels.get(channel).copied().unwrap_or(0)
+    }
+
     /// How many subscriptions get a message on this channel.
     pub fn receivers(&self, channel: &[u8]) -> usize {
         let Counts { channels, patterns, .. } = &*self.0.borrow();

@@ -140,6 +140,11 @@ fn encoding(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::text(name))
 }
 
+/// Whether a list has at most 8 KiB, with two bytes of framing for each element.
+fn fits_one_listpack(elements: &Tree) -> bool {
+    elements.iter().try_fold(8_usize << 10, |left, (_, value)| left.checked_sub(2 + value.len())).is_some()
+}
+
 fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
     let is_compact = |prefix_bytes: usize| {
         let is_short =
@@ -151,6 +156,8 @@ fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
         Kind::Hash if is_compact(0) => "listpack",
         Kind::SortedSet if is_compact(1 + size_of::<f64>()) => "listpack",
         Kind::Set if elements.len() <= INTSET_ELEMENTS_MAX && elements.iter().all(is_integer) => "intset",
+        Kind::Set if is_compact(0) => "listpack",
+        Kind::List if fits_one_listpack(elements) => "listpack",
         Kind::Hash | Kind::Set => "hashtable",
         Kind::SortedSet => "skiplist",
         Kind::List => "quicklist",

@@ -9,7 +9,7 @@ use crate::layout::Kind::List;
 use crate::layout::list as position;
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::spec::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
@@ -17,11 +17,11 @@ const ENDS: [&str; 2] = ["left", "right"];
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("blmove", 6, WRITE | DENY_OOM | BLOCKING | NO_SCRIPT, TWO_KEYS, blmove, "Moves an element to another list, or waits for one"),
+    spec("blmove", 6, WRITE | DENY_OOM | BLOCKING, TWO_KEYS, blmove, "Moves an element to another list, or waits for one"),
     spec("blmpop", -5, WRITE | BLOCKING, Keys::Counted(2), blmpop, "Pops elements from the first list that exists, or waits for one"),
-    spec("blpop", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the first element, or waits for one"),
-    spec("brpop", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the last element, or waits for one"),
-    spec("brpoplpush", 4, WRITE | DENY_OOM | BLOCKING | NO_SCRIPT, TWO_KEYS, |cx, args| blocking_move(cx, args, Last, First), "Moves the last element to the front of another list, or waits for one"),
+    spec("blpop", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the first element, or waits for one"),
+    spec("brpop", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the last element, or waits for one"),
+    spec("brpoplpush", 4, WRITE | DENY_OOM | BLOCKING, TWO_KEYS, |cx, args| blocking_move(cx, args, Last, First), "Moves the last element to the front of another list, or waits for one"),
     spec("lindex", 3, READ, ONE_KEY, lindex, "Returns the element at an index"),
     spec("linsert", 5, WRITE | DENY_OOM, ONE_KEY, linsert, "Inserts an element before or after another"),
     spec("llen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], List), "Counts the elements"),

@@ -33,6 +33,7 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("hyperloglog", hyperloglog::COMMANDS),
     ("list", lists::COMMANDS),
     ("pubsub", server::PUBSUB),
+    ("server", server::SERVER),
     ("set", sets::COMMANDS),
     ("sorted-set", sorted_sets::COMMANDS),
     ("stream", streams::COMMANDS),

@@ -1,8 +1,9 @@
-//! PUBLISH, and the connection commands that scripts may call or that change how the rest of a transaction runs.
+//! PUBLISH, and the gateway's commands that scripts may call or that change how the rest of a transaction runs.
 
 use crate::context::Context;
 use crate::database;
 use crate::error::Error;
+use crate::info;
 use crate::reply::{OK, Protocol, Reply};
 use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use bytes::Bytes;
@@ -10,9 +11,18 @@ use synod_proto::kv::Effect;
 
 /// The longest name of a channel, bytes. Every node matches it against the patterns of its subscribers.
 const CHANNEL_BYTES_MAX: usize = 4096;
+/// Steps for one channel of a listing, and for the text of INFO.
+const CHANNEL_STEPS: u64 = 5;
+const INFO_STEPS: u64 = 100;
 
-pub(crate) static PUBSUB: &[Spec] =
-    &[spec("publish", 3, WRITE, NO_KEY, publish, "Sends a message to the subscribers at all nodes")];
+pub(crate) static PUBSUB: &[Spec] = &[
+    spec("publish", 3, WRITE, NO_KEY, publish, "Sends a message to the subscribers at all nodes"),
+    spec("pubsub|channels", -2, READ, NO_KEY, channels, "Lists the channels that have subscribers"),
+    spec("pubsub|numpat", 2, READ, NO_KEY, numpat, "Counts the patterns that have subscribers"),
+    spec("pubsub|numsub", -2, READ, NO_KEY, numsub, "Counts the subscribers of channels"),
+];
+
+pub(crate) static SERVER: &[Spec] = &[spec("info", -1, READ, NO_KEY, describe, "Describes the server")];
 
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("echo", 2, READ, NO_KEY, |cx, args| cx.bulk(&args[0]), "Returns its argument"),
@@ -30,6 +40,50 @@ fn publish(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.spend(cx.options.subscribers.patterns() as u64 * (1 + channel.len() as u64 / 8))?;
     cx.emit(Effect::Publish { channel, message })?;
     Ok(Reply::count(cx.options.subscribers.receivers(channel)))
+}
+
+/// Rights treat a channel as a key.
+fn may_read(cx: &Context<'_>, channel: &[u8]) -> Result<(), Error> {
+    cx.program().user.as_ref().map_or(Ok(()), |user| user.may_read(channel))
+}
+
+fn channels(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    if args.len() > 1 {
+        return Err(Error::subcommand_syntax("PUBSUB", "channels"));
+    }
+    let (pattern, mut names) = (args.first().map_or(&b"*"[..], |pattern| pattern), Vec::new());
+    for name in cx.options.subscribers.channels() {
+        cx.spend(CHANNEL_STEPS)?;
+        if cx.matches(pattern, &name)? && may_read(cx, &name).is_ok() {
+            names.push(cx.bulk(&name)?);
+        }
+    }
+    Ok(Reply::Array(names))
+}
+
+fn numpat(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+    Ok(Reply::count(cx.options.subscribers.patterns()))
+}
+
+fn numsub(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let mut items = Vec::new();
+    for name in args {
+        may_read(cx, name)?;
+        items.extend([cx.bulk(name)?, Reply::count(cx.options.subscribers.count(name))]);
+    }
+    Ok(Reply::Array(items))
+}
+
+/// INFO, without the figures of a node: a script does not choose the node at which it runs.
+fn describe(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let sections = [
+        ("Server", info::server()),
+        ("Memory", "maxmemory_policy:noeviction\n".into()),
+        ("Replication", info::REPLICATION.into()),
+        ("Cluster", info::CLUSTER.into()),
+    ];
+    cx.spend(INFO_STEPS + 4 * args.len() as u64)?;
+    Ok(Reply::Text(info::chosen_sections(&sections, args)))
 }
 
 /// The gateway has checked the version, and gives the real reply.

@@ -5,7 +5,7 @@
 //! | `c` | [`Counters`] |
 //! | `e`, id | the entry's fields and values, each after its length |
 //! | `g`, group | [`Group`] |
-//! | `k`, length, group, consumer | when the consumer was last seen, in Unix milliseconds |
+//! | `k`, length, group, consumer | [`Activity`] |
 //! | `p`, length, group, id | [`Pending`] |
 //! | `q`, length, group, length, consumer, id | empty: the pending entries of one consumer |
 //!
@@ -46,6 +46,15 @@ pub struct Group {
     pub last_id: Id,
     /// How many entries had been added up to that id; `None`: unknown.
     pub entries_read: Option<u64>,
+}
+
+/// What a consumer has last done, in Unix milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Activity {
+    /// Its last attempt to read or claim.
+    pub seen_ms: u64,
+    /// The last one that got entries; `None`: none did.
+    pub active_ms: Option<u64>,
 }
 
 /// An entry that was delivered and not yet acknowledged.
@@ -142,9 +151,23 @@ impl<'a> Pending<'a> {
     }
 }
 
-/// The time in a consumer's value.
-pub fn decode_seen_ms(value: &[u8]) -> u64 {
-    u64_at(value, 0)
+impl Activity {
+    /// A consumer that got entries at this time.
+    pub fn at(unix_ms: u64) -> Activity {
+        Activity { seen_ms: unix_ms, active_ms: Some(unix_ms) }
+    }
+
+    /// The stored value. The second time is left out if it equals the first.
+    pub fn encode(&self) -> Vec<u8> {
+        let active_ms = Some(self.active_ms.unwrap_or(u64::MAX)).filter(|active_ms| *active_ms != self.seen_ms);
+        [self.seen_ms].into_iter().chain(active_ms).flat_map(u64::to_be_bytes).collect()
+    }
+
+    /// Reads a stored value.
+    pub fn decode(bytes: &[u8]) -> Activity {
+        let active_ms = u64_at(bytes, if bytes.len() > 8 { 8 } else { 0 });
+        Activity { seen_ms: u64_at(bytes, 0), active_ms: Some(active_ms).filter(|time| *time != u64::MAX) }
+    }
 }
 
 /// The value of an entry with these fields and values, in turn.

@@ -18,7 +18,7 @@ pub(super) fn words(env: Env<'_>, values: &[Value]) -> Result<Option<Vec<Bytes>>
     for value in values {
         let word = match (bytes_of(value), number(value)) {
             (Some(text), _) => Bytes::copy_from_slice(&text),
-            (_, Some(number)) => format_double(number).into(),
+            (_, Some(number)) => format_double(number + 0.0).into(), // without the sign of zero
             _ => return Ok(None),
         };
         env.meter.spend_value(word.len())?;

@@ -20,9 +20,9 @@ const CALL_STEPS: u64 = 50;
 const LOG_STEPS: u64 = 2000;
 const LOG_BYTES_MAX: usize = 1024;
 /// Commands that the gateway answers.
-const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello info \
-    monitor multi psubscribe pubsub punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
-    subscribe sunsubscribe unsubscribe unwatch wait watch";
+const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello \
+    monitor multi psubscribe punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
+    subscribe sunsubscribe unsubscribe unwatch wait waitaof watch";
 
 const NOT_ALLOWED: Error = crate::error::fixed("ERR This Redis command is not allowed from script");
 

@@ -166,5 +166,6 @@ pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>) -> mlua::Result<Table> {
         table.raw_set(name, function)?;
     }
     table.raw_set("null", Value::NULL)?;
+    table.raw_set("redis_version", crate::info::REDIS_VERSION)?;
     Ok(table)
 }

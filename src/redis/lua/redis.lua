@@ -12,9 +12,12 @@ local CHECK_RIGHTS, LOG = 0, 1
 local redis = {
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
-  REDIS_VERSION = "7.0.15", REDIS_VERSION_NUM = 0x07000f,
+  REDIS_VERSION = native.redis_version,
 }
 globals.redis = redis
+
+local major, minor, patch = string.match(redis.REDIS_VERSION, "(%d+)%.(%d+)%.(%d+)")
+redis.REDIS_VERSION_NUM = major * 2 ^ 16 + minor * 2 ^ 8 + patch
 
 local function fail(message)
   error({ err = "ERR " .. message })

@@ -4,7 +4,7 @@ use super::packed::{self, Words};
 use super::source::{Source, damaged};
 use crate::dump::{Builder, Content, Element};
 use crate::layout::Kind;
-use crate::layout::stream::{Counters, Group, Id, Pending};
+use crate::layout::stream::{Activity, Counters, Group, Id, Pending};
 use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::str::FromStr;
@@ -272,10 +272,9 @@ fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bui
     };
     for _ in 0..source.length()? {
         let (owner, seen_ms) = (source.string()?, source.time_ms()?);
-        add(source, builder, &Element::Consumer(&name, &owner, seen_ms))?;
-        if version >= 3 {
-            source.time_ms()?; // when it was last active
-        }
+        let active_ms =
+            if version >= 3 { source.array().map(i64::from_le_bytes)?.try_into().ok() } else { Some(seen_ms) };
+        add(source, builder, &Element::Consumer(&name, &owner, Activity { seen_ms, active_ms }))?;
         read_owned(source, builder, &owner)?;
     }
     if version >= 5 {

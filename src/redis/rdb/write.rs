@@ -120,7 +120,7 @@ impl Output {
         for (subkey, value) in elements.prefix(&consumers) {
             let consumer = &subkey[consumers.len()..];
             self.string(consumer);
-            self.raw(&stream::decode_seen_ms(value).to_le_bytes());
+            self.raw(&stream::Activity::decode(value).seen_ms.to_le_bytes());
             let owned = stream::owned_prefix(name, consumer);
             self.count(elements.prefix(&owned).len());
             for (subkey, _) in elements.prefix(&owned) {

@@ -45,6 +45,27 @@ fn each_type_keeps_its_elements_and_ends_with_the_last_one() {
 }
 
 #[test]
+fn a_consumer_that_polls_is_seen_once_a_second_and_active_only_with_entries() {
+    let mut store = Store::default();
+    let (start, poll) = (store.log.unix_ms, "XREADGROUP GROUP g c STREAMS x >");
+    play(&mut store, "XGROUP CREATE x g 0 MKSTREAM -> +OK");
+    for (later_ms, request, idle, inactive) in [
+        (0, poll, 0, -1),
+        (999, poll, 999, -1),
+        (1, poll, 0, -1),
+        (5, "XADD x 1 f v", 5, -1),
+        (5, poll, 0, 0),
+        (2000, poll, 0, 2000),
+    ] {
+        store.log.unix_ms += later_ms;
+        store.ask(request);
+        let found = store.ask("XINFO CONSUMERS x g");
+        assert!(found.contains(&format!("idle\" :{idle} $\"inactive\" :{inactive} ")), "{found}");
+    }
+    assert!(store.ask("XINFO STREAM x FULL").contains(&format!("active-time\" :{} ", start + 1010)));
+}
+
+#[test]
 fn stream_ids_follow_the_clock_and_never_go_back() {
     let mut store = Store::default();
     let now = store.log.unix_ms;

@@ -119,7 +119,7 @@ fn a_blocked_command_ends_the_program_with_its_position_resolved() {
 fn scripts_cannot_ask_to_wait() {
     let mut store = Store::default();
     for (request, reply) in [
-        ("BLPOP l 0", "-ERR This Redis command is not allowed from script"),
+        ("BLPOP l 0", "$-1"),
         ("xread BLOCK 0 STREAMS x $", "-ERR xread command is not allowed with BLOCK option from scripts"),
         ("XREAD STREAMS block $", "$-1"),
     ] {
@@ -139,7 +139,7 @@ fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
         ("XREADGROUP GROUP streams block BLOCK 9 STREAMS a >", "a!", Some(9)),
         ("ZUNIONSTORE a 2 b c WEIGHTS 1 2", "a! b c", None),
         ("ZINTER 9 a", "", None),
-        ("SORT a GET store STORE b", "b! a", None),
+        ("SORT a GET store STORE b", "a b!", None),
         ("XGROUP CREATE a g $", "a!", None),
     ] {
         let request = words(line);

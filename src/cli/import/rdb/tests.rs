@@ -115,7 +115,7 @@ fn encodings_of_other_versions_are_read() {
         ),
         (
             stream,
-            "stream [{last_id:5-0,max_deleted_id:0-0,entries_added:7},{group:g,last_id:5-0,entries_read:7},{group:g,consumer:c,seen_ms:9}]",
+            "stream [{last_id:5-0,max_deleted_id:0-0,entries_added:7},{group:g,last_id:5-0,entries_read:7},{group:g,consumer:c,seen_ms:9,active_ms:8}]",
         ),
     ] {
         assert_eq!(shown(&dump_of(body))["k"], expected);

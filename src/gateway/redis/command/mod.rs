@@ -1,10 +1,11 @@
 //! The commands that concern a connection or a node, with their arguments checked.
 //!
 //! * [`table`]: each command with its arity, the right that it needs, and its parser.
-//! * `connection`, `clients`, `server`: the parsers.
+//! * `connection`, `clients`, `server`: the parsers. `catalog`: the replies of COMMAND.
 //!
 //! Not here: data commands, which have [their own table](synod_redis::table).
 
+pub(super) mod catalog;
 mod clients;
 mod connection;
 mod server;
@@ -49,6 +50,7 @@ pub enum ConnectionCommand {
     Role,
     Time,
     Wait,
+    WaitAof,
     Info {
         sections: Vec<Bytes>,
     },
@@ -59,6 +61,10 @@ pub enum ConnectionCommand {
     },
     CommandDocs {
         names: Vec<Bytes>,
+    },
+    CommandGetKeys {
+        words: Vec<Bytes>,
+        with_flags: bool,
     },
     ConfigGet {
         patterns: Vec<Bytes>,

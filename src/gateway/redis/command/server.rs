@@ -6,6 +6,9 @@ use crate::redis::error::{self, Error};
 use crate::redis::notifications::Flags;
 use crate::redis::number;
 use crate::redis::questions::Question;
+use bytes::Bytes;
+
+const COMMAND_NAMES_MAX: usize = 1024;
 
 pub(super) fn role(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Role.into())
@@ -17,10 +20,24 @@ pub(super) fn time(_: Words<'_>) -> Parsed {
 
 pub(super) fn wait(words: Words<'_>) -> Parsed {
     number::integer(&words[0])?;
-    match number::parse(&words[1]) {
+    check_timeout(&words[1]).map(|()| ConnectionCommand::Wait.into())
+}
+
+pub(super) fn waitaof(words: Words<'_>) -> Parsed {
+    if !(0..=1).contains(&number::integer(&words[0])?) {
+        return Err(Error::new("ERR value is out of range, value must between 0 and 1"));
+    }
+    if number::parse(&words[1]).is_none_or(|replicas| replicas < 0) {
+        return Err(Error::new("ERR value is out of range, must be positive"));
+    }
+    check_timeout(&words[2]).map(|()| ConnectionCommand::WaitAof.into())
+}
+
+fn check_timeout(word: &[u8]) -> Parsed<()> {
+    match number::parse(word) {
         None => Err(Error::new("ERR timeout is not an integer or out of range")),
         Some(..0) => Err(Error::new("ERR timeout is negative")),
-        Some(_) => Ok(ConnectionCommand::Wait.into()),
+        Some(_) => Ok(()),
     }
 }
 
@@ -42,13 +59,23 @@ pub(super) fn command_list(_: Words<'_>) -> Parsed {
 }
 
 pub(super) fn command_info(words: Words<'_>) -> Parsed {
-    let names = words.to_vec();
-    Ok(ConnectionCommand::CommandInfo { names }.into())
+    Ok(ConnectionCommand::CommandInfo { names: command_names(words)? }.into())
 }
 
 pub(super) fn command_docs(words: Words<'_>) -> Parsed {
-    let names = words.to_vec();
-    Ok(ConnectionCommand::CommandDocs { names }.into())
+    Ok(ConnectionCommand::CommandDocs { names: command_names(words)? }.into())
+}
+
+/// A short name can have a reply of some kilobytes.
+fn command_names(words: Words<'_>) -> Parsed<Vec<Bytes>> {
+    match words.len() <= COMMAND_NAMES_MAX {
+        true => Ok(words.to_vec()),
+        false => Err(Error::new(format!("ERR at most {COMMAND_NAMES_MAX} commands can be named"))),
+    }
+}
+
+pub(super) fn command_getkeys(words: Words<'_>, with_flags: bool) -> Parsed {
+    Ok(ConnectionCommand::CommandGetKeys { words: words.to_vec(), with_flags }.into())
 }
 
 pub(super) fn config_get(words: Words<'_>) -> Parsed {
@@ -88,7 +115,7 @@ pub(super) fn pubsub_channels(words: Words<'_>) -> Parsed {
         [] | [_] => {
             Ok(ConnectionCommand::Pubsub(Question::Channels(words.first().cloned().unwrap_or("*".into()))).into())
         }
-        _ => Err(Error::new("ERR unknown subcommand or wrong number of arguments for 'channels'. Try PUBSUB HELP.")),
+        _ => Err(Error::subcommand_syntax("PUBSUB", "channels")),
     }
 }
 

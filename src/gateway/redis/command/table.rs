@@ -2,11 +2,11 @@
 
 use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server};
 use crate::redis::error::Error;
-use crate::redis::resp::Reply;
 use crate::redis::run::RedisCommand;
 use Needs::{Channels, Nothing, Read, User};
 use bytes::Bytes;
 use std::sync::LazyLock;
+use synod_redis::spec::{ALL_KEYS, Keys, NO_KEY};
 use synod_redis::table as data;
 
 /// A row of the table.
@@ -50,11 +50,10 @@ pub enum Request {
 pub struct Description {
     /// As in [`Spec`].
     pub name: &'static str,
-    arity: i8,
-    flags: Vec<&'static str>,
-    /// The first and the last word that is a key, and the distance between two keys.
-    keys: (i8, i8, i8),
-    group: &'static str,
+    pub(super) arity: i8,
+    pub(super) flags: Vec<&'static str>,
+    pub(super) keys: Keys,
+    pub(super) group: &'static str,
     /// What it does, in a few words.
     pub summary: &'static str,
 }
@@ -79,8 +78,6 @@ pub const ENCODING_SETTINGS: [(&str, &str); 16] = [
     ("zset-max-ziplist-value", "64"),
 ];
 
-/// The first version of Synod with a Redis port.
-const SINCE: &str = "0.2.0";
 /// Commands of this table whose second word names a subcommand.
 const CONTAINERS: [&str; 5] = ["client", "command", "config", "pubsub", "script"];
 /// Commands of Redis' cluster mode.
@@ -109,6 +106,8 @@ pub static TABLE: &[Spec] = &[
     spec("command", -1, User, "server", server::command, "Describes all commands"),
     spec("command|count", 2, User, "server", server::command_count, "Counts the commands"),
     spec("command|docs", -2, User, "server", server::command_docs, "Explains commands"),
+    spec("command|getkeys", -3, User, "server", |words| server::command_getkeys(words, false), "Finds the keys in a request"),
+    spec("command|getkeysandflags", -3, User, "server", |words| server::command_getkeys(words, true), "Finds the keys in a request, and which of them are written"),
     spec("command|info", -2, User, "server", server::command_info, "Describes commands"),
     spec("command|list", 2, User, "server", server::command_list, "Lists the names of all commands"),
     spec("config|get", -3, User, "server", server::config_get, "Returns the settings that clients ask for"),
@@ -138,6 +137,7 @@ pub static TABLE: &[Spec] = &[
     spec("unsubscribe", -1, Nothing, "pubsub", connection::unsubscribe, "Ends subscriptions to channels"),
     spec("unwatch", 1, Nothing, "transactions", connection::unwatch, "Forgets the watched keys"),
     spec("wait", 3, User, "generic", server::wait, "Returns how many other nodes have every write"),
+    spec("waitaof", 4, User, "generic", server::waitaof, "Returns how many nodes have every write on disk"),
     spec("watch", -2, Read, "transactions", connection::watch, "Lets the next transaction run only if these keys do not change"),
 ];
 
@@ -157,9 +157,8 @@ const fn spec(
 /// # Errors
 /// The command is unknown, or has too few or too many words. That also ends a transaction.
 pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
-    // A few commands are in the other table only for scripts and transactions.
     let not_data = match data::find(&words) {
-        Ok(spec) if !matches!(spec.name, "echo" | "hello" | "ping" | "select" | "time") => {
+        Ok(spec) if !is_shared(spec.name) => {
             return Ok(Request::Data(RedisCommand { spec, words, script: None }));
         }
         other => other.err(),
@@ -176,6 +175,11 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     }
     let parsed = (spec.parse)(&words[if spec.name.contains('|') { 2 } else { 1 }..]);
     Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
+}
+
+/// Whether a command is in the other table only for scripts and transactions.
+fn is_shared(name: &str) -> bool {
+    matches!(name, "echo" | "hello" | "info" | "ping" | "select" | "time") || name.starts_with("pubsub|")
 }
 
 /// `None`: the first word names no command of this table.
@@ -233,16 +237,17 @@ pub fn description(name: &[u8]) -> Option<&'static Description> {
 impl Description {
     fn of(spec: &Spec) -> Description {
         let (flags, keys) = match spec.needs {
-            Nothing | User => (vec!["noscript", "loading", "stale", "fast"], (0, 0, 0)),
-            Channels => (vec!["pubsub", "noscript", "loading", "stale"], (0, 0, 0)),
-            Read => (vec!["readonly"], (1, -1, 1)),
+            _ if is_shared(spec.name) && spec.name != "hello" => (vec!["loading", "stale", "fast"], NO_KEY),
+            Nothing | User => (vec!["noscript", "loading", "stale", "fast"], NO_KEY),
+            Channels => (vec!["pubsub", "noscript", "loading", "stale"], NO_KEY),
+            Read => (vec!["readonly"], ALL_KEYS),
         };
         let Spec { name, arity, group, summary, .. } = *spec;
         Description { name, arity, flags, keys, group, summary }
     }
 
     fn of_data(spec: &synod_redis::spec::Spec) -> Description {
-        let (keys, has_movable_keys) = spec.key_positions();
+        let (keys, (_, has_movable_keys)) = (spec.keys, spec.keys.positions());
         let flags = [
             ("write", spec.is_write()),
             ("readonly", !spec.is_write()),
@@ -253,29 +258,6 @@ impl Description {
         ];
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
         Description { name: spec.name, arity: spec.arity, flags, keys, group: spec.group(), summary: spec.summary }
-    }
-
-    /// The entry in the reply to COMMAND.
-    pub fn info(&self) -> Reply {
-        let (first, last, step) = self.keys;
-        Reply::Array(vec![
-            Reply::text(self.name),
-            Reply::Number(self.arity.into()),
-            Reply::Set(self.flags.iter().copied().map(Reply::Status).collect()),
-            Reply::Number(first.into()),
-            Reply::Number(last.into()),
-            Reply::Number(step.into()),
-            Reply::Set(vec![]),
-            Reply::Array(vec![]),
-            Reply::Array(vec![]),
-            Reply::Array(vec![]),
-        ])
-    }
-
-    /// The entry in the reply to COMMAND DOCS, with its name.
-    pub fn docs(&self) -> (Reply, Reply) {
-        let facts = [("summary", self.summary), ("since", SINCE), ("group", self.group)];
-        (Reply::text(self.name), Reply::fields(facts.map(|(name, value)| (name, Reply::text(value))).into()))
     }
 }
 

@@ -3,8 +3,9 @@
 use super::view::{Place, View, host_and_port};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
-use crate::redis::session::{Facts, REDIS_VERSION, chosen_sections};
+use crate::redis::session::Facts;
 use bytes::Bytes;
+use synod_redis::info::{REDIS_VERSION, chosen_sections};
 
 /// SENTINEL with the words behind it.
 pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {

@@ -1,11 +1,10 @@
 //! What the node answers without the cluster, so also without a leader.
 
-use super::info::{self, REDIS_VERSION};
 use super::rights::DEFAULT_USER;
-use super::{Context, Session, scripts, subscriptions};
+use super::{Context, Session, info, scripts, subscriptions};
 use crate::access::{Identity, SecretHash, Users};
-use crate::redis::command::table::{self, Description, ENCODING_SETTINGS};
-use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode};
+use crate::redis::command::table::ENCODING_SETTINGS;
+use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode, catalog};
 use crate::redis::error::Error;
 use crate::redis::glob;
 use crate::redis::notifications::Flags;
@@ -13,6 +12,7 @@ use crate::redis::questions::Question;
 use crate::redis::resp::Protocol;
 use crate::redis::resp::reply::{OK, Reply};
 use bytes::Bytes;
+use synod_redis::info::REDIS_VERSION;
 
 /// The settings that clients ask for.
 const SETTINGS: [(&str, &str); 9] = [
@@ -86,17 +86,16 @@ impl Session {
             }
             // Every write is on the disks of a majority before its reply.
             ConnectionCommand::Wait => Reply::count(context.node.facts().nodes / 2),
+            ConnectionCommand::WaitAof => {
+                Reply::Array(vec![Reply::Number(1), Reply::count(context.node.facts().nodes / 2)])
+            }
             ConnectionCommand::Info { sections } => info::reply(&sections, context),
-            ConnectionCommand::CommandCount => Reply::count(table::descriptions().len()),
-            ConnectionCommand::CommandList => {
-                Reply::Array(table::descriptions().iter().map(|command| Reply::text(command.name)).collect())
-            }
-            ConnectionCommand::CommandInfo { names } => {
-                let described = descriptions(&names).into_iter();
-                Reply::Array(described.map(|found| found.map_or(Reply::NullArray, Description::info)).collect())
-            }
-            ConnectionCommand::CommandDocs { names } => {
-                Reply::Map(descriptions(&names).into_iter().flatten().map(Description::docs).collect())
+            ConnectionCommand::CommandCount => catalog::count(),
+            ConnectionCommand::CommandList => catalog::list(),
+            ConnectionCommand::CommandInfo { names } => catalog::info(&names),
+            ConnectionCommand::CommandDocs { names } => catalog::docs(&names),
+            ConnectionCommand::CommandGetKeys { words, with_flags } => {
+                catalog::keys(&words, with_flags).unwrap_or_else(Reply::Error)
             }
             ConnectionCommand::ConfigGet { patterns } => settings(&patterns, context),
             ConnectionCommand::Pubsub(question) => subscriptions::describe(&question, &[], context),
@@ -226,25 +225,12 @@ fn identity(users: &Users, login: &Login) -> Option<Identity> {
     login.user.as_ref().is_none_or(is_named).then_some(identity)
 }
 
-/// The commands with these names, or all.
-fn descriptions(names: &[Bytes]) -> Vec<Option<&'static Description>> {
-    match names.is_empty() {
-        true => table::descriptions().iter().map(Some).collect(),
-        false => names.iter().map(|name| table::description(name)).collect(),
-    }
-}
-
 /// The subcommands of a command, as lines of text.
 fn help(container: &str) -> Reply {
     let title = format!("{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", container.to_uppercase());
     let mut lines = vec![title];
-    for spec in table::descriptions() {
-        if let Some((first, subcommand)) = spec.name.split_once('|')
-            && first == container
-        {
-            lines.push(subcommand.to_uppercase());
-            lines.push(format!("    {}.", spec.summary));
-        }
+    for command in catalog::subcommands(container) {
+        lines.extend([command.name[container.len() + 1..].to_uppercase(), format!("    {}.", command.summary)]);
     }
     lines.extend(["HELP".into(), "    Print this help.".into()]);
     Reply::Array(lines.into_iter().map(Reply::Line).collect())

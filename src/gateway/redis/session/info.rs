@@ -6,10 +6,7 @@ use super::{COUNTED_ERRORS, Context, Facts};
 use crate::redis::resp::Reply;
 use bytes::Bytes;
 use std::fmt::Write as _;
-use synod_redis::spec::is;
-
-/// The version of Redis that clients see. They use the features of that version, and no later ones.
-pub(in crate::redis) const REDIS_VERSION: &str = "7.2.4";
+use synod_redis::info::{self, chosen_sections};
 
 /// All sections, or those with these names.
 pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
@@ -20,9 +17,9 @@ pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
         ("Memory", memory(facts, context)),
         ("Persistence", persistence(facts)),
         ("Stats", stats(facts, context)),
-        ("Replication", "role:master\nconnected_slaves:0\n".into()),
+        ("Replication", info::REPLICATION.into()),
         ("Errorstats", errors(context)),
-        ("Cluster", "cluster_enabled:0\n".into()),
+        ("Cluster", info::CLUSTER.into()),
         ("Keyspace", keyspace(context)),
     ];
     Reply::Text(chosen_sections(&sections, wanted))
@@ -31,9 +28,8 @@ pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
 fn server(facts: &Facts) -> String {
     let seconds = facts.uptime.as_secs();
     format!(
-        "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\narch_bits:64\n\
-         run_id:{:040x}\ntcp_port:{}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\nsynod_node:{}\n",
-        env!("CARGO_PKG_VERSION"),
+        "{}run_id:{:040x}\ntcp_port:{}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\nsynod_node:{}\n",
+        info::server(),
         facts.run_id,
         facts.port,
         seconds / 86_400,
@@ -97,16 +93,4 @@ fn keyspace(context: &Context<'_>) -> String {
     let counts = context.shared.key_counts.iter().enumerate();
     let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
     shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()
-}
-
-fn is_wanted(name: &str, wanted: &[Bytes]) -> bool {
-    let names_it = |section: &Bytes| ["all", "default", "everything", name].iter().any(|word| is(section, word));
-    wanted.is_empty() || wanted.iter().any(names_it)
-}
-
-/// The text of these sections of INFO, or of those with the wanted names.
-pub(in crate::redis) fn chosen_sections(sections: &[(&str, String)], wanted: &[Bytes]) -> String {
-    let shown = sections.iter().filter(|(name, _)| is_wanted(name, wanted));
-    let shown: Vec<String> = shown.map(|(name, lines)| format!("# {name}\n{lines}")).collect();
-    shown.join("\n").replace('\n', "\r\n")
 }

@@ -30,7 +30,6 @@ mod version2;
 
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
-pub(super) use info::{REDIS_VERSION, chosen_sections};
 
 use super::command::table::{self, Spec};
 use super::command::{Command, ConnectionCommand, ReplyMode};

@@ -14,7 +14,7 @@ use crate::layout::Kind::SortedSet;
 use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
 use crate::number;
 use crate::reply::{Protocol, Reply};
-use crate::spec::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::spec::{self, BLOCKING, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use algebra::Operation::{Difference, Intersection, Union};
 use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
@@ -26,8 +26,8 @@ const ENDS: [&str; 2] = ["min", "max"];
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
     spec("bzmpop", -5, WRITE | BLOCKING, Keys::Counted(2), bzmpop, "Pops members from the first sorted set that exists, or waits for one"),
-    spec("bzpopmax", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
-    spec("bzpopmin", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
+    spec("bzpopmax", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
+    spec("bzpopmin", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
     spec("zadd", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, args, false), "Adds members or changes their scores"),
     spec("zcard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], SortedSet), "Counts the members"),
     spec("zcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Score), "Counts the members in a range of scores"),
@@ -47,7 +47,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, First))), "Returns a lexicographic range"),
     spec("zrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, First))), "Returns a range of scores"),
     spec("zrangestore", -5, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
-    spec("zrank", 3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
+    spec("zrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
     spec("zrem", -3, WRITE, ONE_KEY, zrem, "Removes members"),
     spec("zremrangebylex", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Lex, Event::Zremrangebylex), "Removes a lexicographic range"),
     spec("zremrangebyrank", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Rank, Event::Zremrangebyrank), "Removes a range of ranks"),
@@ -55,7 +55,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrevrange", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Rank, Last))), "Returns a range of ranks in descending order"),
     spec("zrevrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, Last))), "Returns a lexicographic range in descending order"),
     spec("zrevrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, Last))), "Returns a range of scores in descending order"),
-    spec("zrevrank", 3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order"),
+    spec("zrevrank", -3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order"),
     spec("zscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, SortedSet), "Returns the members page by page"),
     spec("zscore", 3, READ, ONE_KEY, zscore, "Returns the score of a member"),
     spec("zunion", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Union), "Returns the union of sorted sets"),
@@ -271,9 +271,19 @@ fn zmscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn rank(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
+    let with_score = match &args[2..] {
+        [] => false,
+        [option] if is(option, "withscore") => true,
+        [_] => return Err(error::SYNTAX),
+        _ => return Err(Error::arity(if from == First { "zrank" } else { "zrevrank" })),
+    };
     let (_, members) = Members::open(cx, &args[0])?;
-    let rank = members.score(cx, &args[1])?.map(|score| members.rank(score, &args[1]));
-    Ok(rank.map_or(Reply::Null, |rank| Reply::count(if from == First { rank } else { members.len() - 1 - rank })))
+    let Some(score) = members.score(cx, &args[1])? else {
+        return Ok(if with_score { Reply::NullArray } else { Reply::Null });
+    };
+    let rank = members.rank(score, &args[1]);
+    let rank = Reply::count(if from == First { rank } else { members.len() - 1 - rank });
+    Ok(if with_score { Reply::Array(vec![rank, Reply::Double(score)]) } else { rank })
 }
 
 fn zrandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -6,12 +6,15 @@ use crate::context::{Context, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
-use crate::layout::stream::{self as layout, COUNTERS, Counters, Group, Id, Pending};
+use crate::layout::stream::{self as layout, Activity, COUNTERS, Counters, Group, Id, Pending};
 use crate::number;
 use crate::reply::{OK, Reply};
 use crate::spec::is;
 use bytes::Bytes;
 use std::ops::Range;
+
+/// A consumer that polls an empty stream changes it at most this often.
+const SEEN_PRECISION_MS: u64 = 1000;
 
 const NO_STREAM: Error = error::fixed(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option \
@@ -64,17 +67,22 @@ impl<'a> GroupHandle<'a> {
         [&layout::consumers_prefix(self.name), consumer].concat()
     }
 
-    pub(super) fn has_consumer(&self, cx: &mut Context<'_>, consumer: &[u8]) -> Result<bool, Error> {
+    /// `None`: there is no such consumer.
+    fn activity(&self, cx: &mut Context<'_>, consumer: &[u8]) -> Result<Option<Activity>, Error> {
         let stream = self.stream(cx)?;
-        Ok(lookup(cx, &stream.0, &self.consumer_subkey(consumer))?.is_some())
+        Ok(lookup(cx, &stream.0, &self.consumer_subkey(consumer))?.map(Activity::decode))
     }
 
-    /// Records that a consumer is active now. Creates it if it is new.
-    pub(super) fn touch_consumer(&self, cx: &mut Context<'_>, consumer: &[u8]) -> Result<(), Error> {
-        if !self.has_consumer(cx, consumer)? {
-            cx.notify(&self.key, Event::XgroupCreateconsumer)?;
+    /// Records that a consumer has asked for entries, and whether it got new ones. Creates it if it is new.
+    pub(super) fn touch_consumer(&self, cx: &mut Context<'_>, consumer: &[u8], is_active: bool) -> Result<(), Error> {
+        let (old, seen_ms) = (self.activity(cx, consumer)?, cx.unix_ms());
+        match old {
+            None => cx.notify(&self.key, Event::XgroupCreateconsumer)?,
+            Some(old) if !is_active && seen_ms.abs_diff(old.seen_ms) < SEEN_PRECISION_MS => return Ok(()),
+            Some(_) => {}
         }
-        cx.insert(&self.key, &self.consumer_subkey(consumer), &cx.unix_ms().to_be_bytes())
+        let active_ms = if is_active { Some(seen_ms) } else { old.and_then(|old| old.active_ms) };
+        cx.insert(&self.key, &self.consumer_subkey(consumer), &Activity { seen_ms, active_ms }.encode())
     }
 
     /// The record of an entry's delivery, if it is pending in `stream`.
@@ -125,8 +133,7 @@ impl<'a> GroupHandle<'a> {
 /// A member of a group.
 pub(super) struct Consumer<'s> {
     pub(super) name: &'s [u8],
-    /// When it was last active, in Unix milliseconds.
-    pub(super) seen_ms: u64,
+    pub(super) activity: Activity,
     /// The ranks of the subkeys that list its pending entries.
     pub(super) owned: Range<usize>,
 }
@@ -140,7 +147,7 @@ impl Stream {
             cx.spend(2 * LOOKUP_STEPS + subkey.len() as u64 / 8)?;
             let name = &subkey[prefix.len()..];
             let owned = self.0.prefix_ranks(&layout::owned_prefix(group, name));
-            consumers.push(Consumer { name, seen_ms: layout::decode_seen_ms(value), owned });
+            consumers.push(Consumer { name, activity: Activity::decode(value), owned });
         }
         Ok(consumers)
     }
@@ -184,7 +191,9 @@ impl History {
     /// Moves a group past an entry that is delivered.
     pub(super) fn advance(&self, group: &mut Group, id: Id) {
         match group.entries_read {
-            Some(read) if !self.has_gap_from(id) => group.entries_read = Some(read.saturating_add(1)),
+            Some(read) if group.last_id >= self.first_id && !self.has_gap_from(group.last_id) => {
+                group.entries_read = Some(read.saturating_add(1));
+            }
             _ if self.counters.entries_added > 0 => group.entries_read = self.added_up_to(id),
             _ => {}
         }
@@ -193,15 +202,13 @@ impl History {
 
     /// The number of entries that a group has yet to read, if it is known.
     pub(super) fn lag(&self, group: Group) -> Option<i64> {
+        if self.length == 0 || group.last_id.max(self.counters.max_deleted_id) < self.first_id {
+            return Some(self.length as i64);
+        }
         let added = self.counters.entries_added;
         let counted = group.entries_read.filter(|_| added > 0 && !self.has_gap_from(group.last_id));
         counted.or_else(|| self.added_up_to(group.last_id)).map(|read| added.wrapping_sub(read) as i64)
     }
-}
-
-/// The error for arguments that do not fit a subcommand.
-pub(super) fn subcommand_syntax(container: &str, subcommand: &str) -> Error {
-    Error::new(format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP."))
 }
 
 /// Reads the options of CREATE or SETID. Returns ENTRIESREAD, and whether MKSTREAM was given.
@@ -215,7 +222,7 @@ fn position_options(mut words: &[Bytes], subcommand: &str) -> Result<(Option<u64
                 count @ -1.. => (entries_read, words) = (count.try_into().ok(), rest),
                 _ => return Err(error::fixed("ERR value for ENTRIESREAD must be positive or -1")),
             },
-            _ => return Err(subcommand_syntax("XGROUP", subcommand)),
+            _ => return Err(Error::subcommand_syntax("XGROUP", subcommand)),
         }
     }
 }
@@ -227,7 +234,7 @@ pub(super) fn create(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
         return Err(NO_STREAM);
     }
     if args.len() > 6 {
-        return Err(subcommand_syntax("XGROUP", "CREATE"));
+        return Err(Error::subcommand_syntax("XGROUP", "CREATE"));
     }
     let last_id = match &args[2][..] {
         b"$" => stream.as_ref().map_or(Id::ZERO, |stream| stream.counters().last_id),
@@ -249,7 +256,7 @@ pub(super) fn set_id(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     let (entries_read, _) = position_options(&args[3..], "SETID")?;
     let handle = GroupHandle::of_subcommand(cx, args, NO_STREAM)?;
     if args.len() > 5 {
-        return Err(subcommand_syntax("XGROUP", "SETID"));
+        return Err(Error::subcommand_syntax("XGROUP", "SETID"));
     }
     let last_id = match &args[2][..] {
         b"$" => handle.stream(cx)?.counters().last_id,
@@ -274,9 +281,9 @@ pub(super) fn destroy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Err
 
 pub(super) fn create_consumer(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let handle = GroupHandle::of_subcommand(cx, args, NO_STREAM)?;
-    let is_new = !handle.has_consumer(cx, &args[2])?;
+    let is_new = handle.activity(cx, &args[2])?.is_none();
     if is_new {
-        handle.touch_consumer(cx, &args[2])?;
+        handle.touch_consumer(cx, &args[2], false)?;
     }
     Ok(Reply::yes(is_new))
 }

@@ -1,6 +1,6 @@
 //! XINFO.
 
-use super::groups::{self, Consumer, GroupHandle, History};
+use super::groups::{Consumer, GroupHandle, History};
 use super::{ITEM_STEPS, Stream, id_reply};
 use crate::commands::common::End::{self, First, Last};
 use crate::commands::common::lookup;
@@ -14,6 +14,8 @@ use bytes::Bytes;
 
 /// The default length of each list in XINFO STREAM FULL.
 const FULL_COUNT: usize = 10;
+/// In place of a time, for a consumer that has had no entry.
+const NEVER: Reply = Reply::Number(-1);
 
 type Fields = Vec<(&'static str, Reply)>;
 
@@ -46,9 +48,15 @@ pub(super) fn consumers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, E
     let handle = GroupHandle::of_subcommand(cx, args, error::NO_SUCH_KEY)?;
     let stream = handle.stream(cx)?;
     let mut described = Vec::new();
-    for Consumer { name, seen_ms, owned } in stream.consumers(cx, handle.name)? {
-        let idle = unsigned(cx.unix_ms().saturating_sub(seen_ms));
-        let fields = vec![("name", cx.bulk(name)?), ("pending", Reply::count(owned.len())), ("idle", idle)];
+    let now = cx.unix_ms();
+    let since = |time: u64| unsigned(now.saturating_sub(time));
+    for Consumer { name, activity, owned } in stream.consumers(cx, handle.name)? {
+        let fields = vec![
+            ("name", cx.bulk(name)?),
+            ("pending", Reply::count(owned.len())),
+            ("idle", since(activity.seen_ms)),
+            ("inactive", activity.active_ms.map_or(NEVER, since)),
+        ];
         described.push(map(cx, fields)?);
     }
     Ok(Reply::Array(described))
@@ -79,7 +87,7 @@ pub(super) fn stream(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
             0 => usize::MAX,
             count => count.try_into().unwrap_or(FULL_COUNT),
         }),
-        _ => return Err(groups::subcommand_syntax("XINFO", "STREAM")),
+        _ => return Err(Error::subcommand_syntax("XINFO", "STREAM")),
     };
     let (counters, entries) = (stream.counters(), stream.entries());
     // There is no radix tree, but clients expect its fields. These are its sizes in Redis if entries are small.
@@ -121,10 +129,11 @@ fn full_group(cx: &mut Context<'_>, stream: &Stream, name: &[u8], group: Group, 
         Ok(Reply::Array(items))
     };
     let mut consumers = Vec::new();
-    for Consumer { name, seen_ms, owned } in stream.consumers(cx, name)? {
+    for Consumer { name, activity, owned } in stream.consumers(cx, name)? {
         let fields = vec![
             ("name", cx.bulk(name)?),
-            ("seen-time", unsigned(seen_ms)),
+            ("seen-time", unsigned(activity.seen_ms)),
+            ("active-time", activity.active_ms.map_or(NEVER, unsigned)),
             ("pel-count", Reply::count(owned.len())),
             ("pending", list(cx, owned, false)?),
         ];

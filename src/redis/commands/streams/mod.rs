@@ -204,6 +204,9 @@ fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (key, stream) = Stream::open(cx, &args[0])?;
     let stream = stream.ok_or(error::NO_SUCH_KEY)?;
     let old = stream.counters();
+    if last_id < old.max_deleted_id {
+        return too_small("current max_deleted_entry_id");
+    }
     if stream.id_at(Last).is_some_and(|top| last_id < top) {
         return too_small("the target stream top item");
     }

@@ -130,9 +130,6 @@ impl<'a> Claim<'a> {
         };
         self.claimed.push(if self.is_only_id { id_reply(id) } else { entry_reply(cx, id, fields)? });
         drop(stream);
-        if self.claimed.len() == 1 {
-            self.handle.touch_consumer(cx, self.consumer)?;
-        }
         let deliveries = self.deliveries.unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
         self.handle.set_pending(cx, id, Pending { delivered_ms: self.delivered_ms, deliveries, owner: self.consumer })
     }
@@ -175,6 +172,7 @@ pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
         claim.handle.save(cx, Group { last_id, ..group })?;
     }
     wanted.into_iter().try_for_each(|id| claim.take(cx, id))?;
+    claim.handle.touch_consumer(cx, claim.consumer, !claim.claimed.is_empty())?;
     Ok(Reply::Array(claim.claimed))
 }
 
@@ -206,6 +204,7 @@ pub(super) fn xautoclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, 
             break;
         }
     }
+    claim.handle.touch_consumer(cx, claim.consumer, !claim.claimed.is_empty())?;
     let cursor = id_reply(candidates.next().unwrap_or_default());
     Ok(Reply::Array(vec![cursor, Reply::Array(claim.claimed), Reply::Array(claim.deleted)]))
 }

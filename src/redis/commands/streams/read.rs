@@ -53,9 +53,11 @@ impl<'a> Request<'a> {
                 }
                 [name, streams @ ..] if is(name, "streams") && !streams.is_empty() => {
                     if streams.len() % 2 == 1 {
-                        let text =
-                            "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
-                        return Err(error::fixed(text));
+                        let (command, id) = if is_group_read { ("xreadgroup", '>') } else { ("xread", '$') };
+                        return Err(Error::new(format!(
+                            "ERR Unbalanced '{command}' list of streams: for each stream key an ID or '{id}' must be \
+                             specified."
+                        )));
                     }
                     (request.names, request.ids) = streams.split_at(streams.len() / 2);
                     return Ok(request);
@@ -130,8 +132,8 @@ pub(super) fn xreadgroup(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, 
             Id::MAX => deliver_new(cx, &handle, consumer, &request)?,
             _ => deliver_again(cx, &handle, consumer, after, request.count)?,
         };
+        handle.touch_consumer(cx, consumer, after == Id::MAX && request.needs_ack && !entries.is_empty())?;
         if after != Id::MAX || !entries.is_empty() {
-            handle.touch_consumer(cx, consumer)?;
             found.push((Reply::Bulk(name.clone()), Reply::Array(entries)));
         }
     }

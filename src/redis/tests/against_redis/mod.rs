@@ -26,8 +26,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("HINCRBYFLOAT *", "$\"????????????????*", "$*"),
     // Redis accepts numbers beyond the range of a double.
     ("HINCRBYFLOAT *", "$\"????????????????*", "-ERR *"),
-    // The timeout overflows in Redis 7.0.
-    ("B*", "-ERR timeout is negative", "-ERR timeout is *out of range"),
+    ("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
     // Redis reads an empty or negative cursor as a number.
     ("?SCAN *", "*", "-ERR invalid cursor"),
 ];
@@ -49,7 +48,7 @@ fn protocol_of(seed: u64) -> Protocol {
 
 /// The commands on collections that are not among these.
 fn missing_commands(succeeded: &BTreeSet<&str>) -> Vec<&'static str> {
-    let groups = ["hash", "set", "list", "sorted-set", "stream"];
+    let groups = ["hash", "hyperloglog", "set", "list", "sorted-set", "stream"];
     let names = table::all().filter(|spec| groups.contains(&spec.group())).map(|spec| spec.name);
     names.filter(|name| !succeeded.contains(name) && !name.ends_with("|help")).collect()
 }

@@ -22,6 +22,7 @@ const DATA: [&str; requests::FAMILIES.len()] = [
     "ZADD z1 -1 a 1 b 1 c 2 d 3 1|ZADD z2 3 a 0 b 1.5 e 2 2|ZADD zl 0 a 0 ab 0 b 0 c 0 d",
     "XADD x1 1-1 a 1|XADD x1 2-1 b 2|XADD x1 3 c 3|XGROUP CREATE x1 g 0|XREADGROUP GROUP g ann COUNT 2 STREAMS x1 >",
     "RPUSH l1 b a 1 2|RPUSH l2 2 10 1|MSET w_a 3 w_1 -1|HSET o_2 f 5",
+    "PFADD p1 a b 1|PFADD p2 b c",
 ];
 
 fn recordings() -> [Recording; 2] {

@@ -29,6 +29,7 @@ pub(super) fn canonical(line: &str, reply: &Value, unix_ms: u64) -> Value {
         _ => {}
     }
     drop_sign_of_zero(&mut reply);
+    drop_cached_count(&mut reply);
     reply
 }
 
@@ -59,6 +60,15 @@ fn drop_sign_of_zero(value: &mut Value) {
     }
 }
 
+/// PFCOUNT leaves its result in the header of a HyperLogLog only in Redis.
+fn drop_cached_count(value: &mut Value) {
+    match value {
+        Value::Bulk(_, bytes) if bytes.starts_with(b"HYLL") => bytes[8..16].fill(0),
+        Value::Many(_, items) => items.iter_mut().for_each(drop_cached_count),
+        _ => {}
+    }
+}
+
 /// Turns a recent Unix time into its age, and rounds that.
 fn round_time(value: &mut Value, unix_ms: u64) {
     if let Some(time) = value.integer() {
@@ -71,9 +81,13 @@ fn round_times(value: &mut Value, unix_ms: u64) {
     let Value::Many(_, items) = value else { return };
     let mut name = Vec::new();
     for item in items {
-        if name.starts_with(b"radix-tree") {
+        // The format that DUMP writes has no active time. XINFO CONSUMERS shows it as `inactive`.
+        if name.starts_with(b"radix-tree") || name == b"active-time" {
             *item = Value::Line("any".into());
-        } else if name == b"idle" || item.integer().is_some_and(|time| time > 1 << 40) {
+        } else if name == b"idle"
+            || name == b"inactive" && item.integer() != Some(-1)
+            || item.integer().is_some_and(|time| time > 1 << 40)
+        {
             round_time(item, unix_ms);
         }
         round_times(item, unix_ms);

@@ -6,8 +6,8 @@
 use fastrand::Rng;
 
 /// The keys of each type. `zl` has only equal scores.
-pub(super) const KEYS: [&str; 16] =
-    ["h1", "h2", "s1", "s2", "s3", "l1", "l2", "z1", "z2", "zl", "x1", "x2", "w_a", "w_1", "o_b", "o_2"];
+pub(super) const KEYS: [&str; 18] =
+    ["p1", "p2", "h1", "h2", "s1", "s2", "s3", "l1", "l2", "z1", "z2", "zl", "x1", "x2", "w_a", "w_1", "o_b", "o_2"];
 
 const WORDS: &[(&str, &str)] = &[
     ("%H", "h1|h1|h2"),
@@ -16,6 +16,7 @@ const WORDS: &[(&str, &str)] = &[
     ("%Z", "z1|z1|z2"),
     ("%ZS", "z1|z2|zl|s1|s2"),
     ("%C", "l1|l2|l2|s1|s3|z1"),
+    ("%P", "p1|p1|p2|w_a"),
     ("%X", "x1|x1|x1|x2"),
     ("%m", "a|a|b|b|c|d|e|ab|1|2|10|-3|''|é"),
     ("%v", "a|b|1|-7|2.5|1e3|''|9223372036854775807"),
@@ -23,7 +24,7 @@ const WORDS: &[(&str, &str)] = &[
     ("%i", "0|0|1|2|3|5|-1|-1|-2|-4|100|-100"),
     ("%n", "0|1|1|2|3|5|100"),
     ("%f", "0.5|-1.25|3|1e2|0.1|inf"),
-    ("%score", "0|1|1|2|3|-1|1.5|0.1|-2.75|1e20|1e-7|inf|-inf|+inf|0x10"),
+    ("%score", "0|1|1|2|3|-1|1.5|0.1|-2.75|1e20|1e-7|0.00012345678|inf|-inf|+inf|0x10"),
     ("%bound", "-inf|-inf|+inf|+inf|0|1|(1|2|(2|3|(0|1.5|-1|(-inf|(inf|(|''"),
     ("%lex", "-|-|+|+|[a|(a|[b|(b|[c|(d|[|(|[ab|[2"),
     ("%end", "LEFT|RIGHT|left"),
@@ -43,7 +44,7 @@ const JUNK: &str = "''|x|-1|0|1|2|+1|01|1.0|nan|1e999|9223372036854775807|-92233
                     18446744073709551615-18446744073709551615|COUNT|LIMIT|WITHSCORES|NX|REV|NOACK|h1|s1|l1|z1|x1|w_a";
 
 /// The forms by type. Those that add data are listed several times.
-pub(super) const FAMILIES: [&str; 6] = [
+pub(super) const FAMILIES: [&str; 7] = [
     "HSET %H { %m %v }
      HSET %H { %m %int }
      HMSET %H { %m %v }
@@ -95,6 +96,7 @@ pub(super) const FAMILIES: [&str; 6] = [
      ZINCRBY %Z %score %m
      ZREM|ZMSCORE %Z { %m }
      ZSCORE|ZRANK|ZREVRANK %Z %m
+     ZRANK|ZREVRANK %Z %m WITHSCORE
      ZCARD %Z
      ZCOUNT|ZREMRANGEBYSCORE %Z %bound %bound
      ZLEXCOUNT|ZREMRANGEBYLEX zl %lex %lex
@@ -158,6 +160,11 @@ pub(super) const FAMILIES: [&str; 6] = [
      SORT|SORT_RO %C [ LIMIT %i %i ] [ ASC|DESC ] [ ALPHA ]
      SORT|SORT_RO %C BY w_*|o_*->f|nosort [ LIMIT %i %i ] [ DESC ] [ ALPHA ] [ { GET #|w_*|o_*->f|o_*->|x } ]
      SORT %C [ BY w_*|nosort ] [ GET #|w_* ] [ DESC ] [ ALPHA ] STORE %L",
+    "PFADD %P [ { %m } { %score } ]
+     PFADD %P { %id } { %bound }
+     PFCOUNT { %P }
+     PFMERGE %P [ { %P } ]
+     GET|DEL %P",
 ];
 
 /// Commands on keys of any type.

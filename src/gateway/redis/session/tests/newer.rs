@@ -1,4 +1,4 @@
-//! Commands and options that came after Redis 7.0, with which `against_redis` compares.
+//! Commands and options that came after Redis 7.2, with which `against_redis` compares, or whose replies differ from it.
 
 use super::check;
 
@@ -44,6 +44,7 @@ fn clients_name_their_libraries() {
         ("CLIENT SETINFO JUNK a", "-ERR Unrecognized option 'JUNK'"),
         ("CLIENT NO-TOUCH ON", "+OK"),
         ("CLIENT NO-TOUCH junk", "-ERR syntax error"),
+        ("WAITAOF 1 1 0", "*2 :1 :1"),
         ("BITCOUNT none x y", "-ERR value is not an integer or out of range"),
     ]);
 }

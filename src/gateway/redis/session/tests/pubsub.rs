@@ -172,6 +172,21 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
 }
 
 #[test]
+fn a_script_sees_the_subscribers_of_the_channels_that_its_user_may_read() {
+    let (mut store, mut client, mut subscriber) = (Store::new(), Client::new(), Client::numbered(2));
+    subscriber.talk(&mut store, "SUBSCRIBE app/news other | PSUBSCRIBE a*");
+    let pubsub = |arguments: &str| format!("EVAL_RO \"return redis.call('pubsub', unpack(ARGV))\" 0 {arguments}");
+    assert_eq!(client.talk(&mut store, &pubsub("numsub other none")), "*4 $5 other :1 $4 none :0");
+    assert_eq!(client.talk(&mut store, &pubsub("channels o*")), "*1 $5 other");
+    assert_eq!(client.talk(&mut store, &pubsub("numpat")), ":1");
+    let secret = format!("syn_{}", "a".repeat(32));
+    client.node.users = Some(format!("app {} read=app/", SecretHash::of(&secret.parse().unwrap())).parse().unwrap());
+    client.talk(&mut store, &format!("AUTH {secret}"));
+    assert_eq!(client.talk(&mut store, &pubsub("channels")), "*1 $8 app/news");
+    assert!(client.talk(&mut store, &pubsub("numsub other")).starts_with("-NOPERM"));
+}
+
+#[test]
 fn a_subscriber_is_listed_as_type_pubsub() {
     let (mut store, mut client) = (Store::new(), Client::new());
     client.talk(&mut store, "HELLO 3 | CLIENT SETNAME flags=M");

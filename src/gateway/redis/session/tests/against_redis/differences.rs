@@ -1,4 +1,4 @@
-//! Where this store answers otherwise than Redis 7.0, and why.
+//! Where this store answers otherwise than Redis 7.2, and why.
 
 use crate::redis::glob;
 
@@ -51,7 +51,7 @@ pub(super) const DIFFERENCES: &[Difference] = &[
         "BITCOUNT *",
         ":0",
         "-ERR *",
-        "Redis 7.0 does not check the arguments if the key is absent; later versions do",
+        "Redis 7.2 does not check the arguments if the key is absent; later versions do",
     ),
     read("OBJECT ENCODING *", "$*", "$*", "Redis keeps the form that a value had when it was changed"),
     read("WAIT 0 0", ":0", ":1", "the other nodes of a majority have every write"),
