@@ -5,9 +5,9 @@
 
 local native, shared = ...
 local error, select, type, tostring, tonumber, rawget = error, select, type, tostring, tonumber, rawget
-local info, xpcall, unpack = debug.info, xpcall, unpack
+local assert, info, xpcall, unpack = assert, debug.info, xpcall, unpack
 local find, format, gmatch, gsub, match, sub = string.find, string.format, string.gmatch, string.gsub, string.match, string.sub
-local sort, floor, max = table.sort, math.floor, math.max
+local concat, sort, floor, log, max = table.concat, table.sort, math.floor, math.log, math.max
 
 -- Most arguments and results of unpack together, as in Lua 5.1.
 local UNPACK_MAX = 8000
@@ -24,16 +24,32 @@ local function pick(library, names)
   return picked
 end
 
-local globals = pick(_G, "assert error gcinfo getmetatable ipairs next pairs rawequal rawget rawset select setmetatable tonumber tostring type")
+local globals = pick(_G, "assert error gcinfo getmetatable ipairs next pairs rawequal rawget rawset select setmetatable tonumber type")
 globals._G = globals
 globals._VERSION = "Lua 5.1"
-globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10 modf pi pow rad sin sinh sqrt tan tanh")
-globals.string = pick(string, "byte len lower rep reverse sub upper")
-globals.table = pick(table, "concat getn insert maxn remove")
+globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10 modf pi pow rad sin sinh sqrt tan tanh")
+globals.string = {}
+globals.table = pick(table, "getn insert maxn remove")
 shared.globals = globals
+
+-- The helpers of rewritten scripts
 
 function shared.checkpoint(...)
   return ...
+end
+
+-- Lua 5.1 writes a number with 14 digits, and Luau with as many as needed. Returns the text of a number for which that may
+-- matter, and any other value as it is.
+local function digits(value)
+  if type(value) == "number" and not (value % 1 == 0 and -1e14 < value and value < 1e14) then
+    return format("%.14g", value)
+  end
+  return value
+end
+shared.digits = digits
+
+function shared.arg(...)
+  return { n = select("#", ...), ... }
 end
 
 -- Arguments and errors
@@ -58,7 +74,7 @@ end
 
 function shared.check_string(value, position, name)
   if type(value) == "number" then
-    return tostring(value)
+    return tostring(digits(value))
   end
   return type(value) == "string" and value or bad_argument(position, name, "string expected, got " .. type(value))
 end
@@ -93,11 +109,13 @@ local function check_limits(problem)
     native.halt("recursion")
   end
 end
-shared.check_limits = check_limits
 
--- An error message names the line of the script instead of a line of these files.
+-- An error message names the line of the script instead of a line of these files. Only an error handler calls this.
 local function locate(problem)
-  check_limits(problem)
+  local raiser = info(3, "f")
+  if raiser ~= error and raiser ~= assert then
+    check_limits(problem)
+  end
   if type(problem) ~= "string" then
     return problem
   end
@@ -113,17 +131,29 @@ local function locate(problem)
 end
 shared.locate = locate
 
+-- Whether an error handler has just finished. At a limit, the interpreter may be unable to run one.
+local is_handled = false
+
+local function handled(result)
+  is_handled = true
+  return result
+end
+shared.handled = handled
+
+-- Takes the results of xpcall.
 local function caught(ok, ...)
-  if not ok then
+  if not ok and not is_handled then
     check_limits((...))
   end
+  is_handled = false
   return ok, ...
 end
+shared.caught = caught
 
 -- As in Redis 7, the error of a command is a table, but pcall returns its text.
 local function as_text(problem)
   local text = type(problem) == "table" and rawget(problem, "err")
-  return type(text) == "string" and text or locate(problem)
+  return handled(type(text) == "string" and text or locate(problem))
 end
 
 function pcall(func, ...)
@@ -133,7 +163,7 @@ globals.pcall = pcall
 
 function globals.xpcall(func, handler)
   return caught(xpcall(func, function(problem)
-    return handler(locate(problem))
+    return handled(handler(locate(problem)))
   end))
 end
 
@@ -167,9 +197,30 @@ local function variadic(func)
 end
 
 globals.math.max, globals.math.min = variadic(math.max), variadic(math.min)
-globals.string.char, globals.string.format = variadic(string.char), variadic(format)
+globals.string.char = variadic(string.char)
 
--- Strings
+-- Strings. Wherever one is expected, a number stands for its 14 digits.
+
+function globals.tostring(...)
+  return if select("#", ...) == 0 then tostring() else tostring(digits((...)))
+end
+
+for name, func in pick(string, "byte len lower rep reverse sub upper") do
+  globals.string[name] = function(subject, ...)
+    return func(if type(subject) == "number" then digits(subject) else subject, ...)
+  end
+end
+
+globals.string.format = variadic(function(layout, ...)
+  local values, position = { ... }, 0
+  for option in gmatch(type(layout) == "string" and layout or "", "%%[-+ #%d.]*(.)") do
+    position += option == "%" and 0 or 1
+    if (option == "s" or option == "q") and type(values[position]) == "number" then
+      values[position] = digits(values[position])
+    end
+  end
+  return format(digits(layout), unpack(values, 1, select("#", ...)))
+end)
 
 -- A set such as [abc] is read again for each byte that it repeats over.
 local function check_pattern(subject, pattern)
@@ -184,6 +235,9 @@ local function check_pattern(subject, pattern)
 end
 
 function globals.string.find(subject, pattern, init, is_plain)
+  if type(subject) == "number" or type(pattern) == "number" then
+    subject, pattern = digits(subject), digits(pattern)
+  end
   if type(subject) == "string" and type(pattern) == "string" and #subject * #pattern > 2 ^ 16 then
     if is_plain or not find(pattern, "[%^$*+?.([%%-]") then
       local start = floor(init == nil and 1 or shared.check_number(init, 3, "find"))
@@ -195,8 +249,32 @@ function globals.string.find(subject, pattern, init, is_plain)
   return find(subject, pattern, init, is_plain)
 end
 
-for name, func in { gfind = gmatch, gmatch = gmatch, gsub = gsub, match = match } do
+-- In Lua 5.1, a percent sign in a replacement escapes any character but a digit. Luau allows only another percent sign.
+local function unescape(character)
+  return if character == "" then "\0" elseif find(character, "[%%%d]") then nil else character
+end
+
+local function replace(subject, pattern, replacement, ...)
+  local given, kind = replacement, type(replacement)
+  if kind == "function" then
+    replacement = function(...)
+      return digits((given(...)))
+    end
+  elseif kind == "table" then
+    replacement = function(capture)
+      return digits(given[capture])
+    end
+  elseif kind == "string" and find(given, "%", 1, true) then
+    replacement = gsub(given, "%%(.?)", unescape)
+  end
+  return gsub(subject, pattern, digits(replacement), ...)
+end
+
+for name, func in { gfind = gmatch, gmatch = gmatch, gsub = replace, match = match } do
   globals.string[name] = function(subject, pattern, ...)
+    if type(subject) == "number" or type(pattern) == "number" then
+      subject, pattern = digits(subject), digits(pattern)
+    end
     check_pattern(subject, pattern)
     return func(subject, pattern, ...)
   end
@@ -206,6 +284,25 @@ getmetatable("").__index = globals.string
 table.freeze(getmetatable(""))
 
 -- Tables
+
+function globals.table.concat(list, separator, first, last)
+  if type(list) ~= "table" then
+    return concat(list)
+  end
+  first = math.modf(shared.check_number(first or 1, 3, "concat"))
+  last = math.modf(shared.check_number(last or rawlen(list), 4, "concat"))
+  local items = list
+  for index = first, last do
+    local item = rawget(list, index)
+    if type(item) == "number" and digits(item) ~= item then
+      items = if items == list then table.move(list, first, math.min(last, table.maxn(list)), first, {}) else items
+      items[index] = digits(item)
+    elseif item == nil then
+      break
+    end
+  end
+  return concat(items, digits(separator), first, last)
+end
 
 local function less(left, right)
   return left < right
@@ -261,6 +358,10 @@ function globals.math.random(...)
     bad_argument(count, "random", "interval is empty")
   end
   return floor(fraction * (last - first + 1)) + first
+end
+
+function globals.math.log(value)
+  return log(value)
 end
 
 globals.math.mod = math.fmod

@@ -16,12 +16,12 @@ pub(super) enum Kind {
 }
 
 /// A change of the source text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
-    /// Ends the call of a checkpoint.
+    /// Ends the call of a helper.
     Close,
-    /// Begins the call of a checkpoint.
-    Open,
+    /// Inserts text, such as the beginning of that call.
+    Insert(&'static str),
     /// Replaces one byte.
     Replace(&'static str),
 }
@@ -38,7 +38,7 @@ pub(super) struct Lexer<'a> {
     pub(super) line: usize,
     /// The offset and the line at which the previous token ends.
     pub(super) previous: (usize, usize),
-    /// Changes by their offsets, in any order.
+    /// Changes by their offsets. Of two calls that begin at one offset, the later one encloses the earlier.
     pub(super) edits: Vec<(usize, Edit)>,
 }
 

@@ -175,14 +175,14 @@ fn run(
     cx.mark_conditional();
     let (db, protocol, seed) = (cx.db, cx.protocol, cx.random() as u32);
     vm.meter.start(cx.steps_left());
-    let memory_bytes = memory_for(cx);
+    let memory @ (memory_bytes, _) = (memory_for(cx), cx.is_short_attempt());
     let mut host = Host {
         cx,
         is_read_only: is_read_only || script.flags.is_read_only,
         at_quota: script.flags.at_quota,
         charged: 0,
     };
-    let ended = vm.run(&script.function, input, seed, memory_bytes, &mut |env, request| host.serve(env, request));
+    let ended = vm.run(&script.function, input, seed, memory, &mut |env, request| host.serve(env, request));
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);

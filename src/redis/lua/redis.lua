@@ -3,6 +3,7 @@
 local native, shared = ...
 local globals, checked, check_count = shared.globals, shared.checked, shared.check_count
 local error, select, type, rawget, xpcall = error, select, type, rawget, xpcall
+local tostring = globals.tostring
 
 -- The running script's function for requests to the node, its protocol, and the line at which it failed.
 local host, protocol, failed_line
@@ -88,7 +89,7 @@ function redis.log(level, ...)
   local words = {}
   for _, word in { ... } do
     if is_text(word) then
-      table.insert(words, word)
+      table.insert(words, tostring(word))
     end
   end
   checked(host(LOG, level, table.concat(words, " ")))
@@ -141,7 +142,7 @@ table.freeze(setmetatable(globals, table.freeze({
 local function as_reply(problem)
   failed_line = shared.script_line(false)
   local text = type(problem) == "table" and rawget(problem, "err")
-  return is_text(text) and tostring(text) or "ERR " .. tostring(shared.locate(problem))
+  return shared.handled(is_text(text) and tostring(text) or "ERR " .. tostring(shared.locate(problem)))
 end
 
 local seed_random, reset_cjson = globals.math.randomseed, shared.reset_cjson
@@ -151,10 +152,9 @@ function shared.run(script, keys, arguments, seed, requests)
   host, protocol, failed_line = requests, 2, nil
   seed_random(seed)
   reset_cjson()
-  local ok, result = xpcall(script, as_reply, keys, arguments)
+  local ok, result = shared.caught(xpcall(script, as_reply, keys, arguments))
   if ok then
     return true, result, protocol
   end
-  shared.check_limits(result)
   return false, result, failed_line
 end

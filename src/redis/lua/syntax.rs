@@ -6,11 +6,18 @@
 //! Invariant:
 //! * `checkpoints-are-near`: No path through a script has many more than [`OPERATIONS_MAX`] operations between two
 //!   calls or loop iterations.
+//!
+//! Two more helpers restore Lua 5.1: one gives the operands of `..` their 14 digits, and one makes the table `arg`.
 
 use super::lexer::{Edit, Kind, Lexer};
 
-/// The name of the checkpoint function. A script that could name it could also replace it.
-const CHECKPOINT: &str = "__synod_checkpoint";
+/// What the names of the helpers begin with. A script that could name one could also replace it.
+const RESERVED: &[u8] = b"__synod_";
+const PROLOGUE: &str = "local __synod_checkpoint, __synod_digits, __synod_arg = ... return function(KEYS, ARGV, ...) ";
+const CHECKPOINT: &str = " __synod_checkpoint(";
+const DIGITS: &str = " __synod_digits(";
+const ARG_TABLE: &str = " local arg = __synod_arg(...);";
+const ARG_NIL: &str = " local arg;";
 const OPERATIONS_MAX: usize = 8;
 /// Maximum number of nested blocks and expressions, as in Lua 5.1.
 const DEPTH_MAX: usize = 200;
@@ -24,8 +31,8 @@ const TOKENS_MAX: u64 = 200_000;
 /// How tightly a unary operator binds its operand.
 const UNARY_PRIORITY: u8 = 8;
 
-/// A script as Luau source: a chunk that takes the checkpoint function, and returns a function of KEYS and ARGV. It
-/// has the lines of the script.
+/// A script as Luau source: a chunk that takes the helpers, and returns a function of KEYS and ARGV. It has the lines of
+/// the script.
 #[derive(Debug)]
 pub(super) struct Rewritten {
     pub(super) source: Vec<u8>,
@@ -36,22 +43,21 @@ type Parsed<T = ()> = Result<T, String>;
 
 /// The error is a syntax error in the words of Lua 5.1.
 pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
-    let function = Function { has_varargs: true, loops: 0 };
-    let mut parser =
-        Parser { lexer: Lexer::new(script), tokens: 0, functions: 0, depth: 0, height: 0, operations: 0, function };
+    let (lexer, function) = (Lexer::new(script), Function { has_varargs: true, ..Function::default() });
+    let mut parser = Parser { lexer, tokens: 0, functions: 0, depth: 0, height: 0, operations: 0, function };
     parser.advance()?;
     parser.block()?;
     if parser.lexer.kind != Kind::End {
         return Err(parser.lexer.error("'<eof>' expected"));
     }
     let mut edits = parser.lexer.edits;
-    edits.sort_unstable();
-    let mut source = format!("local {CHECKPOINT} = ... return function(KEYS, ARGV, ...) ").into_bytes();
-    let (open, mut copied) = (format!(" {CHECKPOINT}("), 0);
+    edits.reverse();
+    edits.sort_by_key(|(offset, edit)| (*offset, *edit != Edit::Close));
+    let (mut source, mut copied, tokens) = (Vec::from(PROLOGUE), 0, parser.tokens + edits.len() as u64);
     for (offset, edit) in edits {
         source.extend_from_slice(&script[copied..offset]);
         let (text, replaced) = match edit {
-            Edit::Open => (&open[..], 0),
+            Edit::Insert(text) => (text, 0),
             Edit::Close => (")", 0),
             Edit::Replace(text) => (text, 1),
         };
@@ -60,7 +66,7 @@ pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
     }
     source.extend_from_slice(&script[copied..]);
     source.extend_from_slice(b"\nend");
-    Ok(Rewritten { source, tokens: parser.tokens })
+    Ok(Rewritten { source, tokens })
 }
 
 struct Parser<'a> {
@@ -76,9 +82,13 @@ struct Parser<'a> {
 }
 
 /// The innermost function.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Function {
     has_varargs: bool,
+    /// Whether `...` occurs in it.
+    uses_varargs: bool,
+    /// Whether the name `arg` occurs in it, or in a function within it.
+    names_arg: bool,
     loops: usize,
 }
 
@@ -139,8 +149,11 @@ impl Parser<'_> {
 
     fn name(&mut self) -> Parsed {
         match self.lexer.kind {
-            Kind::Name if self.lexer.token() == CHECKPOINT.as_bytes() => Err(self.lexer.error("reserved name")),
-            Kind::Name => self.advance(),
+            Kind::Name if self.lexer.token().starts_with(RESERVED) => Err(self.lexer.error("reserved name")),
+            Kind::Name => {
+                self.function.names_arg |= self.lexer.token() == b"arg";
+                self.advance()
+            }
             _ => Err(self.lexer.error("'<name>' expected")),
         }
     }
@@ -175,10 +188,15 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Makes the expression from `start` to here the argument of a helper.
+    fn wrap(&mut self, start: usize, helper: &'static str) {
+        self.lexer.edits.extend([(start, Edit::Insert(helper)), (self.lexer.previous.0, Edit::Close)]);
+    }
+
     /// Wraps the expression from `start` to here if a checkpoint is due.
     fn checkpoint(&mut self, start: usize) {
         if self.operations >= OPERATIONS_MAX {
-            self.lexer.edits.extend([(start, Edit::Open), (self.lexer.previous.0, Edit::Close)]);
+            self.wrap(start, CHECKPOINT);
             self.operations = 0;
         }
     }
@@ -313,7 +331,7 @@ impl Parser<'_> {
             return Err(self.lexer.error(&limit));
         }
         let outer = (self.function, self.operations);
-        (self.function, self.operations) = (Function { has_varargs: false, loops: 0 }, 0);
+        (self.function, self.operations) = (Function::default(), 0);
         self.expect("(")?;
         let mut has_more = self.fixed() != ")";
         while has_more {
@@ -328,8 +346,14 @@ impl Parser<'_> {
             has_more = self.accept(",")?;
         }
         self.expect(")")?;
+        let body = self.lexer.previous.0;
         self.block()?;
+        let Function { has_varargs, uses_varargs, names_arg, .. } = self.function;
+        if has_varargs && names_arg {
+            self.lexer.edits.push((body, Edit::Insert(if uses_varargs { ARG_NIL } else { ARG_TABLE })));
+        }
         (self.function, self.operations) = outer;
+        self.function.names_arg |= names_arg;
         self.close("end", "function", line)
     }
 
@@ -349,13 +373,14 @@ impl Parser<'_> {
     }
 
     fn expression(&mut self) -> Parsed {
-        self.operand(0)
+        self.operand(0).map(drop)
     }
 
-    /// An expression whose operators bind more tightly than `limit`.
-    fn operand(&mut self, limit: u8) -> Parsed {
+    /// An expression whose operators bind more tightly than `limit`. Returns whether it is a string literal or a
+    /// concatenation, and so no number.
+    fn operand(&mut self, limit: u8) -> Parsed<bool> {
         let outer = self.descend()?;
-        let start = self.lexer.start;
+        let (start, mut is_text) = (self.lexer.start, self.lexer.kind == Kind::Literal { is_string: true });
         if matches!(self.fixed(), "not" | "-" | "#") {
             self.advance()?;
             self.operand(UNARY_PRIORITY)?;
@@ -366,23 +391,32 @@ impl Parser<'_> {
         self.checkpoint(start);
         while let Some((_, right)) = priorities(self.lexer.kind).filter(|(left, _)| *left > limit) {
             let is_logical = matches!(self.fixed(), "and" | "or");
+            let is_concatenation = self.fixed() == "..";
+            if is_concatenation && !is_text {
+                self.wrap(start, DIGITS);
+            }
             self.advance()?;
             if is_logical {
-                self.optional(|parser| parser.operand(right))?;
+                self.optional(|parser| parser.operand(right).map(drop))?;
             } else {
-                self.operand(right)?;
+                let right_start = self.lexer.start;
+                if !self.operand(right)? && is_concatenation {
+                    self.wrap(right_start, DIGITS);
+                }
                 self.operations += 1;
             }
+            is_text = is_concatenation;
             self.height += 1;
             self.checkpoint(start);
         }
-        self.ascend(outer)
+        self.ascend(outer).map(|()| is_text)
     }
 
     fn simple(&mut self) -> Parsed {
         match self.lexer.kind {
             Kind::Literal { .. } | Kind::Fixed("nil" | "true" | "false") => self.advance(),
             Kind::Fixed("...") if self.function.has_varargs => {
+                self.function.uses_varargs = true;
                 self.operations += 1;
                 self.advance()
             }
@@ -472,7 +506,7 @@ mod tests {
     fn rewritten(script: &str) -> String {
         let source = String::from_utf8(rewrite(script.as_bytes()).unwrap().source).unwrap();
         let (_, body) = source.split_once("ARGV, ...) ").unwrap();
-        body.trim_end_matches("\nend").replace(&format!(" {CHECKPOINT}"), "C")
+        body.trim_end_matches("\nend").replace(CHECKPOINT, "C(").replace(DIGITS, "D(")
     }
 
     #[test]
@@ -491,12 +525,19 @@ mod tests {
     }
 
     #[test]
+    fn operands_of_a_concatenation_that_may_be_numbers_are_converted() {
+        assert_eq!(rewritten("return a..'b'..1+2 ..f()"), "return D(a)..'b'..D(1+2) ..D(f())");
+        assert_eq!(rewritten("return a.a.a.a.a.a.a.a..'b'"), "return C(D(a.a.a.a.a.a.a.a)..'b')");
+        assert_eq!(rewritten("return a.a.a.a.a.a.a.a.a..'b'"), "return D(C(a.a.a.a.a.a.a.a.a))..'b'");
+    }
+
+    #[test]
     fn extensions_of_luau_are_syntax_errors() {
         for script in ["a += 1", "local a: number", "return `a`", "return 1_0", "return 0b1", "return 4 // 2"] {
             assert!(rewrite(script.as_bytes()).is_err(), "{script}");
         }
         assert!(rewrite(b"while a do continue end").is_err());
         assert!(rewrite(b"end, function()").is_err());
-        assert!(rewrite(format!("local {CHECKPOINT}").as_bytes()).is_err());
+        assert!(rewrite(b"local __synod_checkpoint").is_err());
     }
 }

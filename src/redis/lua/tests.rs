@@ -130,6 +130,17 @@ fn exceed_memory_and_recursion() {
 }
 
 #[test]
+fn garbage_does_not_count_however_many_scripts_are_loaded() {
+    let mut store = Store::default();
+    for script in 0..300 {
+        let items: String = (0..200).map(|item| format!("'{script}:{item}',")).collect();
+        assert_eq!(store.eval(&format!("return #{{{items}}}")), ":200");
+    }
+    let append = "local text, line = '', ('x'):rep(4000) for i = 1, 500 do text = text .. line end return #text";
+    assert_eq!(store.eval(append), ":2000000");
+}
+
+#[test]
 fn counted_steps_end_a_script() {
     let mut store = Store::default();
     store.assert_ends("while true do pcall(redis.log, redis.LOG_NOTICE, 'costly') end", "--redis-steps");

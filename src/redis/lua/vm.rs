@@ -7,6 +7,7 @@ use crate::reply::{Protocol, Reply};
 use bytes::Bytes;
 use mlua::chunk::{ChunkMode, Compiler};
 use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::LazyLock;
 
@@ -17,10 +18,24 @@ const TOKEN_STEPS: u64 = 25;
 /// A script that leaves more garbage than this is followed by a full collection.
 const GARBAGE_BYTES_MAX: usize = 8 << 20;
 
+/// A script near its memory limit allocates at least this much between two collections.
+const COLLECTION_GAP_BYTES: usize = 1 << 20;
+/// Bytes of live memory that a collection visits in one step.
+const COLLECTED_BYTES_PER_STEP: usize = 64;
+
 /// Luau's compiler calls built-in functions directly, even if the sandbox has replaced or removed them.
-const HIDDEN_GLOBALS: [&str; 7] = ["bit32", "buffer", "integer", "rawlen", "typeof", "unpack", "vector"];
-const HIDDEN_FUNCTIONS: [&str; 8] =
-    ["math.clamp", "math.isfinite", "math.isinf", "math.isnan", "math.lerp", "math.round", "math.sign", "table.unpack"];
+const HIDDEN_GLOBALS: [&str; 8] = ["bit32", "buffer", "integer", "rawlen", "tostring", "typeof", "unpack", "vector"];
+const HIDDEN_FUNCTIONS: [&str; 9] = [
+    "math.clamp",
+    "math.isfinite",
+    "math.isinf",
+    "math.isnan",
+    "math.lerp",
+    "math.log",
+    "math.round",
+    "math.sign",
+    "table.unpack",
+];
 
 /// The parts of the sandbox, in the order in which they run. Each gets the Rust functions and a table to share.
 static SANDBOX: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
@@ -44,6 +59,19 @@ pub(super) fn compile(script: &[u8]) -> Result<(Vec<u8>, u64), String> {
     }
 }
 
+/// Collects all garbage each time that a script has used half of the memory that it had left. Returns the steps for that.
+///
+/// Luau does not collect when an allocation fails, and its incremental collector does a fixed amount of work for each
+/// allocation. Among many loaded scripts, it falls behind one that allocates large strings.
+fn collect_if_due(lua: &Lua, pacing: &Cell<Option<(usize, usize)>>) -> u64 {
+    let Some((_, limit)) = pacing.get().filter(|(due, _)| lua.used_memory() > *due) else { return 0 };
+    // Without memory even for this, the script's next allocation fails too.
+    _ = lua.gc_collect();
+    let live = lua.used_memory();
+    pacing.set(Some((live + (limit.saturating_sub(live) / 2).max(COLLECTION_GAP_BYTES), limit)));
+    (live / COLLECTED_BYTES_PER_STEP) as u64
+}
+
 /// What a script asks of the node: the name of the request, and its arguments.
 pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<Vec<Value>, Failure> + 'a;
 
@@ -60,7 +88,10 @@ pub(super) struct Vm {
     pub(super) meter: Rc<Meter>,
     /// The read-only globals of scripts.
     globals: Table,
-    checkpoint: Function,
+    /// The functions that a rewritten script calls.
+    helpers: (Function, Function, Function),
+    /// The used memory above which the running script is interrupted for a collection, and its limit.
+    pacing: Rc<Cell<Option<(usize, usize)>>>,
     run: Function,
 }
 
@@ -76,15 +107,20 @@ impl Vm {
         }
         let globals: Table = shared.get("globals")?;
         globals.set_safeenv(true);
-        let interrupted = meter.clone();
-        lua.set_interrupt(move |_| Ok(interrupted.spend(INTERRUPT_STEPS).map(|()| VmState::Continue)?));
-        Ok(Vm { checkpoint: shared.get("checkpoint")?, run: shared.get("run")?, lua, meter, globals })
+        let pacing = Rc::new(Cell::new(None));
+        let (interrupted, paced) = (meter.clone(), Rc::clone(&pacing));
+        lua.set_interrupt(move |lua| {
+            let steps = INTERRUPT_STEPS + collect_if_due(lua, &paced);
+            Ok(interrupted.spend(steps).map(|()| VmState::Continue)?)
+        });
+        let helpers = (shared.get("checkpoint")?, shared.get("digits")?, shared.get("arg")?);
+        Ok(Vm { helpers, pacing, run: shared.get("run")?, lua, meter, globals })
     }
 
     /// The function of a compiled script.
     pub(super) fn load(&self, bytecode: &[u8]) -> Result<Function, Failure> {
         let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
-        Ok(chunk.set_environment(self.globals.clone()).call(&self.checkpoint)?)
+        Ok(chunk.set_environment(self.globals.clone()).call(self.helpers.clone())?)
     }
 
     /// Runs a script that may allocate `memory_bytes`. The meter must have been started.
@@ -93,12 +129,15 @@ impl Vm {
         script: &Function,
         (keys, arguments): (&[Bytes], &[Bytes]),
         seed: u32,
-        memory_bytes: usize,
+        (memory_bytes, is_short_attempt): (usize, bool),
         host: &mut Host<'_>,
     ) -> Result<Ended, Failure> {
         let env = Env { lua: &self.lua, meter: &self.meter };
         let used = self.lua.used_memory();
         self.meter.memory_bytes.set(memory_bytes);
+        // A short attempt has no time for a collection. If it runs out of memory, a longer one follows.
+        let limit = used.saturating_add(memory_bytes);
+        self.pacing.set((!is_short_attempt).then_some((used + memory_bytes / 2, limit)));
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
@@ -106,7 +145,7 @@ impl Vm {
                     library::results(env, host(env, &request.into_vec()))
                 })?;
                 // The keys and arguments count, but the length of a request bounds them.
-                self.lua.set_memory_limit(used.saturating_add(memory_bytes))?;
+                self.lua.set_memory_limit(limit)?;
                 self.run.call((script, keys, arguments, seed, host))
             })?;
             if !is_ok {
@@ -118,6 +157,7 @@ impl Vm {
             convert::to_reply(env, &value, protocol).map(Ended::Returned)
         };
         let ended = call();
+        self.pacing.set(None);
         self.lua.set_memory_limit(0)?;
         if self.lua.used_memory() > used + GARBAGE_BYTES_MAX {
             self.collect_garbage();
