@@ -26,7 +26,7 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod transaction;
-mod version2;
+mod upgrade;
 
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
