@@ -59,3 +59,4 @@ pub mod playground;
 pub mod redis;
 pub mod sim;
 pub mod stage;
+mod text;

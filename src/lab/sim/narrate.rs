@@ -1,21 +1,23 @@
 //! Text for a transcript: messages, records, replies and events in plain text.
 //!
-//! Frames that change nothing have no text: handshakes, rosters, heartbeat replies. Long values are cut.
+//! Frames that change nothing have no text: handshakes, rosters, heartbeat replies. Operations and replies
+//! have the text that they have on the stage, but long ones are cut.
 
 use super::network::Host;
+use crate::text;
 use std::fmt;
 use synod_client::End as OperationEnd;
 use synod_engine::machine::Note;
 use synod_node::console::counted;
 use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{self as paxos, Ballot, Entry, EntryKind, Message, Slot};
-use synod_proto::kv::{Action, Answer, Command, Done, EntryContent, Expect, Op, Previous, Query, Txn, Versioned};
-use synod_proto::wire::{Frame, Outcome, Record, RequestOp, Served, body};
+use synod_proto::kv::{Command, EntryContent, Op};
+use synod_proto::wire::{Frame, Record, RequestOp, body};
 
 /// First word of the text of a heartbeat.
 pub(super) const HEARTBEAT: &str = "HEARTBEAT";
-/// Longest key or value that is shown whole, characters.
-const SHOWN_MAX: usize = 20;
+/// Characters that are shown at each end of a long operation or reply.
+const SHOWN_CHARS: usize = 48;
 /// Largest number of entries or commands that are shown.
 const MANY: usize = 4;
 
@@ -41,9 +43,9 @@ pub(super) fn frame(frame: &Frame) -> Option<String> {
         Frame::Transfer(transfer) => Some(transfer.to_string()),
         Frame::Paxos(said) => message(said),
         Frame::Forward { request, .. } => Some(format!("forwards: {}", operation(&request.op))),
-        Frame::ForwardReply(reply) => Some(format!("answers: {}", outcome(&reply.outcome))),
+        Frame::ForwardReply(reply) => Some(format!("answers: {}", shortened(text::of_reply(reply)))),
         Frame::Request(request) => Some(format!("asks: {}", operation(&request.op))),
-        Frame::Reply(reply) => Some(outcome(&reply.outcome)),
+        Frame::Reply(reply) => Some(shortened(text::of_reply(reply))),
         Frame::Error { code, detail } => Some(format!("refuses: {} {detail}", code.name())),
     }
 }
@@ -124,146 +126,31 @@ fn few(all: impl ExactSizeIterator<Item = String>) -> String {
 
 /// A client's request.
 pub(super) fn operation(wanted: &RequestOp) -> String {
-    match wanted {
-        RequestOp::Write(write) | RequestOp::WriteOnce { op: write, .. } => op(write),
-        RequestOp::Query(asked) => query(asked),
-        RequestOp::QueryStale { query: asked, .. } => format!("{} (stale)", query(asked)),
-        RequestOp::FinishUpgrade => "finish the upgrade".into(),
-        RequestOp::Members(request) => format!("members {}", request.op),
-        RequestOp::Get { key } => format!("get {}", shown(key)),
-        RequestOp::GetStale { key, .. } => format!("get {} (stale)", shown(key)),
-        RequestOp::Status => "status".into(),
-        RequestOp::Init(request) => format!("init with {} founders", request.founders.len()),
-        RequestOp::Nodes => "nodes".into(),
-        RequestOp::Elements { key, .. } => format!("elements of {}", shown(key)),
-        RequestOp::ReadProgram(_) => "a read-only program".into(),
-        RequestOp::ReplyPart { .. } => "the next part of a reply".into(),
-        RequestOp::Watch { range, after } => {
-            format!("watch {} to {} after revision {after}", shown(&range.start), shown(&range.end))
-        }
-        RequestOp::Unwatch { .. } => "end a watch".into(),
-    }
-}
-
-fn query(query: &Query) -> String {
-    match query {
-        Query::Keys(keys) => format!("get {}", few(keys.iter().map(|key| shown(key)))),
-        Query::Range(range) => format!("list {} to {}", shown(&range.start), shown(&range.end)),
-        Query::Changes { after, .. } => format!("changes after revision {after}"),
-        Query::Leases(_) => "list leases".into(),
-    }
-}
-
-fn txn(txn: &Txn) -> String {
-    let conditions = few(txn.conditions.iter().map(|condition| shown(&condition.key)));
-    let actions =
-        |actions: &[Action]| few(actions.iter().map(|action| format!("{} {}", action.name(), shown(action.key()))));
-    match txn.conditions.is_empty() {
-        true => actions(&txn.then),
-        false => format!("if {conditions} then {} else {}", actions(&txn.then), actions(&txn.otherwise)),
-    }
+    shortened(text::of_request(wanted))
 }
 
 pub(super) fn op(op: &Op) -> String {
-    match op {
-        Op::Txn(of) => txn(of),
-        Op::Settle => "settle".into(),
-        Op::Program(_) => "a program".into(),
-        Op::Effects(effects) => format!("{} effects after slot {}", effects.iter().count(), effects.base),
-        Op::Load(load) => format!("load {} elements into {}", load.elements.len(), shown(&load.key)),
-        Op::Open => "open a session".into(),
-        Op::Close => "close the session".into(),
-        Op::Put { key, value, if_absent, .. } => {
-            let only = if *if_absent { " if absent" } else { "" };
-            format!("put {}={}{only}", shown(key), shown(value))
-        }
-        Op::Del { key, .. } => format!("del {}", shown(key)),
-        Op::Cas { key, expect, value, .. } => {
-            let expected = match expect {
-                Expect::Value(value) => shown(value),
-                Expect::Version(version) => format!("version {version}"),
-            };
-            format!("cas {} from {expected} to {}", shown(key), shown(value))
-        }
-    }
+    shortened(text::of_op(op))
 }
 
-fn shown(bytes: &[u8]) -> String {
-    let whole = String::from_utf8_lossy(bytes);
-    if whole.is_empty() {
-        return "(empty)".into();
+/// Leaves out the middle of a long text. The end of a reply has its slot.
+fn shortened(mut text: String) -> String {
+    let start = |(at, _)| at;
+    let (from, to) =
+        (text.char_indices().nth(SHOWN_CHARS).map(start), text.char_indices().nth_back(SHOWN_CHARS).map(start));
+    if let Some((from, to)) = from.zip(to).filter(|(from, to)| from < to) {
+        text.replace_range(from..to, "…");
     }
-    match whole.char_indices().nth(SHOWN_MAX) {
-        Some((end, _)) => format!("{}…", &whole[..end]),
-        None => whole.into_owned(),
-    }
-}
-
-/// The outcome of one attempt.
-fn outcome(outcome: &Outcome) -> String {
-    match outcome {
-        Outcome::Done(what) => served(what),
-        Outcome::NotDone { code, .. } => format!("not done: {}", code.name()),
-        Outcome::Unknown { code } => format!("unknown: {}", code.name()),
-    }
+    text
 }
 
 /// The outcome of an operation.
 pub(super) fn operation_end(end: &OperationEnd) -> String {
     match end {
-        OperationEnd::Done(what) => served(what),
-        OperationEnd::NotDone(failure) => format!("not done: {}", failure.cause.name()),
-        OperationEnd::Unknown(failure) => format!("unknown: {}", failure.cause.name()),
+        OperationEnd::Done(what) => shortened(text::of_served(what)),
+        OperationEnd::NotDone(failure) => format!("not done, {}", failure.cause.name()),
+        OperationEnd::Unknown(failure) => format!("unknown, {}", failure.cause.name()),
     }
-}
-
-fn served(served: &Served) -> String {
-    match served {
-        Served::Done(done) => answer(done),
-        Served::Stale { slot, found, .. } => format!("as of slot {slot}: {}", found_text(found.as_ref())),
-        Served::StaleDone { done, .. } => format!("as of slot {}: {}", done.slot, answer(done)),
-        Served::Status(_) => "status".into(),
-        Served::Nodes(_) => "nodes".into(),
-        Served::Members(view) => format!("configuration {}", view.config),
-        Served::Changes(changes) => {
-            let keys = few(changes.changes.iter().map(|change| shown(&change.key)));
-            format!("changes up to revision {}: {keys}", changes.revision)
-        }
-        Served::Compacted { after } => format!("only changes after revision {after} are remembered"),
-        Served::Unwatched => "the watch has ended".into(),
-        Served::ReplyPart { .. } => "a part of a reply".into(),
-    }
-}
-
-fn answer(done: &Done) -> String {
-    let slot = done.slot;
-    match &done.answer {
-        Answer::Opened { .. } => format!("done in slot {slot}: session open"),
-        Answer::Closed => format!("done in slot {slot}: session closed"),
-        Answer::Written { previous, .. } => match previous {
-            Previous::NotAsked => format!("done in slot {slot}"),
-            Previous::Absent => format!("done in slot {slot}, nothing was there"),
-            Previous::Was(was) => format!("done in slot {slot}, {} was there", shown(&was.value)),
-        },
-        Answer::Exists { current } => format!("done in slot {slot}: {} is there already", shown(&current.value)),
-        Answer::NotFound => format!("nothing there (slot {slot})"),
-        Answer::CasFailed { current } => {
-            format!("done in slot {slot}: {}, not as expected", found_text(current.as_ref()))
-        }
-        Answer::Found(found) => format!("{} (slot {slot})", shown(&found.value)),
-        Answer::Txn(answer) if answer.held => format!("done in slot {slot}"),
-        Answer::Txn(_) => format!("done in slot {slot}: the conditions did not hold"),
-        Answer::Page(page) => format!("{} keys (slot {slot})", page.count),
-        Answer::Program(_) => format!("done in slot {slot}"),
-        Answer::ReplyLost => format!("done in slot {slot}, and its reply is lost"),
-        Answer::Elements(page) => format!("{} elements (slot {slot})", page.elements.len()),
-        Answer::Never => format!("never runs, since slot {slot}"),
-        Answer::Version(version) => format!("version {version} since slot {slot}"),
-    }
-}
-
-fn found_text(found: Option<&Versioned>) -> String {
-    found.map_or_else(|| "nothing there".into(), |found| shown(&found.value))
 }
 
 /// Records that a node has synced; `None` if none of them matters to other nodes.
@@ -310,7 +197,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
     let Note::Paxos(note) = note else {
         return (note.to_string(), matches!(note, Note::LostMemory { .. }));
     };
-    let text = match note {
+    let told = match note {
         paxos::Note::StartsPreVote { reason, .. } => return (format!("asks for a pre-vote: {reason}"), false),
         paxos::Note::StartsPhase1 { ballot, .. } => format!("is a candidate with ballot {ballot}"),
         paxos::Note::Leads { ballot, recovered, .. } => match recovered {
@@ -326,7 +213,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
         paxos::Note::LeaderLost { leader, reason } => format!("gives up on {leader} as leader: {reason}"),
         other => other.to_string(),
     };
-    (text, true)
+    (told, true)
 }
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no

@@ -1,6 +1,7 @@
 //! The only client of a script: its requests and their replies.
 
-use super::{Stage, StageResult, words};
+use super::{Stage, StageResult};
+use crate::text::{of_reply, of_request};
 use synod_command::{TxnLines, parse_line};
 use synod_engine::kv::{Answer, Done, Op};
 use synod_engine::machine::{Input, RequestId};
@@ -67,7 +68,7 @@ impl Stage {
 
     pub(super) fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
         let asked = &self.requests[request.request as usize];
-        let line = format!("{id} answers {}: {}", words::of_request(asked), words::of_reply(reply));
+        let line = format!("{id} answers {}: {}", of_request(&asked.op), of_reply(reply));
         if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = &reply.outcome {
             self.session.opened = *opened;
         }

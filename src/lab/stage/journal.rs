@@ -6,8 +6,9 @@
 //! Without a journal, all of this does nothing.
 
 use super::network::SentMessage;
-use super::words::{self, value_of};
+use super::words::value_of;
 use super::{Stage, why};
+use crate::text::{of_reply, of_request};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{self, Directive as Effect, Input};
@@ -185,7 +186,7 @@ impl Stage {
 
     pub(super) fn journal_request(&mut self, id: NodeId, request: &Request) {
         if let Some(journal) = &mut self.journal {
-            let text = words::of_request(request);
+            let text = of_request(&request.op);
             let (kind, value) = text.split_once(' ').unwrap_or((&text, ""));
             journal.exchange(OUTSIDE, id, kind, value, vec![("request".into(), text.clone())]);
         }
@@ -193,7 +194,7 @@ impl Stage {
 
     pub(super) fn journal_reply(&mut self, id: NodeId, reply: &Reply) {
         if let Some(journal) = &mut self.journal {
-            let text = words::of_reply(reply);
+            let text = of_reply(reply);
             let (kind, value) = match &reply.outcome {
                 Outcome::Done(_) => ("done", text.split([',', '=']).next().unwrap_or_default()),
                 Outcome::NotDone { code, .. } => ("not done", code.name()),

@@ -1,18 +1,17 @@
 //! Formats the output of scripts: messages by their own [`Display`](std::fmt::Display), with the commands of their
 //! entries.
+//!
+//! Not here: operations and replies (`text`).
 
-use super::{Node, Stage, programs};
+use super::{Node, Stage};
+use crate::text::{of_op, of_reply, of_request};
 use std::fmt;
-use synod_command::render;
 use synod_engine::input::TurnInput;
-use synod_engine::kv::{Action, Answer, Done, EntryContent, Expect, Op, Part, Stamp, Test, Versioned};
+use synod_engine::kv::{EntryContent, Part, Stamp};
 use synod_engine::machine::{Input, Note};
 use synod_paxos::message::RecoverAnswer;
-use synod_paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
-use synod_proto::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};
-
-/// Longest value that is shown. For longer ones, only the length is shown.
-const VALUE_SHOWN_MAX: usize = 40;
+use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Slot};
+use synod_proto::wire::{Record, body};
 
 /// A line of output.
 pub(super) enum Line {
@@ -150,7 +149,7 @@ impl Stage {
                 let config = progress.config.as_ref().map_or(1, |config| config.number);
                 format!("{kind} applied={} config={config}", progress.applied)
             }
-            Input::Forward { request, .. } => format!("{kind} {}", of_request(request)),
+            Input::Forward { request, .. } => format!("{kind} {}", of_request(&request.op)),
             Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
             other => unreachable!("{other:?} is no message"),
         }
@@ -241,126 +240,6 @@ pub(super) fn value_of(entry: &Entry) -> String {
             let short = commands.map(|text| text.strip_prefix("put ").unwrap_or(&text).to_owned());
             Vec::from_iter(short).join(", ")
         }
-    }
-}
-
-fn of_op(op: &Op) -> String {
-    let text = |bytes: &[u8]| match bytes.len() {
-        0..=VALUE_SHOWN_MAX => String::from_utf8_lossy(bytes).into_owned(),
-        long => format!("<{long} bytes>"),
-    };
-    match op {
-        Op::Open | Op::Close => format!("{} session", op.name()),
-        Op::Settle => "settle".into(),
-        Op::Program(program) => programs::of_program(program),
-        Op::Effects(effects) => programs::of_effects(effects),
-        Op::Load(load) => format!("load {}", text(&load.key)),
-        Op::Txn(txn) => {
-            let conditions = txn.conditions.iter().map(|condition| {
-                let test = match &condition.test {
-                    Test::Absent => "absent".into(),
-                    Test::Exists => "exists".into(),
-                    Test::Value(value) => format!("= {}", text(value)),
-                    Test::Version(version) => format!("version {version}"),
-                    Test::Number { comparison, value } => format!("{} {value}", comparison.symbol()),
-                    Test::Lease => "is a lease".into(),
-                };
-                format!("if {} {test}", text(&condition.key))
-            });
-            let action = |action: &Action| format!("{} {}", action.name(), text(action.key()));
-            let mut clauses: Vec<String> = conditions.chain(txn.then.iter().map(action)).collect();
-            clauses.extend((!txn.otherwise.is_empty()).then(|| "else".into()));
-            clauses.extend(txn.otherwise.iter().map(action));
-            clauses.join("; ")
-        }
-        Op::Put { key, value, if_absent, .. } => {
-            let condition = if *if_absent { " --if-absent" } else { "" };
-            format!("put {}={}{condition}", text(key), text(value))
-        }
-        Op::Del { key, .. } => format!("del {}", text(key)),
-        Op::Cas { key, expect, value, .. } => {
-            let expected = match expect {
-                Expect::Value(old) => format!("--old {}", text(old)),
-                Expect::Version(version) => format!("--version {version}"),
-            };
-            format!("cas {} {expected} {}", text(key), text(value))
-        }
-    }
-}
-
-pub(super) fn of_request(request: &Request) -> String {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match &request.op {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => of_op(op),
-        RequestOp::Get { key } => format!("get {}", text(key)),
-        RequestOp::GetStale { key, .. } => format!("get {} --stale", text(key)),
-        RequestOp::Watch { range, after } => format!("watch {} after={after}", text(&range.start)),
-        RequestOp::Members(request) => format!("members {}", request.op),
-        other => other.name().into(),
-    }
-}
-
-pub(super) fn of_reply(reply: &Reply) -> String {
-    match &reply.outcome {
-        Outcome::Done(served) => of_served(served),
-        Outcome::NotDone { code: code @ (Code::NotSupported | Code::Refused), detail, .. } => {
-            format!("not done, {}: {detail}", code.name())
-        }
-        Outcome::NotDone { code, .. } => {
-            let leader = reply.leader.as_ref();
-            let hint = leader.map_or(String::new(), |(node, _)| format!(", leader={node}"));
-            format!("not done, {}{hint}", code.name())
-        }
-        Outcome::Unknown { code } => format!("unknown, {}", code.name()),
-    }
-}
-
-fn of_served(served: &Served) -> String {
-    let versioned = |found: &Versioned| format!("{} version={}", render::quote(&found.value), found.version);
-    match served {
-        Served::Done(Done { slot, revision, answer }) => {
-            let answer = match answer {
-                Answer::Opened { opened } => format!("opened slot={opened}"),
-                Answer::Program(reply) => programs::of_outcomes(reply),
-                Answer::Found(found) => format!("found {}", versioned(found)),
-                Answer::Exists { current } => format!("exists {}", versioned(current)),
-                Answer::CasFailed { current } => {
-                    format!("cas_failed {}", current.as_ref().map_or("absent".into(), versioned))
-                }
-                Answer::Txn(txn) => {
-                    let answers: Vec<String> = txn.answers.iter().map(render::action_line).collect();
-                    format!("{} [{}]", if txn.held { "then" } else { "else" }, answers.join("; "))
-                }
-                _ => render::answer_name(served).into(),
-            };
-            format!("{answer}, slot={slot} revision={revision}")
-        }
-        Served::Stale { slot, age_ms, found, .. } => {
-            let found = found.as_ref().map_or("not_found".into(), versioned);
-            let age = if *age_ms == u32::MAX { "of unknown age".into() } else { format!("at most {age_ms}ms old") };
-            format!("{found}, slot={slot}, {age}")
-        }
-        Served::Changes(list) => {
-            let changes: Vec<String> = list.changes.iter().map(render::change_line).collect();
-            format!("[{}] up to revision={}", changes.join("; "), list.revision)
-        }
-        Served::Compacted { after } => format!("compacted, after={after}"),
-        Served::Status(text) => text.clone(),
-        Served::Members(view) => {
-            let members = view.members.iter().map(|member| match member.target {
-                Some(role) if role == member.role => format!("{} {}", member.node, role.name()),
-                target => {
-                    format!("{} {} -> {}", member.node, member.role.name(), target.map_or("removed", MemberRole::name))
-                }
-            });
-            let state = match &view.waits_for[..] {
-                _ if view.is_complete => "complete",
-                "" => "in progress",
-                obstacles => obstacles,
-            };
-            format!("configuration {}: {}; {state}", view.config, Vec::from_iter(members).join(", "))
-        }
-        other => render::answer_name(other).into(),
     }
 }
 

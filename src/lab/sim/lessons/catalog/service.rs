@@ -5,6 +5,10 @@ use crate::sim::faults::Fault;
 use crate::sim::lessons::Lesson;
 use std::time::Duration;
 
+/// The pattern of a reply to a write.
+const ACKNOWLEDGED: &str = "* -> c* written, slot=$slot | * -> c* then [*], slot=$slot | * -> c* else [*], slot=$slot | \
+                            * -> c* cas_failed *, slot=$slot | * -> c* opened *, slot=$slot";
+
 #[rustfmt::skip] // one line for a pattern, and one for its note
 pub(super) const LESSONS: &[Lesson] = &[
     Lesson {
@@ -20,7 +24,7 @@ pub(super) const LESSONS: &[Lesson] = &[
              "$node becomes the leader."),
             ("$other leads with ballot",
              "$other replaces it, and $node does not notice."),
-            ("* -> c* done in slot $slot",
+            (ACKNOWLEDGED,
              "The client is told that its write is done."),
             ("c* -> $node asks: get | c* -> $node asks: list",
              "A read reaches $node, which still believes that it leads."),
@@ -67,7 +71,7 @@ pub(super) const LESSONS: &[Lesson] = &[
         steps: &[
             ("slot $slot is chosen",
              "Followers learn this only with the next message from the leader."),
-            ("* -> c* done in slot $slot",
+            (ACKNOWLEDGED,
              "The client is told that its write is done."),
             ("c* -> $node asks: get | c* -> $node asks: list",
              "A later read reaches the follower $node."),
@@ -95,7 +99,7 @@ pub(super) const LESSONS: &[Lesson] = &[
              "$other restarts, and forgets the lease that it has granted."),
             ("$other leads with ballot",
              "It is elected before the old lease has ended."),
-            ("* -> c* done in slot $slot",
+            (ACKNOWLEDGED,
              "The client is told that its write is done."),
             ("VIOLATION *: $node answers a read *slot $slot was acknowledged",
              "$node still trusts its lease."),
@@ -182,9 +186,9 @@ pub(super) const LESSONS: &[Lesson] = &[
         look: "A client resumes its watch after an interruption. The changes in between are never reported.",
         shows: "watch-without-gaps",
         steps: &[
-            ("$client -> $node asks: watch *after revision $known",
+            ("$client -> $node asks: watch *after=$known",
              "The client has seen all changes up to revision $known, and resumes its watch."),
-            ("$node -> $client changes up to revision",
+            ("$node -> $client [*] up to revision",
              "$node begins at its current revision instead."),
             ("VIOLATION *: a watch of $client knows revision $known",
              "The client will never learn of these changes."),
