@@ -43,28 +43,19 @@ pub(super) struct Build {
     pub features: u64,
 }
 
-/// The feature bits of the last build of version 2: all that are older than `FEATURE_CLOCKS`.
+/// The feature bits of 0.2.0: all that are older than `FEATURE_CLOCKS`.
 const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
 
-/// The feature bits of the last build of version 3.
+/// The feature bits of 0.3.0.
 const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
 
-/// The newest build and older ones. The last build of each older version has that version as its index.
-const BUILDS: [Build; 8] = [
+/// The newest build, then each release with its version of the protocol as its index.
+const BUILDS: [Build; 4] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
-    old_build(0),
+    Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
     Build { version: 2, features: FEATURES_OF_VERSION_2 },
     Build { version: 3, features: FEATURES_OF_VERSION_3 },
-    old_build(hello::FEATURE_LOG_TIME),
-    old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_ANSWERS),
-    old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_READ_POSITIONS),
-    old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_ANSWERS | hello::FEATURE_READ_POSITIONS),
 ];
-
-/// A build of version 1 of the protocol without these features.
-const fn old_build(without: u64) -> Build {
-    Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_DEBUG | without) }
-}
 
 /// One node.
 pub(super) struct SimNode {
@@ -342,7 +333,7 @@ impl SimNode {
         self.set_build(BUILDS[0]);
     }
 
-    /// Selects the last build of an older version for the next starts.
+    /// Selects the release with an older version for the next starts.
     pub(super) fn downgrade(&mut self, version: u16) {
         self.set_build(BUILDS[usize::from(version)]);
     }
