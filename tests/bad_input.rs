@@ -27,13 +27,10 @@ fn send_bytes(address: &str, bytes: &[u8]) -> Vec<u8> {
 
 /// The code of the ERROR frame in a reply.
 fn error_code(answer: &[u8]) -> Option<ErrorCode> {
-    let mut buffer = bytes::BytesMut::from(answer);
-    while let Ok(Some((header, body))) = frame::next_frame(&mut buffer, frame::FRAME_BYTES_MAX) {
-        if let Ok(Frame::Error { code, .. }) = frame::decode(header, body) {
-            return Some(code);
-        }
-    }
-    None
+    crate::support::frames_in(answer).into_iter().find_map(|frame| match frame {
+        Frame::Error { code, .. } => Some(code),
+        _ => None,
+    })
 }
 
 fn bytes_of(frames: &[Frame]) -> Vec<u8> {

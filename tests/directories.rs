@@ -3,13 +3,19 @@
 //! This tests the table in docs/operations.md, "Wrong data directories". For each cell, a cluster of five nodes
 //! starts with such directories, and every node is asked for its data.
 
-mod cluster;
-
-use cluster::Cluster;
 use std::time::Duration;
-use synod::paxos::NodeId;
-use synod_engine::storage::Files;
+use synod::paxos::{NodeId, Slot};
+use synod::wire::transfer::OFFSET_OF_NO_BYTE;
+use synod::wire::{Frame, Hello, Transfer, frame};
 use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::snapshot::snapshot_of;
+use synod_engine::storage::{Files, backup};
+use synod_gateway::Port;
+use synod_lab::sim::Scenario;
+
+/// Enough for all nodes to connect, to recover and to elect a leader.
+const SETTLES: Duration = Duration::from_secs(2);
+const FIRST: NodeId = NodeId(1);
 
 const SIZE: u16 = 5;
 const ONE: u16 = 1;
@@ -50,37 +56,25 @@ struct Directories {
 
 impl Directories {
     fn make() -> Directories {
-        let [first, ..] = ids()[..] else { unreachable!("five") };
-        let copy = |cluster: &mut Cluster| {
-            cluster.stop_all();
-            ids().into_iter().map(|id| cluster.directory(id)).collect::<Vec<_>>()
-        };
-        let mut own = Cluster::founded(SIZE, 1);
-        for _ in 0..10 {
-            assert!(own.put(first, "key", "old"));
-        }
-        let older_backup = own.restored(first);
-        let old = copy(&mut own);
-        own.start_all();
-        assert!(own.run_until(|own| own.put(first, "key", "new")));
-        let newest_backup = own.restored(first);
-        let own = copy(&mut own);
+        let copy = |cluster: &Scenario| Vec::from_iter(ids().into_iter().map(|id| cluster.directory(id)));
+        let mut own = Scenario::unchecked(SIZE.into(), 1);
+        start_all(&mut own);
+        (0..10).for_each(|_| put(&mut own, "old"));
+        let (older_backup, old) = (restored(&mut own), copy(&own));
+        ids().into_iter().for_each(|id| own.kill(id));
+        start_all(&mut own);
+        put(&mut own, "new");
+        let newest_backup = restored(&mut own);
+        assert!(offers_backup(&mut own, FIRST));
 
-        let mut other = Cluster::founded(SIZE, 1_000);
-        assert!(other.put(first, "key", "foreign"));
-        let short_foreign_backup = other.restored(first);
-        for _ in 0..30 {
-            assert!(other.put(first, "key", "foreign"));
-        }
-        Directories {
-            own,
-            old,
-            older_backup,
-            newest_backup,
-            short_foreign_backup,
-            long_foreign_backup: other.restored(first),
-            foreign: copy(&mut other),
-        }
+        let mut other = Scenario::unchecked(SIZE.into(), 1_000);
+        start_all(&mut other);
+        put(&mut other, "foreign");
+        let short_foreign_backup = restored(&mut other);
+        (0..30).for_each(|_| put(&mut other, "foreign"));
+        let long_foreign_backup = restored(&mut other);
+        let (own, foreign) = (copy(&own), copy(&other));
+        Directories { own, old, older_backup, newest_backup, foreign, short_foreign_backup, long_foreign_backup }
     }
 
     fn of(&self, directory: Directory, id: NodeId) -> SimDisk {
@@ -108,6 +102,71 @@ fn ids() -> Vec<NodeId> {
     (1..=SIZE).map(NodeId).collect()
 }
 
+fn start_all(cluster: &mut Scenario) {
+    cluster.ids().into_iter().for_each(|id| cluster.start(id));
+    cluster.run_for(SETTLES);
+}
+
+/// Sends bytes on a new connection. Returns what arrives until `is_whole`, for at most half a second.
+fn ask(cluster: &mut Scenario, id: NodeId, port: Port, bytes: &[u8], is_whole: fn(&[u8]) -> bool) -> Vec<u8> {
+    let (socket, mut reply) = (cluster.connect(id, port), Vec::new());
+    cluster.send(socket, bytes);
+    for _ in 0..50 {
+        if !is_whole(&reply) {
+            cluster.run_for(Duration::from_millis(10));
+            reply.extend(cluster.receive(socket));
+        }
+    }
+    reply
+}
+
+fn debug(cluster: &mut Scenario, id: NodeId, line: &str) -> String {
+    let reply = ask(cluster, id, Port::Debug, format!("{line}\n").as_bytes(), |reply| !reply.is_empty());
+    String::from_utf8(reply).expect("the debug port speaks text")
+}
+
+fn put(cluster: &mut Scenario, value: &str) {
+    let reply = debug(cluster, FIRST, &format!("put key {value}"));
+    assert!(reply.ends_with("OK\n"), "{reply}");
+}
+
+/// The value of `key`, or `none` if it is absent. `None`: the node does not serve the read.
+fn get(cluster: &mut Scenario, id: NodeId, flags: &str) -> Option<String> {
+    let reply = debug(cluster, id, &format!("get key {flags}"));
+    let value = reply.lines().find_map(|line| line.strip_prefix("value "));
+    value.or(reply.contains("ERR not_found").then_some("none")).map(|value| value.replace('"', ""))
+}
+
+/// Whether a node offers a snapshot to a client that requests a backup of any slot.
+fn offers_backup(cluster: &mut Scenario, id: NodeId) -> bool {
+    let request = Transfer::Ask { slot: Slot(1), offset: OFFSET_OF_NO_BYTE, length: 1 };
+    let frames = [Frame::Hello(Hello::of_client(String::new(), 0)), Frame::Transfer(request)];
+    let bytes = frames.map(|frame| frame::encode_to_bytes(&frame, 0)).concat();
+    let reply = ask(cluster, id, Port::Binary, &bytes, |_| false);
+    crate::support::frames_in(&reply).iter().any(|frame| matches!(frame, Frame::Transfer(_)))
+}
+
+/// Takes a backup, and restores it into a new directory.
+fn restored(cluster: &mut Scenario) -> SimDisk {
+    cluster.run_for(Duration::from_millis(200)); // until the node has applied what others chose
+    debug(cluster, FIRST, "snapshot");
+    cluster.run_for(Duration::from_millis(200));
+    let disk = cluster.directory(FIRST);
+    let names = disk.list().expect("it can be listed");
+    let name = names.iter().max_by_key(|name| snapshot_of(name)).expect("it has a snapshot");
+    let open = || disk.open(name).expect("it was listed");
+    let proven = backup::prove(open(), name).expect("it is whole");
+    let target = SimDisk::new(1).named("restored");
+    backup::begin_cluster(open(), name, &proven, &target).expect("it can be restored");
+    target
+}
+
+/// Whether a node votes, and the reason.
+fn voter(cluster: &Scenario, id: NodeId) -> (bool, String) {
+    let status = cluster.status(id);
+    (status.voter, status.voter_reason)
+}
+
 /// The behaviour of the nodes with replaced directories, while the others have their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
@@ -131,39 +190,32 @@ const OF_OTHER_CLUSTER: Ending = Refused("belongs to cluster");
 
 /// Starts a cluster whose first `count` nodes have replaced directories. The others have their own (`are_founded`) or
 /// empty ones.
-fn start(all: &Directories, directory: Directory, count: u16, are_founded: bool) -> Cluster {
-    let mut cluster = Cluster::new(SIZE, 7_000);
+fn start(all: &Directories, directory: Directory, count: u16, are_founded: bool) -> Scenario {
+    let mut cluster = Scenario::unchecked(SIZE.into(), 7_000);
     for id in ids() {
         if id.0 <= count {
-            cluster.put_directory(id, all.of(directory, id));
+            cluster.set_directory(id, all.of(directory, id));
         } else if are_founded {
-            cluster.put_directory(id, all.own[usize::from(id.0) - 1].fork());
+            cluster.set_directory(id, all.own[usize::from(id.0) - 1].fork());
         }
     }
-    cluster.start_all();
-    cluster.run_for(Duration::from_secs(2));
+    start_all(&mut cluster);
     cluster
 }
 
-/// The reply of a node that serves requests. `none`: the key is absent.
-fn answer(value: &str) -> Option<Option<String>> {
-    Some(Some(value.to_owned()).filter(|value| value != "none"))
-}
-
-fn check_replaced(cluster: &mut Cluster, id: NodeId, ending: Ending, cell: &str) {
-    let (read, stale) = (cluster.get(id, "key"), cluster.get_stale(id, "key"));
-    let (is_voter, reason) = cluster.voter(id);
+fn check_replaced(cluster: &mut Scenario, id: NodeId, ending: Ending, cell: &str) {
+    let (read, stale) = (get(cluster, id, ""), get(cluster, id, "--stale"));
+    let (is_voter, reason) = voter(cluster, id);
     let cell = format!("{cell}: {id} answers {read:?}, stale {stale:?}, votes: {is_voter} ({reason})");
     match ending {
-        Recovers => assert!(read == answer("new") && is_voter, "{cell}"),
-        Serves(value) => assert!(read == answer(value) && is_voter, "{cell}"),
+        Recovers => assert!(read.as_deref() == Some("new") && is_voter, "{cell}"),
+        Serves(value) => assert!(read.as_deref() == Some(value) && is_voter, "{cell}"),
         Waits => assert!(read.is_none() && !is_voter && reason.contains("needs 3 peers"), "{cell}"),
         Refused(words) => {
-            let mut refusals = cluster.refusals.iter();
-            let is_told = refusals.any(|(by, whom, told)| (*by == id || *whom == id) && told.contains(words));
+            let refusals = cluster.refusals(id);
             assert!(read.is_none() && stale.is_none() && !is_voter, "{cell}");
-            assert!(is_told, "{cell}: {:?}", cluster.refusals);
-            assert!(!cluster.offers_backup(id), "{cell}");
+            assert!(refusals.iter().any(|told| told.contains(words)), "{cell}: {refusals:?}");
+            assert!(!offers_backup(cluster, id), "{cell}");
         }
     }
 }
@@ -191,8 +243,8 @@ fn replaced_directories_lose_no_write_while_a_majority_is_intact() {
                 check_replaced(&mut cluster, id, ending, &cell);
             }
             for id in others {
-                let expected = answer("new").filter(|_| count < MAJORITY);
-                assert_eq!(cluster.get(id, "key"), expected, "{cell}: {id} keeps its directory");
+                let expected = (count < MAJORITY).then_some("new");
+                assert_eq!(get(&mut cluster, id, "").as_deref(), expected, "{cell}: {id} keeps its directory");
             }
         }
     }
@@ -214,8 +266,8 @@ fn new_nodes_found_no_cluster_with_a_node_that_has_data() {
         for (count, value) in [ONE, MINORITY, MAJORITY].into_iter().zip(answers) {
             let mut cluster = start(&all, directory, count, false);
             for id in ids() {
-                let cell = format!("{directory:?} in {count}: {id} of {:?}", cluster.refusals);
-                assert_eq!(cluster.get(id, "key"), value.and_then(answer), "{cell}");
+                let cell = format!("{directory:?} in {count}: {id}");
+                assert_eq!(get(&mut cluster, id, "").as_deref(), value, "{cell}");
             }
         }
     }
@@ -225,49 +277,41 @@ fn new_nodes_found_no_cluster_with_a_node_that_has_data() {
 fn a_refused_node_recovers_with_an_empty_directory() {
     let all = Directories::make();
     let mut cluster = start(&all, LongForeignBackup, ONE, true);
-    let refused = NodeId(1);
-    let (is_voter, reason) = cluster.voter(refused);
+    let (is_voter, reason) = voter(&cluster, FIRST);
     assert!(!is_voter && reason.contains("holds a backup"), "{reason}");
-    cluster.stop(refused);
-    cluster.put_directory(refused, SimDisk::new(1));
-    cluster.start(refused).expect("it starts");
-    cluster.run_for(Duration::from_secs(1));
-    check_replaced(&mut cluster, refused, Recovers, "emptied");
+    cluster.set_directory(FIRST, SimDisk::new(1));
+    cluster.start(FIRST);
+    cluster.run_for(SETTLES);
+    check_replaced(&mut cluster, FIRST, Recovers, "emptied");
 }
 
 #[test]
 fn the_founding_backup_can_be_restored_into_a_node_again() {
     let all = Directories::make();
     let mut cluster = start(&all, OlderBackup, SIZE, false);
-    let again = NodeId(1);
-    cluster.open_session();
-    assert!(cluster.put(again, "key", "new"));
-    cluster.stop(again);
-    cluster.put_directory(again, all.of(OlderBackup, again));
-    cluster.start(again).expect("it starts");
-    cluster.run_for(Duration::from_secs(1));
-    check_replaced(&mut cluster, again, Recovers, "restored again");
+    put(&mut cluster, "new");
+    cluster.set_directory(FIRST, all.of(OlderBackup, FIRST));
+    cluster.start(FIRST);
+    cluster.run_for(SETTLES);
+    check_replaced(&mut cluster, FIRST, Recovers, "restored again");
 }
 
 #[test]
 fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
     let all = Directories::make();
-    let [first, second, third, ..] = ids()[..] else { unreachable!("five") };
-    let mut more = ids();
-    more.push(NodeId(6));
     for directory in [OldCopy, Damaged] {
-        for members in [vec![first], vec![first, second, third], more.clone()] {
-            let mut cluster = Cluster::new(SIZE, 7_000);
-            cluster.put_directory(first, all.of(directory, first));
-            if let Err(words) = cluster.start_with(first, &members) {
+        for listed in [1, 3, 6] {
+            let mut cluster = Scenario::unchecked(6, 7_000);
+            cluster.set_directory(FIRST, all.of(directory, FIRST));
+            if let Err(refusal) = cluster.start_with_list(FIRST, listed) {
                 // A node that lists no peer has none to recover from.
-                assert!(members.len() == 1 && words.contains("is damaged"), "{words}");
+                assert!(listed == 1 && refusal.text.contains("is damaged"), "{refusal}");
                 continue;
             }
-            cluster.run_for(Duration::from_secs(2));
-            let machine = cluster.machine(first).expect("it runs");
+            cluster.run_for(SETTLES);
+            let machine = cluster.machine(FIRST).expect("it runs");
             let keeps_members = !machine.is_founded() || machine.member_ids() == ids();
-            assert!(keeps_members && machine.replica().leader().is_none(), "{directory:?}, {members:?}");
+            assert!(keeps_members && machine.replica().leader().is_none(), "{directory:?}, {listed} listed");
         }
     }
 }
@@ -275,26 +319,25 @@ fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
 /// A peer may have founded the cluster with the roster that this node confirmed.
 #[test]
 fn an_unfounded_node_with_a_roster_keeps_its_members() {
-    let mut cluster = Cluster::new(3, 1);
-    let first = NodeId(1);
-    cluster.start_all();
-    let holds_roster = |cluster: &Cluster| cluster.machine(first).is_some_and(|machine| machine.cluster_id() != 0);
-    while !holds_roster(&cluster) {
-        cluster.step();
-    }
-    assert!(!cluster.machine(first).expect("it runs").is_founded());
-    let words = cluster.start_with(first, &[first]).expect_err("it would found a cluster of one");
+    let mut cluster = Scenario::unchecked(3, 1);
+    let latency = Duration::from_millis(20);
+    cluster.set_latency(latency, latency);
+    cluster.ids().into_iter().for_each(|id| cluster.start(id));
+    let holds_roster = |cluster: &Scenario| cluster.machine(FIRST).is_some_and(|machine| machine.cluster_id() != 0);
+    cluster.run_until(SETTLES, holds_roster).expect("it meets its peers");
+    cluster.run_for(latency / 4); // until the roster is on its disk
+    assert!(!cluster.machine(FIRST).expect("it runs").is_founded());
+    let words = cluster.start_with_list(FIRST, 1).expect_err("it would found a cluster of one").text;
     assert!(words.contains("begun to found a cluster of nodes 1, 2, 3"), "{words}");
 }
 
 #[test]
 fn status_shows_an_outdated_copy_as_non_voter_until_peers_respond() {
     let all = Directories::make();
-    let mut cluster = Cluster::new(SIZE, 7_000);
-    let old = NodeId(1);
-    cluster.put_directory(old, all.of(OldCopy, old));
-    cluster.start(old).expect("it starts");
-    cluster.run_for(Duration::from_secs(1));
-    let (is_voter, reason) = cluster.voter(old);
+    let mut cluster = Scenario::unchecked(SIZE.into(), 7_000);
+    cluster.set_directory(FIRST, all.of(OldCopy, FIRST));
+    cluster.start(FIRST);
+    cluster.run_for(SETTLES);
+    let (is_voter, reason) = voter(&cluster, FIRST);
     assert!(!is_voter && reason.contains("not confirmed yet"), "{reason}");
 }

@@ -447,6 +447,13 @@ impl RawClient {
     }
 }
 
+/// The frames at the beginning of what a node has sent.
+pub fn frames_in(bytes: &[u8]) -> Vec<Frame> {
+    let mut buffer = bytes::BytesMut::from(bytes);
+    let frames = std::iter::from_fn(|| frame::next_frame(&mut buffer, frame::FRAME_BYTES_MAX).ok()?);
+    frames.filter_map(|(header, body)| frame::decode(header, body).ok()).collect()
+}
+
 /// The HELLO of a client.
 pub fn hello() -> Hello {
     Hello::of_client(String::new(), 0)

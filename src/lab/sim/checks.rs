@@ -116,6 +116,8 @@ pub(super) struct Checks {
     /// one of those has recovered may still be on the disk, and proves nothing about the new loss.
     lost_state: BTreeMap<NodeId, BTreeSet<Incarnation>>,
     overlooked: BTreeSet<String>,
+    /// Set when directories come from outside the run. The records then prove nothing, so nothing is a violation.
+    pub is_off: bool,
     found: Option<Violation>,
     /// Events for the transcript; `None`: there is no transcript.
     events: Option<Vec<(Option<NodeId>, String)>>,
@@ -268,6 +270,7 @@ impl Checks {
             incarnations: BTreeMap::new(),
             lost_state: BTreeMap::new(),
             overlooked: BTreeSet::new(),
+            is_off: false,
             found: None,
             events: None,
         }
@@ -308,7 +311,7 @@ impl Checks {
 
     /// A violation, unless its rule is ignored.
     fn report(&self, rule: &'static str, text: String) -> CheckResult {
-        if self.overlooked.contains(rule) {
+        if self.is_off || self.overlooked.contains(rule) {
             return Ok(());
         }
         fail(rule, text)
@@ -321,7 +324,7 @@ impl Checks {
 
     /// Keeps the first violation.
     pub(super) fn found(&mut self, violation: Violation) {
-        if !self.overlooked.contains(violation.rule) {
+        if !self.is_off && !self.overlooked.contains(violation.rule) {
             self.found.get_or_insert(violation);
         }
     }

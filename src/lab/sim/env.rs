@@ -579,7 +579,10 @@ impl Environment<SimFile> for SimEnvironment {
         self.gateway.gateway.reply_to_watch(id, reply, local);
     }
 
-    fn hand(&mut self, _: u64, _: Transfer) {} // no simulated client asks for a backup
+    fn hand(&mut self, connection: u64, transfer: Transfer) {
+        let local = self.local();
+        self.gateway.gateway.transfer(connection, transfer, local);
+    }
 
     fn refuse(&mut self, peer: NodeId, code: ErrorCode, detail: &str) {
         // They are inputs of the next turn.

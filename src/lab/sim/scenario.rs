@@ -14,14 +14,16 @@ use super::network::{Conditions, Host};
 use super::node::StopCause;
 use super::options::Options;
 use super::prng::Prng;
+use super::queue::Queue;
 use super::report::Violation;
 use super::syncs::DiskSpeed;
-use super::transcript::Transcript;
+use super::transcript::{Line, LineKind, Transcript};
 use super::world::World;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use synod_engine::machine::{Machine, Status};
+use synod_engine::machine::{Machine, Settings, Status};
+use synod_engine::storage::sim::SimDisk;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
 use synod_paxos::{NodeId, Role};
@@ -72,6 +74,48 @@ impl Scenario {
         let mut scenario = Scenario { world };
         scenario.stop_clients();
         scenario
+    }
+
+    /// A cluster with the default limits whose nodes are down, so that a test can give them any directories. The checker
+    /// is off, because it knows only one store, and only from its beginning.
+    pub fn unchecked(nodes: usize, seed: u64) -> Scenario {
+        let mut scenario = Scenario::new(nodes, seed);
+        let cluster = &mut scenario.world.cluster;
+        cluster.queue = Queue::default();
+        cluster.shared.checks.borrow_mut().is_off = true;
+        cluster.shared.transcript = Transcript::whole();
+        for node in &mut cluster.nodes {
+            let (id, all) = (node.id, node.settings.nodes.clone());
+            node.settings = Settings { advertise: id.to_string(), disk_reserve: 1 << 10, ..Settings::new(id, all) };
+            (node.segment_bytes, node.snapshot_bytes) = (1 << 16, 1 << 18);
+            node.set_list(nodes);
+        }
+        scenario
+    }
+
+    /// A copy of a node's directory, as a power failure would leave it.
+    pub fn directory(&self, node: NodeId) -> SimDisk {
+        let copy = self.world.cluster.nodes[place(node)].disk.fork();
+        copy.crash();
+        copy
+    }
+
+    /// Kills a node, and replaces its directory.
+    pub fn set_directory(&mut self, node: NodeId, disk: SimDisk) {
+        self.kill(node);
+        self.world.cluster.nodes[place(node)].disk = disk;
+        self.world.cluster.shared.checks.borrow_mut().on_disk_loss(node);
+    }
+
+    /// The refusals of connections by or of a node, in an [unchecked](Scenario::unchecked) cluster.
+    pub fn refusals(&self, node: NodeId) -> BTreeSet<String> {
+        let refusal = |line: Line| match line.scene {
+            LineKind::Message { from, to, text, .. } if [from, to].contains(&Host::of(node)) => {
+                text.strip_prefix("refuses: ").map(String::from)
+            }
+            _ => None,
+        };
+        self.world.cluster.shared.transcript.lines().into_iter().filter_map(refusal).collect()
     }
 
     /// Lets time pass.
@@ -234,6 +278,16 @@ impl Scenario {
         self.check(started);
     }
 
+    /// Restarts a node whose `--cluster` lists the first `count` nodes.
+    ///
+    /// # Errors
+    /// The node refuses to start.
+    pub fn start_with_list(&mut self, node: NodeId, count: usize) -> Result<(), Violation> {
+        self.kill(node);
+        self.world.cluster.nodes[place(node)].set_list(count);
+        self.world.cluster.start(place(node))
+    }
+
     /// All clients write for this time, without a pause.
     pub fn write_for(&mut self, span: Duration) {
         self.write_until(span, |_| false);
@@ -250,6 +304,11 @@ impl Scenario {
     /// All nodes.
     pub fn ids(&self) -> Vec<NodeId> {
         self.world.cluster.nodes.iter().map(|node| node.id).collect()
+    }
+
+    /// The machine of a node; `None`: it is down.
+    pub fn machine(&self, node: NodeId) -> Option<&Machine> {
+        self.world.cluster.nodes[place(node)].machine()
     }
 
     /// The state of a node.

@@ -117,6 +117,9 @@ impl Checks {
     /// Applies the chosen entries up to `applied` to the reference state, unless that is done. `node` says that it has
     /// applied them.
     pub(super) fn apply_upto(&mut self, node: NodeId, applied: Slot) -> CheckResult {
+        if self.is_off {
+            return fail("chosen-needs-quorum", "the log began outside the run".into());
+        }
         let mut outcomes = Vec::new();
         while self.reference.applied() < applied {
             let slot = self.reference.applied().next();
