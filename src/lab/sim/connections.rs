@@ -299,8 +299,7 @@ impl Cluster {
     }
 }
 
-/// The first frame as text, unless it is not worth a line.
+/// The first frame that is worth a line, as text. A refusal follows a HELLO.
 fn text_of(bytes: &Bytes) -> Option<String> {
-    let frames = decode(bytes.clone());
-    frames.first().and_then(|(_, frame)| narrate::frame(frame))
+    decode(bytes.clone()).iter().find_map(|(_, frame)| narrate::frame(frame))
 }
