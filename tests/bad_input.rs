@@ -1,13 +1,14 @@
 //! Invalid input to real nodes: each kind gets a clear error, closes at most its own connection, and loses no data.
 
 use crate::support::ports::Ports;
-use crate::support::{PATIENCE, RawClient, client, hello, start_cluster, wait_for};
+use crate::support::run::{Ran, Run};
+use crate::support::{PATIENCE, RawClient, SYNODD, client, hello, start_cluster, wait_for};
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use synod::kv::{Op, SessionRef};
 use synod::paxos::{Ballot, Message, NodeId, Slot};
 use synod::wire::message::ErrorCode;
@@ -15,8 +16,7 @@ use synod::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
 
 /// Sends bytes on a new connection, closes the sending side, and reads the whole reply.
 fn send_bytes(address: &str, bytes: &[u8]) -> Vec<u8> {
-    let mut stream = TcpStream::connect(address).expect("the node listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let mut stream = crate::support::connect(address);
     // The node may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
@@ -141,13 +141,8 @@ fn pipelined_requests_are_answered_with_their_ids() {
     }
 }
 
-fn synodd(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synodd"));
-    command.args(arguments).stdin(Stdio::null()).output().expect("synodd runs")
-}
-
-fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
+fn synodd(arguments: &[&str]) -> Ran {
+    Command::new(SYNODD).args(arguments).run()
 }
 
 #[test]
@@ -185,33 +180,21 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
         ("a file for a directory", vec!["--id", "1", "--cluster", list, "--data-dir", &file], 3, "file"),
     ];
     for (what, arguments, code, word) in table {
-        let output = synodd(&arguments);
-        assert_eq!(output.status.code(), Some(code), "{what}: {}", text(&output));
-        assert!(text(&output).contains(word), "{what}: {}", text(&output));
-        if code == 2 {
-            assert_eq!(text(&output).trim().lines().count(), 1, "{what}: {}", text(&output));
-        }
+        let error = synodd(&arguments).reports(code, word).stderr;
+        assert!(code != 2 || error.trim().lines().count() == 1, "{what}: {error}");
     }
 }
 
 #[test]
 fn a_directory_of_another_node_is_named_and_refused() {
     let mut cluster = start_cluster(1, &[]);
-    let pid = cluster.pid(1).expect("it runs");
-    let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).expect("linux");
-    let arguments: Vec<String> =
-        arguments.split(|byte| *byte == 0).map(|a| String::from_utf8_lossy(a).into()).collect();
-    let place = arguments.iter().position(|argument| argument == "--data-dir").expect("given");
-    let directory = arguments[place + 1].clone();
+    let directory = cluster.data_dir(1).display().to_string();
     let ports = Ports::reserve();
     let list = &ports.members(3);
-    let locked = synodd(&["--id", "1", "--cluster", &ports.members(1), "--data-dir", &directory]);
-    assert_eq!(locked.status.code(), Some(3), "{}", text(&locked));
-    assert!(text(&locked).contains("in use by another process"), "two processes on one directory: {}", text(&locked));
+    synodd(&["--id", "1", "--cluster", &ports.members(1), "--data-dir", &directory])
+        .reports(3, "in use by another process");
     cluster.kill_node(1);
-    let other = synodd(&["--id", "2", "--cluster", list, "--data-dir", &directory]);
-    assert_eq!(other.status.code(), Some(3), "{}", text(&other));
-    assert!(text(&other).contains('1') && text(&other).contains('2'), "{}", text(&other));
+    synodd(&["--id", "2", "--cluster", list, "--data-dir", &directory]).reports(3, "1").reports(3, "2");
     assert!(Path::new(&directory).exists());
 }
 
@@ -227,7 +210,7 @@ fn a_signal_ends_a_starting_node() {
     held.lock().expect("locked");
     let ports = Ports::reserve();
     for signal in [Signal::TERM, Signal::INT] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synodd"));
+        let mut command = Command::new(SYNODD);
         command.args(["--id", "1", "--cluster", &ports.members(1), "--debug-listen", "off", "--data-dir"]);
         let mut node = command.arg(directory.path()).stderr(Stdio::null()).spawn().expect("synodd runs");
         let files = format!("/proc/{}/fd", node.id());

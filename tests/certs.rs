@@ -1,34 +1,19 @@
 //! `synod certs`, and every command of `synod` with the certificate of a user.
 
+use crate::support::run::{self, Ran, Run};
 use crate::support::{TLS, TestCluster, start_cluster};
 use std::ffi::OsString;
 use std::fs;
-use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
 
-/// Runs `synod` with only these variables, and returns its exit code and both outputs.
-fn synod(variables: &[(&str, OsString)], words: &[&str], input: &str) -> (i32, String) {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .env_clear()
-        .envs(variables.iter().cloned())
-        .args(words)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
-    let mut stdin = child.stdin.take().expect("it is piped");
-    stdin.write_all(input.as_bytes()).expect("a pipe holds a few lines");
-    drop(stdin);
-    let Output { status, stdout, stderr } = child.wait_with_output().expect("it ends");
-    let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
-    (status.code().expect("it ends by itself"), text)
+/// Runs `synod` with only these variables.
+fn synod(variables: &[(&str, OsString)], words: &[&str], input: &str) -> Ran {
+    run::synod(words).env_clear().envs(variables.iter().cloned()).run_with(input)
 }
 
+#[track_caller]
 fn check(variables: &[(&str, OsString)], words: &[&str], input: &str, (code, part): (i32, &str)) {
-    let (found, text) = synod(variables, words, input);
-    assert!(found == code && text.contains(part), "{words:?}: {found}, not {code} with {part:?}: {text}");
+    synod(variables, words, input).shows(code, part);
 }
 
 #[test]
@@ -124,7 +109,7 @@ fn a_cluster_name_that_go_cannot_parse_gets_a_warning() {
         let directory = tempfile::tempdir().expect("a directory");
         let dir = directory.path().to_str().expect("a name in UTF-8");
         let words = ["certs", "init", dir, "--nodes", "1=db1.example:7001", "--cluster-name", name];
-        let (code, text) = synod(&[], &words, "");
-        assert_eq!((code, text.contains("programs in Go")), (0, is_warned), "{name}: {text}");
+        let text = synod(&[], &words, "").ok().text();
+        assert_eq!(text.contains("programs in Go"), is_warned, "{name}: {text}");
     }
 }

@@ -1,12 +1,14 @@
 //! The command line as a script sees it: output, error output and exit codes.
 
 use crate::support::ports::Ports;
+use crate::support::process::Process;
+use crate::support::run::{self, Ran, Run};
 use crate::support::{PATIENCE, wait_for};
 use bytes::BytesMut;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 use synod::client::probe::hello as hello_from;
@@ -19,18 +21,10 @@ use synod_lab::sim::lessons::LESSONS;
 
 /// Node 1 of a cluster whose other nodes may not be running. Dropping it kills the process.
 struct Node {
-    child: Child,
+    _process: Process,
     endpoint: String,
     _dir: tempfile::TempDir,
     _ports: Ports,
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The node may have ended by itself; then the test has failed already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 /// Starts node 1 of a cluster with `of` nodes.
@@ -47,7 +41,7 @@ fn start_node_at(ports: Ports, of: u16) -> Node {
         .stderr(Stdio::null())
         .spawn()
         .expect("synodd runs");
-    let node = Node { child, endpoint: ports.address(1), _dir: dir, _ports: ports };
+    let node = Node { _process: Process(child), endpoint: ports.address(1), _dir: dir, _ports: ports };
     // The node listens before it has created its log, which takes a while on a busy disk. It answers HELLO only after that.
     wait_for("the node starts", || hello_from(&node.endpoint, PATIENCE).is_ok());
     node
@@ -55,45 +49,24 @@ fn start_node_at(ports: Ports, of: u16) -> Node {
 
 /// Runs commands that each wait for their whole timeout, all at once. Even on a busy machine, they get their first
 /// answers before it.
-fn until_timeout<const COUNT: usize>(endpoint: &str, commands: [&[&str]; COUNT]) -> [Output; COUNT] {
-    thread::scope(|scope| {
-        let run = |words: &[&str]| {
-            let mut command = command(endpoint, &["--timeout", "3s"]);
-            command.args(words).stdin(Stdio::null());
-            scope.spawn(move || command.output().expect("synod runs"))
-        };
-        commands.map(run).map(|thread| thread.join().expect("it ends"))
-    })
+fn until_timeout<const COUNT: usize>(endpoint: &str, commands: [&[&str]; COUNT]) -> [Ran; COUNT] {
+    commands.map(|words| command(endpoint, &["--timeout", "3s"]).args(words).start()).map(Ran::end_of)
 }
 
 fn command(endpoint: &str, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.env_remove("SYNOD_ENDPOINTS").args(["--endpoints", endpoint]).args(words);
-    command
+    run::synod([&["--endpoints", endpoint], words].concat())
 }
 
-fn synod(endpoint: &str, words: &[&str]) -> Output {
-    let output = command(endpoint, words).stdin(Stdio::null()).output();
-    output.expect("synod runs")
-}
-
-fn code(output: &Output) -> i32 {
-    output.status.code().expect("it ended by itself")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+fn synod(endpoint: &str, words: &[&str]) -> Ran {
+    command(endpoint, words).run()
 }
 
 #[test]
 fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
     let node = start_node(1);
-    let ask = |words: &[&str]| {
-        let output = synod(&node.endpoint, words);
-        (code(&output), text(&output.stdout), text(&output.stderr))
-    };
-    let yes = |stdout: &str| (0, stdout.to_string(), String::new());
-    let no = |stderr: &str| (1, String::new(), stderr.to_string());
+    let ask = |words: &[&str]| synod(&node.endpoint, words).parts();
+    let yes = |stdout: &str| (Some(0), stdout.to_string(), String::new());
+    let no = |stderr: &str| (Some(1), String::new(), stderr.to_string());
     assert_eq!(ask(&["put", "color", "blue"]), yes("OK 1\n"));
     assert_eq!(ask(&["get", "color"]), yes("blue\n"));
     assert_eq!(ask(&["--raw", "get", "color"]), yes("blue"));
@@ -105,7 +78,7 @@ fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
     assert_eq!(ask(&["del", "color"]), yes("OK 4\n"));
     assert_eq!(ask(&["del", "color"]), no(""));
     let (code, stdout, stderr) = ask(&["get", "color", "--stale"]);
-    assert_eq!((code, stdout.as_str()), (1, ""));
+    assert_eq!((code, stdout.as_str()), (Some(1), ""));
     assert!(stderr.starts_with("synod: stale: at most "), "{stderr}");
 }
 
@@ -169,13 +142,10 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         ("settle nonsense", 2, "", "not a token"),
         ("list", 0, "n\n", ""),
     ] {
-        let words: Vec<&str> = line.split(' ').collect();
-        let output = synod(&node.endpoint, &words);
-        let (out, error) = (text(&output.stdout), text(&output.stderr));
-        assert_eq!(code(&output), code_, "{line}: {out}{error}");
+        let (_, out, error) = command(&node.endpoint, &[]).args(line.split(' ')).run().reports(code_, stderr).parts();
         let is_exact = stdout.is_empty() || stdout.ends_with('\n');
         assert!(if is_exact { out == stdout } else { out.starts_with(stdout) }, "{line}: {out}");
-        assert!(error.contains(stderr) && error.is_empty() == stderr.is_empty(), "{line}: {error}");
+        assert_eq!(error.is_empty(), stderr.is_empty(), "{line}: {error}");
     }
 }
 
@@ -208,35 +178,26 @@ fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
         ("put a 1 --ttl 1M", 0, "OK", "1M is 30 days"),
         ("put a 1 --ttl 1H", 2, "", "as in 1h"),
     ] {
-        let words: Vec<&str> = line.split(' ').collect();
-        let output = command(&node.endpoint, &words).current_dir(dir.path()).output();
-        let output = output.expect("synod runs");
-        let (out, error) = (text(&output.stdout), text(&output.stderr));
-        assert_eq!(code(&output), code_, "{line}: {out}{error}");
+        let (_, out, error) =
+            command(&node.endpoint, &[]).args(line.split(' ')).current_dir(&dir).run().reports(code_, stderr).parts();
         assert!(out.starts_with(stdout), "{line}: {out}");
-        assert!(error.contains(stderr) && error.is_empty() == stderr.is_empty(), "{line}: {error}");
+        assert_eq!(error.is_empty(), stderr.is_empty(), "{line}: {error}");
     }
 }
 
 #[test]
 fn a_write_that_never_ran_is_settled_as_never() {
     let node = start_node(1);
-    assert_eq!(code(&synod(&node.endpoint, &["put", "k", "v"])), 0);
-    let status = synod(&node.endpoint, &["--output", "json", "status"]);
-    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("JSON");
+    synod(&node.endpoint, &["put", "k", "v"]).ok();
+    let status = synod(&node.endpoint, &["--output", "json", "status"]).json();
     let cluster = status["nodes"][0]["status"]["cluster_id"].as_str().expect("an id");
     let (client, until_ms) = (7, 60_000);
     let token = format!("{cluster}-{client:032x}-1-{until_ms:x}");
     for _ in 0..2 {
-        let output = synod(&node.endpoint, &["settle", &token]);
-        let error = text(&output.stderr);
-        assert_eq!(code(&output), 3, "{error}");
-        assert!(error.contains("has not run, and never will"), "{error}");
+        synod(&node.endpoint, &["settle", &token]).reports(3, "has not run, and never will");
     }
     let elsewhere = format!("{:016x}{}", 5, &token[16..]);
-    let output = synod(&node.endpoint, &["--timeout", "2s", "settle", &elsewhere]);
-    let error = text(&output.stderr);
-    assert_eq!(code(&output), 4, "another cluster cannot say: {error}");
+    synod(&node.endpoint, &["--timeout", "2s", "settle", &elsewhere]).shows(4, ""); // another cluster cannot say
 }
 
 #[test]
@@ -264,9 +225,7 @@ fn every_data_command_prints_json() {
         ("del --prefix b --yes", "/count", "1"),
         ("finish-upgrade", "/protocol", "4"),
     ] {
-        let words: Vec<&str> = ["--output", "json"].into_iter().chain(line.split(' ')).collect();
-        let output = synod(&node.endpoint, &words);
-        let object: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
+        let object = command(&node.endpoint, &["--output", "json"]).args(line.split(' ')).run().json();
         let found = object.pointer(name).unwrap_or(&serde_json::Value::Null);
         assert_eq!(found.to_string(), value, "{line}: {object}");
         assert_eq!(object["outcome"], "done", "{line}: {object}");
@@ -279,9 +238,7 @@ fn json_passes_no_control_character_to_a_terminal() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("script"), "put '\u{9b}' 1\n").expect("written");
     let output = |line: &str| {
-        let mut command = command(&node.endpoint, &["--output", "json"]);
-        command.args(line.split(' ')).current_dir(&dir).stdin(Stdio::null());
-        text(&command.output().expect("synod runs").stdout)
+        command(&node.endpoint, &["--output", "json"]).args(line.split(' ')).current_dir(&dir).run().stdout
     };
     output("user add --users users alice read=\u{9b}");
     output("run script --history history");
@@ -300,32 +257,20 @@ fn json_passes_no_control_character_to_a_terminal() {
 #[test]
 fn values_are_read_from_files_and_json_marks_binary_ones() {
     let node = start_node(1);
-    let mut child = command(&node.endpoint, &["put", "bytes", "-"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
-    let mut stdin = child.stdin.take().expect("piped");
-    stdin.write_all(b"\xff\x00\n").expect("written");
-    drop(stdin);
-    assert_eq!(code(&child.wait_with_output().expect("ends")), 0);
-    assert_eq!(synod(&node.endpoint, &["--raw", "get", "bytes"]).stdout, b"\xff\x00\n");
-    let json = |words: &[&str]| -> serde_json::Value {
-        let output = synod(&node.endpoint, &[&["--output", "json"], words].concat());
-        assert_eq!(output.stdout.iter().filter(|byte| **byte == b'\n').count(), 1, "one line");
-        serde_json::from_slice(&output.stdout).expect("JSON")
-    };
+    command(&node.endpoint, &["put", "bytes", "-"]).run_with(b"\xff\x00\n").ok();
+    assert_eq!(command(&node.endpoint, &["--raw", "get", "bytes"]).output().expect("synod runs").stdout, b"\xff\x00\n");
+    let json = |words: &[&str]| command(&node.endpoint, &["--output", "json"]).args(words).run().json();
     assert_eq!(json(&["get", "bytes"])["value_base64"], "/wAK");
 
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("value");
     std::fs::write(&path, "from a file").expect("written");
     let name = format!("@{}", path.display());
-    assert_eq!(code(&synod(&node.endpoint, &["put", "file", &name])), 0);
+    synod(&node.endpoint, &["put", "file", &name]).ok();
     assert_eq!(json(&["get", "file"])["value"], "from a file");
     assert_eq!(json(&["get", "nothing"])["answer"], "not_found");
     assert_eq!(json(&["status"])["nodes"][0]["status"]["role"], "leader");
-    assert_eq!(code(&synod(&node.endpoint, &["put", "file", "@/nowhere/at/all"])), 2);
+    synod(&node.endpoint, &["put", "file", "@/nowhere/at/all"]).shows(2, "");
 }
 
 /// Standard output is a full disk. If a completed write ended with exit code 3, its caller would repeat it.
@@ -334,9 +279,9 @@ fn a_completed_write_is_never_reported_as_not_done() {
     let node = start_node(1);
     let with_full_disk = |words: &[&str]| {
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("Linux");
-        let output = command(&node.endpoint, words).stdout(full).output().expect("synod runs");
-        assert!(text(&output.stderr).contains("standard output") || code(&output) == 3, "{words:?}");
-        code(&output)
+        let output = command(&node.endpoint, words).stdout(full).run();
+        assert!(output.stderr.contains("standard output") || output.code == Some(3), "{words:?}");
+        output.code.expect("it ended by itself")
     };
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("backup").display().to_string();
@@ -349,37 +294,33 @@ fn a_completed_write_is_never_reported_as_not_done() {
     assert_eq!(with_full_disk(&["debug", "1", "put", "other", "v"]), 0);
     assert_eq!(with_full_disk(&["get", "k"]), 3, "there the output is the result");
     assert_eq!(with_full_disk(&["backup", "-"]), 3, "there, too");
-    assert_eq!(text(&synod(&node.endpoint, &["get", "k"]).stdout), "three\n");
+    assert_eq!(synod(&node.endpoint, &["get", "k"]).stdout, "three\n");
     assert_eq!(with_full_disk(&["del", "k"]), 0);
 
-    let output = synod(&node.endpoint, &["--output", "json", "backup", "-"]);
-    assert!(text(&output.stderr).contains("\"keys\":1"), "{}", text(&output.stderr));
+    let output = command(&node.endpoint, &["--output", "json", "backup", "-"]).output().expect("synod runs");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("\"keys\":1"), "{output:?}");
     std::fs::write(dir.path().join("from stdout"), &output.stdout).expect("written");
-    let inspected = synod(&node.endpoint, &["inspect", &dir.path().join("from stdout").display().to_string()]);
-    assert_eq!(code(&inspected), 0, "{}", text(&inspected.stderr));
+    synod(&node.endpoint, &["inspect", &dir.path().join("from stdout").display().to_string()]).shows(0, "");
 }
 
 #[test]
 fn any_text_can_be_stored_and_compared() {
     let node = start_node(1);
-    let ask = |words: &[&str]| {
-        let output = synod(&node.endpoint, words);
-        (code(&output), text(&output.stdout), text(&output.stderr))
-    };
+    let ask = |words: &[&str]| synod(&node.endpoint, words).parts();
     for value in ["-", "@nowhere", "--prev", "-h"] {
-        assert_eq!(ask(&["put", "--literal", "k", value]).0, 0, "{value}");
+        assert_eq!(ask(&["put", "--literal", "k", value]).0, Some(0), "{value}");
         assert_eq!(ask(&["get", "k"]).1, format!("{value}\n"));
     }
     assert!(ask(&["put", "k", "@nowhere"]).2.contains("--literal treats @nowhere as text"));
-    assert_eq!(ask(&["put", "k", "-h"]).0, 2);
+    assert_eq!(ask(&["put", "k", "-h"]).0, Some(2));
     assert!(ask(&["put", "--if-absnt", "lock"]).2.contains("did you mean --if-absent?"));
 
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("value"), "two\nlines\n").expect("written");
     let name = format!("@{}", dir.path().join("value").display());
-    assert_eq!(ask(&["put", "file", &name]).0, 0);
-    assert_eq!(ask(&["cas", "file", "--old", &name, "new"]).0, 0);
-    assert_eq!(ask(&["cas", "file", "--old", "-", "-"]).0, 2, "standard input can be read once");
+    assert_eq!(ask(&["put", "file", &name]).0, Some(0));
+    assert_eq!(ask(&["cas", "file", "--old", &name, "new"]).0, Some(0));
+    assert_eq!(ask(&["cas", "file", "--old", "-", "-"]).0, Some(2), "standard input can be read once");
 
     for (line, expected) in [
         ("status", 0),
@@ -391,13 +332,13 @@ fn any_text_can_be_stored_and_compared() {
     ] {
         let (code, stdout, _) = ask(&["--output", "json", "debug", "1", line]);
         let json: serde_json::Value = serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{line}: {error}"));
-        assert!(code == expected && json.is_object(), "{line}: {code} {json}");
+        assert!(code == Some(expected) && json.is_object(), "{line}: {code:?} {json}");
     }
     let debug = ask(&["--output", "json", "debug", "1", "config"]).1;
     let debug: serde_json::Value = serde_json::from_str(&debug).expect("JSON");
     let address = debug["debug_listen"].as_str().unwrap_or_else(|| panic!("{debug}")).to_string();
     let output = synod(&address, &["get", "k"]);
-    assert!(text(&output.stderr).contains("debug port"), "{}", text(&output.stderr));
+    assert!(output.stderr.contains("debug port"), "{output:?}");
 }
 
 /// Programs are often started together with their cluster. `localhost` also tests the resolution of names.
@@ -428,7 +369,7 @@ fn invalid_usage_is_exit_code_2_without_a_connection() {
         &["--output", "json", "lesson"],
     ] {
         let output = synod("127.0.0.1:1", words);
-        assert_eq!(code(&output), 2, "{words:?}: {}", text(&output.stderr));
+        assert_eq!(output.code, Some(2), "{output:?}");
         assert!(output.stdout.is_empty() && !output.stderr.is_empty(), "{words:?}");
     }
 }
@@ -437,8 +378,7 @@ fn invalid_usage_is_exit_code_2_without_a_connection() {
 fn a_write_to_an_unfounded_cluster_is_exit_code_3() {
     let node = start_node(3);
     for output in until_timeout(&node.endpoint, [&["put", "k", "v"], &["get", "k"]]) {
-        assert_eq!(code(&output), 3, "{}", text(&output.stderr));
-        assert!(text(&output.stderr).contains("not done: not_founded"), "{}", text(&output.stderr));
+        output.reports(3, "not done: not_founded");
     }
 }
 
@@ -450,17 +390,14 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
     let name = file.path().to_str().expect("a name in ASCII");
     let [put, import, get] =
         until_timeout(&endpoint, [&["put", "k", "v"], &["import", name], &["--output", "json", "get", "k"]]);
-    assert_eq!(code(&put), 4, "{}", text(&put.stderr));
-    assert!(text(&put.stderr).contains("unknown, it may or may not take effect"));
+    put.reports(4, "unknown, it may or may not take effect");
     for (line, expected) in [("incr n", 4), ("settle token", 4), ("get k", 5)] {
-        let output = synod(&endpoint, &["debug", "1", line]);
-        assert_eq!(code(&output), expected, "{line}: {}", text(&output.stderr));
+        synod(&endpoint, &["debug", "1", line]).shows(expected, "");
     }
     let next_step = format!("imported 0 lines; to continue: synod import --endpoints {endpoint} --from-line 2 {name}");
-    assert!(text(&import.stderr).contains(&next_step), "{}", text(&import.stderr));
-    assert_eq!(code(&import), 4);
-    assert_eq!(code(&get), 3, "{}", text(&get.stderr));
-    let json: serde_json::Value = serde_json::from_slice(&get.stdout).expect("JSON");
+    import.reports(4, &next_step);
+    assert_eq!(get.code, Some(3), "{get:?}");
+    let json = get.json();
     assert_eq!((&json["outcome"], &json["code"]), (&"not_done".into(), &"deadline_passed".into()));
 }
 
@@ -470,13 +407,13 @@ fn an_unreachable_cluster_is_exit_code_5() {
     let endpoint = ports.address(1);
     let commands = [&["put", "k", "v"][..], &["status"], &["debug", "1", "status"]];
     for (words, output) in commands.into_iter().zip(until_timeout(&endpoint, commands)) {
-        assert_eq!(code(&output), 5, "{words:?}: {}", text(&output.stderr));
+        assert_eq!(output.code, Some(5), "{output:?}");
         if words[0] == "status" {
-            let table = text(&output.stdout);
+            let table = &output.stdout;
             assert!(table.contains(&format!("{endpoint}  down: connection refused\n")), "{table}");
         }
         if words[0] == "put" {
-            assert!(text(&output.stderr).contains("connection refused"), "{}", text(&output.stderr));
+            assert!(output.stderr.contains("connection refused"), "{output:?}");
         }
     }
 }
@@ -491,8 +428,7 @@ fn an_incompatible_server_is_exit_code_6() {
             written.expect("written");
         }
     });
-    let output = synod(&endpoint, &["put", "k", "v"]);
-    assert_eq!(code(&output), 6, "{}", text(&output.stderr));
+    synod(&endpoint, &["put", "k", "v"]).shows(6, "");
 }
 
 /// A shell ends its loop on Ctrl-C only if the command died by the signal. In the shell, `$?` is still 130.
@@ -503,12 +439,7 @@ fn an_interrupted_command_dies_by_the_signal() {
     for (words, signal) in
         [(&["get", "k"][..], rustix::process::Signal::INT), (&["get", "k"], rustix::process::Signal::TERM)]
     {
-        let mut child = command(&endpoint, &["--timeout", "20s"])
-            .args(words)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("synod runs");
+        let mut child = command(&endpoint, &["--timeout", "20s"]).args(words).start();
         thread::sleep(Duration::from_millis(500));
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, signal).expect("it runs");
@@ -520,14 +451,9 @@ fn an_interrupted_command_dies_by_the_signal() {
 /// As in `synod sim | head -1`: without an error message, and long before the end of its duration.
 #[test]
 fn a_closed_output_pipe_ends_the_simulator_quietly() {
-    let mut child = command("127.0.0.1:1", &["sim", "--duration", "10m", "--storm", "1s", "--jobs", "1"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
+    let mut child = command("127.0.0.1:1", &["sim", "--duration", "10m", "--storm", "1s", "--jobs", "1"]).start();
     drop(child.stdout.take());
-    let output = child.wait_with_output().expect("ends");
-    assert_eq!((code(&output), text(&output.stderr).as_str()), (0, ""));
+    assert_eq!(Ran::end_of(child).ok().stderr, "");
 }
 
 /// As in `synod … 2>&1 | head -1`: lost output changes neither the effect of a command nor its exit code.
@@ -561,26 +487,23 @@ fn a_closed_output_pipe_does_not_change_the_exit_code() {
         let mut unread = command("127.0.0.1:1", &words);
         let unread = unread.stdout(nobody()).stderr(nobody()).status().expect("synod runs");
         assert_eq!(unread.code(), Some(expected), "{words:?}");
-        let output = command("127.0.0.1:1", &words).stdout(nobody()).output().expect("synod runs");
-        let said = text(&output.stderr);
-        assert_eq!(code(&output), expected, "{words:?}: {said}");
+        let said = command("127.0.0.1:1", &words).stdout(nobody()).run().shows(expected, "").stderr;
         assert!(!said.contains("panicked") && !said.contains("Broken pipe"), "{words:?}: {said}");
     }
 }
 
 #[test]
 fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
-    let listed = text(&synod("127.0.0.1:1", &["lesson"]).stdout);
+    let listed = synod("127.0.0.1:1", &["lesson"]).stdout;
     let rows = listed.lines().filter(|line| line.starts_with("  "));
     assert_eq!(rows.count(), LESSONS.len(), "{listed}");
     assert!(listed.contains("Begin with: synod lesson majority\n\nQuorums\n  majority "), "{listed}");
     let short = synod("127.0.0.1:1", &["lesson", "majority"]);
-    let (told, progress) = (text(&short.stdout), text(&short.stderr));
+    let (told, progress) = (short.stdout, short.stderr);
     assert!(told.lines().count() < 25 && progress.lines().count() < 10, "{progress}{told}");
     assert!(told.contains(" counts its own vote as a quorum."), "{told}");
     let lesson = synod("127.0.0.1:1", &["lesson", "majority", "--whole"]);
-    let told = text(&lesson.stdout);
-    assert_eq!(code(&lesson), 0, "{told}");
+    let told = lesson.ok().stdout;
     for words in [
         "the rule:  A quorum is at least a majority, so any two quorums share a node.",
         "starts with an empty disk",
@@ -592,7 +515,7 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     ] {
         assert!(told.contains(words), "{words}: {told}");
     }
-    assert_eq!(code(&synod("127.0.0.1:1", &["lesson", "minority"])), 2);
+    synod("127.0.0.1:1", &["lesson", "minority"]).shows(2, "");
 }
 
 /// Starts a node that answers HELLO and opens sessions, but never replies to anything else. Its debug port shows its

@@ -6,6 +6,7 @@ mod failed_restore;
 mod storage;
 
 use crate::support::ports::Ports;
+use crate::support::run::{Ran, Run, SYNOD};
 use crate::support::{self, PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
@@ -303,8 +304,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
     let mut writer = client(&cluster.addresses(), PATIENCE);
     writer.put("before", "1").expect("written");
-    let (code, words) = verify(&cluster);
-    assert_eq!(code, Some(0), "{words}");
+    verify(&cluster).ok();
     let leader = cluster.wait_for_leader();
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three");
     let has_all = |cluster: &synod_lab::cluster::LocalCluster| {
@@ -322,9 +322,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
         status["diverged"].is_u64() && status["voter"] == false
     };
     assert!(cluster.wait_until(PATIENCE, is_diverged), "nobody notices: {:?}", cluster.status(victim));
-    let (code, words) = verify(&cluster);
-    assert_eq!(code, Some(1), "{words}");
-    assert!(words.contains(&format!("DIFFERENT from slot {slot} on")), "slot {slot}: {words}");
+    verify(&cluster).shows(1, &format!("DIFFERENT from slot {slot} on"));
     let get = RequestOp::GetStale { key: Bytes::from("before"), at_least: Slot::ZERO };
     let outcome = RawClient::connect(&cluster.address(victim).to_string()).request(SessionRef::default(), 0, get);
     let refused = matches!(outcome, Some(Outcome::NotDone { code: Code::Diverged, .. }));
@@ -338,8 +336,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     };
     assert!(cluster.wait_until(PATIENCE, is_well), "it stays wrong");
     cluster.wait_for_line(&["ERROR", "DIVERGED"]);
-    let (code, words) = verify(&cluster);
-    assert_eq!(code, Some(0), "{words}");
+    verify(&cluster).ok();
 }
 
 #[test]
@@ -355,14 +352,8 @@ fn the_last_log_lines_of_a_node_outlast_its_restart() {
     assert!(log.contains(", start 1") && log.contains(", start 2"), "{log}");
 }
 
-/// Runs `synod verify`. Returns its exit code and output.
-fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["--endpoints", &cluster.endpoints(), "verify"])
-        .output()
-        .expect("synod runs");
-    let words = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&words).into_owned())
+fn verify(cluster: &TestCluster) -> Ran {
+    cluster.synod(["verify"]).run()
 }
 
 #[test]
@@ -399,7 +390,7 @@ fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
     for (flags, patience) in [(&["--torture", "10m"][..], 3000), (&[], 0)] {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let ports = Ports::reserve();
-        let mut launcher = Command::new(env!("CARGO_BIN_EXE_synod"))
+        let mut launcher = Command::new(SYNOD)
             .args(["cluster", "--nodes", "5", "--base-port", &ports.base.to_string()])
             .arg("--data-dir")
             .arg(directory.path())

@@ -2,11 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-use crate::support::{TestCluster, http_get, http_post, start_cluster};
+use crate::support::{PATIENCE, TestCluster, http_get, http_post, start_cluster};
 use serde_json::Value;
-use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// All nodes in the trace that node `id` shows, once each of them reports or is in `missing`.
 fn nodes_seen_from(cluster: &mut TestCluster, id: u16, missing: &[u16]) -> Vec<Value> {

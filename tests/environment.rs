@@ -1,5 +1,6 @@
 //! Environment variables as env files may set them: with quotes, with carriage returns, or empty.
 
+use crate::support::run::{self, Run};
 use std::process::Command;
 
 /// The data directory is a file, so the node fails there. The error shows that it has parsed all variables before it.
@@ -7,7 +8,7 @@ use std::process::Command;
 fn a_node_reads_flags_from_variables_of_env_files() {
     let directory = tempfile::tempdir().expect("a directory");
     std::fs::write(directory.path().join("data"), "").expect("a file");
-    let output = Command::new(env!("CARGO_BIN_EXE_synodd"))
+    let text = Command::new(crate::support::SYNODD)
         .current_dir(directory.path())
         .env("SYNOD_ID", "\"1\"\r")
         .env("SYNOD_CLUSTER", " 1=127.0.0.1:7001\r")
@@ -15,10 +16,9 @@ fn a_node_reads_flags_from_variables_of_env_files() {
         .env("SYNOD_LISTEN", "")
         .env("SYNOD_HEARTBEAT", "\r")
         .env("SYNOD_ALLOW_FAULTS", "")
-        .output()
-        .expect("synodd runs");
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{text}");
+        .run()
+        .shows(3, "")
+        .stderr;
     assert!(text.contains("data") && !text.contains("data\\r") && !text.contains('\r'), "{text}");
     let files = std::fs::read_dir(directory.path()).expect("a directory").count();
     assert_eq!(files, 1, "no directory with a carriage return in its name is made");
@@ -28,13 +28,10 @@ fn a_node_reads_flags_from_variables_of_env_files() {
 #[test]
 fn a_client_reads_flags_from_variables_of_env_files() {
     for endpoints in ["", "\"127.0.0.1:7001,127.0.0.1:7002\"\r"] {
-        let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args(["bench", "get", "--show"])
+        run::synod(["bench", "get", "--show"])
             .env("SYNOD_ENDPOINTS", endpoints)
             .env("SYNOD_TIMEOUT", "'2s'\r")
-            .output()
-            .expect("synod runs");
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(0), "{endpoints:?}: {text}");
+            .run()
+            .ok();
     }
 }

@@ -1,42 +1,29 @@
 //! `synod export` and `synod import` between two clusters.
 
+use crate::support::run::{self, Run};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 
 /// More than one transaction takes.
 const KEYS: usize = 1_200;
 
 fn command(cluster: &TestCluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(["--endpoints", &cluster.endpoints()]).args(words);
-    command
+    run::synod([&["--endpoints", &cluster.endpoints()], words].concat())
 }
 
 /// Runs the command and returns its exit code, output and error output.
 fn synod(cluster: &TestCluster, words: &[&str]) -> (Option<i32>, String, String) {
-    let output = command(cluster, words).stdin(Stdio::null()).output();
-    read(&output.expect("synod runs"))
+    command(cluster, words).run().parts()
 }
 
 /// The same with standard input.
 fn synod_with(cluster: &TestCluster, words: &[&str], input: &str) -> (Option<i32>, String, String) {
-    let mut child = command(cluster, words);
-    let child = child.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = child.spawn().expect("synod runs");
-    let mut stdin = child.stdin.take().expect("piped");
-    stdin.write_all(input.as_bytes()).expect("it reads all");
-    drop(stdin);
-    read(&child.wait_with_output().expect("it ends"))
-}
-
-fn read(output: &Output) -> (Option<i32>, String, String) {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
+    command(cluster, words).run_with(input).parts()
 }
 
 /// Lines as `export` writes them. One in seven has a value that is not text.
@@ -79,9 +66,7 @@ fn an_export_fills_another_cluster_and_an_interrupted_import_continues() {
 
 /// Passes lines to an import that waits for more, and interrupts it. Returns the line with which it can continue.
 fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
-    let mut import = command(cluster, &["import", "-"]);
-    let import = import.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut import = import.spawn().expect("synod runs");
+    let mut import = command(cluster, &["import", "-"]).stdin(Stdio::piped()).start();
     let mut stdin = import.stdin.take().expect("piped");
     stdin.write_all(lines.concat().as_bytes()).expect("it reads all");
     // It writes what has arrived before it waits for more.
@@ -100,7 +85,7 @@ fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     let output = import.wait_with_output().expect("it ends");
     drop(stdin);
-    let (_, _, said) = read(&output);
+    let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.signal(), Some(2), "{said}");
     let start = format!("synod: interrupted; {}", continuation(cluster));
     let next = said.trim_end().strip_prefix(&start);
@@ -157,8 +142,7 @@ fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) 
 
     let consul = r#"[{"key":"o/a","flags":0,"value":"eA=="},{"key":"o/c","flags":0,"value":"cmVk"}]"#;
     let cut = write(folder, "cut.json", consul.trim_end_matches(']'));
-    let (code, _, said) = synod(cluster, &["import", &cut]);
-    assert!(code == Some(2) && said.contains("cut off; nothing was written"), "{said}");
+    command(cluster, &["import", &cut]).run().reports(2, "cut off; nothing was written");
     let file = write(folder, "consul.json", consul);
     assert_eq!(synod(cluster, &["import", "--from-line", "2", &file]).0, Some(0));
     assert_eq!(synod(cluster, &["list", "--values", "o/"]).1, "o/c\tred\no/e\tblue\n");
@@ -244,10 +228,7 @@ fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
         }
         Ok(())
     });
-    let mut import = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let import = import.args(["--endpoints", &address, "import", &file]).output();
-    let (code, _, error) = read(&import.expect("synod runs"));
-    assert_eq!(code, Some(3), "{error}");
+    let error = run::synod(["--endpoints", &address, "import", &file]).run().shows(3, "").stderr;
     for words in ["another client has changed a collection", "\"queue\" is incomplete", "--from-line 1"] {
         assert!(error.contains(words), "{error}");
     }
@@ -261,8 +242,7 @@ fn a_key_with_a_lease_is_exported_with_the_time_that_is_left() {
     let backup = folder.path().join("backup").display().to_string();
     for words in [&["lease", "grant", "1h", "--id", "l"][..], &["put", "k", "v", "--lease", "l"], &["backup", &backup]]
     {
-        let (code, _, error) = synod(&cluster, words);
-        assert_eq!(code, Some(0), "{error}");
+        command(&cluster, words).run().ok();
     }
     for words in [&["export"][..], &["export", "--backup", &backup]] {
         let line: serde_json::Value = serde_json::from_str(&synod(&cluster, words).1).expect("one line");

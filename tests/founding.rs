@@ -1,6 +1,7 @@
 //! `synodd --join` and `synod init`, with real processes.
 
-use crate::support::hosts::Process;
+use crate::support::process::Process;
+use crate::support::run::{Ran, Run};
 use crate::support::{self, RawClient, TLS, TestCluster};
 use std::fs;
 use std::process::{Command, Stdio};
@@ -8,20 +9,8 @@ use std::time::Duration;
 use synod::kv::SessionRef;
 use synod::wire::{InitRequest, Outcome, RequestOp, RosterEntry};
 
-/// The exit code of `synod`, and all that it printed.
-fn synod(cluster: &TestCluster, words: &str) -> (i32, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(words.split(' ')).envs(cluster.variables());
-    let output = command.env("SYNOD_TIMEOUT", "40s").output().expect("synod runs");
-    let text = [output.stdout, output.stderr].concat();
-    let code = output.status.code().expect("no signal ends it");
-    (code, String::from_utf8_lossy(&text).into_owned())
-}
-
-#[track_caller]
-fn expect(cluster: &TestCluster, words: &str, code: i32, part: &str) {
-    let (found, text) = synod(cluster, words);
-    assert!(found == code && text.contains(part), "synod {words}: {found}: {text}");
+fn synod(cluster: &TestCluster, words: &str) -> Ran {
+    cluster.synod(words.split(' ')).env("SYNOD_TIMEOUT", "40s").run()
 }
 
 fn init(cluster: &TestCluster, ids: &[u16]) -> String {
@@ -65,17 +54,17 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
     let all = init(&cluster, &[1, 2, 3]);
     let recorded = format!("{all} --record {record}");
     wait_for_reason(&mut cluster, 2, "waits for a cluster");
-    expect(&cluster, &format!("{recorded} --restored"), 3, "the nodes are empty");
-    expect(&cluster, &recorded, 0, "is founded with nodes 1 2 3: the store is empty");
-    expect(&cluster, "put color blue", 0, "OK");
-    expect(&cluster, &all, 0, "founded already, with nodes 1 2 3: it began empty, and has 1 key");
-    expect(&cluster, &format!("backup {backup}"), 0, "");
+    synod(&cluster, &format!("{recorded} --restored")).shows(3, "the nodes are empty");
+    synod(&cluster, &recorded).shows(0, "is founded with nodes 1 2 3: the store is empty");
+    synod(&cluster, "put color blue").shows(0, "OK");
+    synod(&cluster, &all).shows(0, "founded already, with nodes 1 2 3: it began empty, and has 1 key");
+    synod(&cluster, &format!("backup {backup}")).ok();
 
     // A node that was not added waits, and is no founder of another cluster.
     start(&mut cluster, 4);
     wait_for_reason(&mut cluster, 4, "not a member of the cluster of n1");
-    expect(&cluster, &init(&cluster, &[4]), 3, "leads to n1 of cluster");
-    expect(&cluster, &init(&cluster, &[1, 4]), 3, "which has other nodes");
+    synod(&cluster, &init(&cluster, &[4])).shows(3, "leads to n1 of cluster");
+    synod(&cluster, &init(&cluster, &[1, 4])).shows(3, "which has other nodes");
     cluster.kill_node(4);
 
     // The others find each other without their only --join address, and an emptied member recovers.
@@ -84,28 +73,28 @@ fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
         cluster.kill_node(id);
         start(&mut cluster, id);
     }
-    expect(&cluster, &format!("--endpoints {} get color", cluster.address(2)), 0, "blue");
+    synod(&cluster, &format!("--endpoints {} get color", cluster.address(2))).shows(0, "blue");
     start(&mut cluster, 1);
     wait_for_voter(&mut cluster, 1);
 
     (1..=3).for_each(|id| empty(&mut cluster, id));
     (1..=3).for_each(|id| start(&mut cluster, id));
-    expect(&cluster, &recorded, 3, "restore a backup and run `synod init --restored`");
+    synod(&cluster, &recorded).shows(3, "restore a backup and run `synod init --restored`");
     wait_for_reason(&mut cluster, 1, "waits for a cluster");
 
     for id in 1..=3 {
         empty(&mut cluster, id);
         let data = cluster.data_dir(id);
-        expect(&cluster, &format!("restore {backup} --data-dir {}", data.display()), 0, "");
+        synod(&cluster, &format!("restore {backup} --data-dir {}", data.display())).ok();
         start(&mut cluster, id);
         if id < 3 {
-            expect(&cluster, &all, 3, "n3 is empty: restore the same backup on all nodes");
+            synod(&cluster, &all).shows(3, "n3 is empty: restore the same backup on all nodes");
         }
     }
     wait_for_reason(&mut cluster, 3, "waits for `synod init --restored`");
-    expect(&cluster, &format!("{recorded} --restored"), 0, "with 1 key");
-    expect(&cluster, "get color", 0, "blue");
-    expect(&cluster, &recorded, 0, "founded already");
+    synod(&cluster, &format!("{recorded} --restored")).shows(0, "with 1 key");
+    synod(&cluster, "get color").shows(0, "blue");
+    synod(&cluster, &recorded).shows(0, "founded already");
 }
 
 #[test]
@@ -113,39 +102,39 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
     let mut cluster = waiting(4, 2, &[1, 2, 3], &[]);
     let both = init(&cluster, &[1, 2]);
     let swapped = format!("init 1={} 2={}", cluster.address(2), cluster.address(1));
-    expect(&cluster, &swapped, 3, "not n1: correct the list");
-    expect(&cluster, "init 1=nowhere", 2, "not HOST:PORT");
+    synod(&cluster, &swapped).shows(3, "not n1: correct the list");
+    synod(&cluster, "init 1=nowhere").shows(2, "not HOST:PORT");
     let silent = format!("its --join address {} does not answer", cluster.address(3));
     // With so short a timeout, a busy machine may give another cause.
     cluster.wait_for(&silent, |cluster| {
-        let (code, text) = synod(cluster, &format!("{both} --timeout 300ms"));
-        assert_ne!(code, 0, "{text}");
-        code == 3 && text.contains(&silent)
+        let (code, text) = synod(cluster, &format!("{both} --timeout 300ms")).merged();
+        assert_ne!(code, Some(0), "{text}");
+        code == Some(3) && text.contains(&silent)
     });
     let absent = format!("{} --timeout 300ms", init(&cluster, &[1, 2, 3]));
-    cluster.wait_for("init names n3", |cluster| synod(cluster, &absent).1.contains("nothing was changed: n3 at"));
+    cluster.wait_for("init names n3", |cluster| synod(cluster, &absent).text().contains("nothing was changed: n3 at"));
 
     cluster.set_uses_join(false);
     cluster.set_listed(vec![3, 4]);
     start(&mut cluster, 3);
-    expect(&cluster, &init(&cluster, &[1, 2, 3]), 3, "n3 runs with --cluster");
-    expect(&cluster, &both, 3, "leads to n3, which is founding a cluster of n3 n4");
+    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(3, "n3 runs with --cluster");
+    synod(&cluster, &both).shows(3, "leads to n3, which is founding a cluster of n3 n4");
 
     cluster.kill_node(3);
     cluster.set_uses_join(true);
     start(&mut cluster, 3);
-    expect(&cluster, &both, 0, "is founded with nodes 1 2");
+    synod(&cluster, &both).shows(0, "is founded with nodes 1 2");
 
     let record = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&record, "00000000000000c1\r\n").expect("it is written");
     let recorded = format!("{both} --record {}", record.path().display());
-    expect(&cluster, &recorded, 3, "records cluster 00000000000000c1, but the nodes serve");
+    synod(&cluster, &recorded).shows(3, "records cluster 00000000000000c1, but the nodes serve");
 }
 
 #[test]
 fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
     let mut cluster = support::start_default_cluster(3, &[]);
-    expect(&cluster, "put color blue", 0, "OK");
+    synod(&cluster, "put color blue").shows(0, "OK");
     (1..=3).for_each(|id| wait_for_voter(&mut cluster, id));
     (1..=3).for_each(|id| _ = cluster.kill_node(id));
     cluster.set_uses_join(true);
@@ -155,14 +144,14 @@ fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
     let is_linked = |status: serde_json::Value| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2);
     cluster.wait_for("all links", |cluster| cluster.status(2).is_some_and(is_linked));
     cluster.kill_node(1);
-    expect(&cluster, &format!("--endpoints {} get color", cluster.address(3)), 0, "blue");
+    synod(&cluster, &format!("--endpoints {} get color", cluster.address(3))).shows(0, "blue");
 }
 
 #[test]
 fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
     let mut cluster = waiting(4, 3, &[1], &[]);
-    expect(&cluster, &init(&cluster, &[1, 2, 3]), 0, "is founded");
-    expect(&cluster, "put color blue", 0, "OK");
+    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is founded");
+    synod(&cluster, "put color blue").shows(0, "OK");
     let mut command = Command::new(support::SYNODD);
     command.args(["--id", "3", "--exit-with-parent", "--segment-bytes", "8MiB", "--data-dir"]);
     command.arg(cluster.data_dir(4)).stdin(Stdio::piped()).stderr(Stdio::null());
@@ -173,7 +162,7 @@ fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
     wait_for_voter(&mut cluster, 3);
 
     cluster.kill_node(3);
-    expect(&cluster, &format!("members add 3={}", cluster.address(4)), 0, "");
+    synod(&cluster, &format!("members add 3={}", cluster.address(4))).ok();
     wait_for_voter(&mut cluster, 4);
 }
 
@@ -200,9 +189,9 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
 #[test]
 fn emptied_nodes_lead_to_a_survivor_that_is_in_no_list() {
     let mut cluster = waiting(3, 3, &[1, 2], &[]);
-    expect(&cluster, &init(&cluster, &[1, 2, 3]), 0, "is founded");
+    synod(&cluster, &init(&cluster, &[1, 2, 3])).shows(0, "is founded");
     (1..=2).for_each(|id| empty(&mut cluster, id));
     (1..=2).for_each(|id| start(&mut cluster, id));
     wait_for_reason(&mut cluster, 1, "remembered by n3");
-    cluster.wait_for("the advice to salvage", |cluster| synod(cluster, "status").1.contains("salvage"));
+    cluster.wait_for("the advice to salvage", |cluster| synod(cluster, "status").text().contains("salvage"));
 }

@@ -3,16 +3,13 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::prometheus::DASHBOARD;
-use crate::support::{TestCluster, http_get as get, start_cluster, start_default_cluster};
+use crate::support::{PATIENCE, TestCluster, http_get as get, start_cluster, start_default_cluster};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 use synod_lab::cluster::local::LocalCluster;
 
 pub(crate) const OPERATIONS: &str = include_str!("../docs/operations.md");
-const PATIENCE: Duration = Duration::from_secs(20);
-
 fn metrics(cluster: &TestCluster, id: u16) -> String {
     let (code, text) = get(cluster.nodes.debug_address(id), "/metrics", "localhost");
     assert_eq!(code, 200, "{text}");

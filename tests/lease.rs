@@ -1,9 +1,9 @@
 //! Leases in the blocking library, `synod lease run` and `synod lease keep-alive`, with a real node.
 
 use crate::lock::{end, pid_in, start};
+use crate::support::run::{Ran, Run};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster, wait_for};
 use rustix::process::test_kill_process;
-use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 use synod::client::Cause;
@@ -60,8 +60,7 @@ fn a_command_has_its_lease_while_it_runs(cluster: &TestCluster, client: &mut Cli
     let pid = pid_in(&file);
     let lease = client.leases(Range::of_prefix("lost/")).expect("an answer").remove(0);
     client.revoke_lease(lease.id).expect("an answer");
-    let (code, _, stderr) = end(losing);
-    assert!(code == Some(4) && stderr.contains("the lease is lost: it was revoked"), "{stderr}");
+    Ran::end_of(losing).reports(4, "the lease is lost: it was revoked");
     assert!(test_kill_process(pid).is_err());
 
     assert_eq!(end(outlasting), (Some(7), "up\n".into(), String::new()));
@@ -71,13 +70,7 @@ fn a_command_has_its_lease_while_it_runs(cluster: &TestCluster, client: &mut Cli
 
 fn a_lease_is_renewed_until_it_is_revoked(cluster: &TestCluster, client: &mut Client) {
     let id = client.grant_lease("", Duration::from_secs(3)).expect("an answer");
-    let keeper = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .env("SYNOD_ENDPOINTS", cluster.endpoints())
-        .args(["lease", "keep-alive", &String::from_utf8_lossy(&id)])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs");
+    let keeper = cluster.synod(["lease", "keep-alive", &String::from_utf8_lossy(&id)]).start();
     let (mut last_ms, mut renewals) = (u64::MAX, 0);
     wait_for("the lease is renewed again and again", || {
         thread::sleep(Duration::from_millis(100));

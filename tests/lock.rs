@@ -4,13 +4,14 @@ mod queue;
 #[cfg(target_os = "linux")]
 mod supervision;
 
+use crate::support::run::{Ran, Run, SYNOD};
 use crate::support::{PATIENCE, TestCluster, client, now, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::io;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::Child;
 use std::thread;
 use std::time::Duration;
 use synod::client::Cause;
@@ -18,22 +19,11 @@ use synod::client::blocking::{Error, LockOptions};
 
 /// `synod` with these words, and a shell script as its last one.
 pub(crate) fn start(cluster: &TestCluster, words: &str, script: &str) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_synod"))
-        .env("SYNOD_ENDPOINTS", cluster.endpoints())
-        .env("SYNOD", env!("CARGO_BIN_EXE_synod"))
-        .args(words.split(' '))
-        .args(["sh", "-c", script])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("synod runs")
+    cluster.synod(words.split(' ')).args(["sh", "-c", script]).env("SYNOD", SYNOD).start()
 }
 
 pub(crate) fn end(child: Child) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } = child.wait_with_output().expect("it ends");
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    (status.code(), text(&stdout), text(&stderr))
+    Ran::end_of(child).parts()
 }
 
 /// Options of a lock that needs no renewal during a test.

@@ -1,35 +1,13 @@
 //! Commands that show what a running cluster does.
 
+use crate::support::run::{Ran, Run, SYNOD, read_to};
 use crate::support::{TestCluster, start_cluster};
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::process::{ChildStdout, Command, Output, Stdio};
+use std::io::Write;
+use std::process::{Command, Stdio};
 
-const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
-
-fn synod(cluster: &TestCluster, words: &[&str]) -> Output {
-    let mut command = Command::new(SYNOD);
-    command.args(words).envs(cluster.variables()).stdin(Stdio::null());
-    command.output().expect("synod runs")
-}
-
-fn stdout(output: &Output) -> &str {
-    std::str::from_utf8(&output.stdout).expect("text")
-}
-
-fn json(output: &Output) -> Value {
-    serde_json::from_str(stdout(output)).unwrap_or_else(|error| panic!("{error}: {output:?}"))
-}
-
-/// Reads until `part` has arrived, and returns everything before its end.
-fn read_to(part: &str, from: &mut ChildStdout) -> String {
-    let (mut seen, mut byte) = (Vec::new(), [0]);
-    while !seen.ends_with(part.as_bytes()) {
-        let count = from.read(&mut byte).expect("output");
-        assert!(count > 0, "{part:?} is missing: {}", String::from_utf8_lossy(&seen));
-        seen.push(byte[0]);
-    }
-    String::from_utf8_lossy(&seen).into_owned()
+fn synod(cluster: &TestCluster, words: &[&str]) -> Ran {
+    cluster.synod(words).run()
 }
 
 #[test]
@@ -37,19 +15,18 @@ fn top_prints_one_table_into_a_pipe() {
     let mut cluster = start_cluster(3, &[]);
     let leader = cluster.wait_for_leader();
     let shown = synod(&cluster, &["top", "--interval", "100ms"]);
-    let text = stdout(&shown);
-    assert_eq!(shown.status.code(), Some(0), "{shown:?}");
+    let text = &shown.stdout;
+    assert_eq!(shown.code, Some(0), "{shown:?}");
     assert!(text.starts_with(&format!("node {leader} leads")), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(!text.contains('\x1b'), "{text:?}");
 
-    let object = json(&synod(&cluster, &["--output", "json", "top", "--interval", "100ms"]));
+    let object = synod(&cluster, &["--output", "json", "top", "--interval", "100ms"]).json();
     let nodes = object["nodes"].as_array().expect("a list");
     assert_eq!(nodes.len(), 3);
     assert!(nodes.iter().all(|node| node["requests_per_s"].is_number()), "{object}");
 
-    let nowhere = synod(&cluster, &["--endpoints", "127.0.0.1:1", "top"]);
-    assert_eq!(nowhere.status.code(), Some(5), "{nowhere:?}");
+    synod(&cluster, &["--endpoints", "127.0.0.1:1", "top"]).shows(5, "");
 }
 
 /// `script` gives the command a terminal, and passes on what is typed.
@@ -98,35 +75,33 @@ fn doctor_measures_a_disk_and_leaves_nothing() {
     let file = directory.path().join("file");
     std::fs::write(&file, "").expect("it can be written");
     let shown = synod(&cluster, &["doctor", "--data-dir", &file.display().to_string()]);
-    assert_eq!(shown.status.code(), Some(1), "{shown:?}");
-    assert!(stdout(&shown).contains("is no directory"), "{shown:?}");
+    assert_eq!(shown.code, Some(1), "{shown:?}");
+    assert!(shown.stdout.contains("is no directory"), "{shown:?}");
 }
 
 #[test]
 fn doctor_names_the_node_that_needs_a_change() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
     findings(&synod(&cluster, &["--output", "json", "doctor"]));
-    let broken = synod(&cluster, &["debug", "2", "fault", "slow-sync", "1ms", "5m"]);
-    assert!(broken.status.success(), "{broken:?}");
+    synod(&cluster, &["debug", "2", "fault", "slow-sync", "1ms", "5m"]).ok();
     let shown = synod(&cluster, &["--output", "json", "doctor"]);
-    assert_eq!(shown.status.code(), Some(1));
+    assert_eq!(shown.code, Some(1));
     assert!(findings(&shown).contains(&("faults".into(), "change".into(), Some(2))), "{shown:?}");
     cluster.nodes.kill_node(3);
     let shown = synod(&cluster, &["doctor"]);
-    assert!(stdout(&shown).contains("node 3 does not answer"), "{shown:?}");
-    let nowhere = synod(&cluster, &["--endpoints", "127.0.0.1:1", "doctor"]);
-    assert_eq!(nowhere.status.code(), Some(5), "{nowhere:?}");
+    assert!(shown.stdout.contains("node 3 does not answer"), "{shown:?}");
+    synod(&cluster, &["--endpoints", "127.0.0.1:1", "doctor"]).shows(5, "");
 }
 
 /// Subject, level and node of each finding, which agree with the exit code.
-fn findings(shown: &Output) -> Vec<(String, String, Option<u64>)> {
-    let object = json(shown);
+fn findings(shown: &Ran) -> Vec<(String, String, Option<u64>)> {
+    let object = shown.json();
     let text = |value: &Value| value.as_str().expect("text").to_owned();
     let found = object["findings"].as_array().expect("a list").iter();
     let found: Vec<_> =
         found.map(|finding| (text(&finding["subject"]), text(&finding["level"]), finding["node"].as_u64())).collect();
     let is_to_change = found.iter().any(|(_, level, _)| level == "change");
-    assert_eq!(shown.status.code(), Some(is_to_change.into()), "{shown:?}");
+    assert_eq!(shown.code, Some(is_to_change.into()), "{shown:?}");
     found
 }
 
@@ -136,50 +111,47 @@ const KEY: &str = "<img onerror=\"alert(1)\">\n\x1b[2J;#";
 #[test]
 fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
     let cluster = start_cluster(3, &[]);
-    assert!(synod(&cluster, &["put", KEY, "secret value"]).status.success());
+    synod(&cluster, &["put", KEY, "secret value"]).ok();
     let shown = synod(&cluster, &["trace", KEY]);
-    let text = stdout(&shown);
+    let text = &shown.stdout;
     for part in ["put \"<img", "ACCEPT ", "ACCEPTED ", "synced in", "done after", "reaches back"] {
         assert!(text.contains(part), "{part}: {shown:?}");
     }
     assert!(!text.contains('\x1b') && !text.contains("HEARTBEAT"), "{text:?}");
     let reasons = synod(&cluster, &["trace", KEY, "--why"]);
-    assert!(stdout(&reasons).contains("\nACCEPTED: Node "), "{reasons:?}");
+    assert!(reasons.stdout.contains("\nACCEPTED: Node "), "{reasons:?}");
     let explained = synod(&cluster, &["explain", KEY]);
-    let text = stdout(&explained);
+    let text = &explained.stdout;
     assert!(text.starts_with("put \"<img onerror") && text.contains("of 3 nodes"), "{explained:?}");
     assert!(!text.contains('\x1b'), "{text:?}");
-    assert_eq!(synod(&cluster, &["explain", "nothing"]).status.code(), Some(1));
+    assert_eq!(synod(&cluster, &["explain", "nothing"]).code, Some(1));
     let diagram = synod(&cluster, &["trace", KEY, "--mermaid"]);
-    assert!(stdout(&diagram).starts_with("sequenceDiagram\n"), "{diagram:?}");
-    let trace = json(&synod(&cluster, &["--output", "json", "trace", "--all"]));
+    assert!(diagram.stdout.starts_with("sequenceDiagram\n"), "{diagram:?}");
+    let trace = synod(&cluster, &["--output", "json", "trace", "--all"]).json();
     let mut kinds = trace["messages"].as_array().expect("a list").iter().map(|message| &message["kind"]);
     assert!(kinds.any(|kind| kind == "HEARTBEAT"), "{trace}");
 
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
     let (picture, bundle) = (path("trace.svg"), path("bundle.json"));
-    let drawn = synod(&cluster, &["trace", KEY, "--svg", &picture]);
-    assert!(drawn.status.success(), "{drawn:?}");
+    synod(&cluster, &["trace", KEY, "--svg", &picture]).ok();
     let picture = std::fs::read_to_string(picture).expect("it is written");
     assert!(picture.contains("&lt;img") && !picture.contains("<img"), "{picture}");
 
     let written = synod(&cluster, &["bundle", &bundle]);
-    assert!(stdout(&written).contains("3 reports"), "{written:?}");
-    assert_eq!(synod(&cluster, &["bundle", &bundle]).status.code(), Some(3), "it exists");
+    assert!(written.stdout.contains("3 reports"), "{written:?}");
+    assert_eq!(synod(&cluster, &["bundle", &bundle]).code, Some(3), "it exists");
     let text = std::fs::read_to_string(&bundle).expect("it is written");
     assert!(!text.contains("onerror") && !text.contains("secret value"), "{text}");
     let nowhere = ["--endpoints", "127.0.0.1:1"];
     let read = synod(&cluster, &[&nowhere[..], &["trace", "key-1", "--from", &bundle]].concat());
-    assert!(stdout(&read).contains("put \"key-1\""), "{read:?}");
+    assert!(read.stdout.contains("put \"key-1\""), "{read:?}");
 
-    assert_eq!(synod(&cluster, &["trace", "nothing"]).status.code(), Some(1));
-    assert_eq!(synod(&cluster, &[&nowhere[..], &["trace"]].concat()).status.code(), Some(5));
+    assert_eq!(synod(&cluster, &["trace", "nothing"]).code, Some(1));
+    assert_eq!(synod(&cluster, &[&nowhere[..], &["trace"]].concat()).code, Some(5));
     let far = r#"{"reports":[{"node":1,"now_us":9223372036854775807}]}"#;
     for (text, code, part) in [("{}", 2, "not a bundle"), (far, 6, "now_us is not")] {
         std::fs::write(&bundle, text).expect("it can be written");
-        let read = synod(&cluster, &["trace", "--from", &bundle]);
-        let words = String::from_utf8_lossy(&read.stderr);
-        assert!(read.status.code() == Some(code) && words.contains(part), "{read:?}");
+        synod(&cluster, &["trace", "--from", &bundle]).reports(code, part);
     }
 }

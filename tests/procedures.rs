@@ -2,47 +2,40 @@
 
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;
+use crate::support::process::Process;
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{self, TLS, TestCluster, start_cluster};
+use crate::support::run::{Run, with_path};
+use crate::support::{self, PATIENCE, TLS, TestCluster, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
-
-/// Timeout of every wait, which is sufficient on a busy machine, too.
-const PATIENCE: Duration = Duration::from_secs(20);
+use std::process::{Command, Stdio};
 
 /// A shell for commands, with `place` instead of `/backup`.
 fn shell(options: &[&str], place: &Path, script: &str) -> Command {
-    let programs = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a directory");
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let script = script.replace(" /backup", &format!(" {}", place.display()));
-    let mut shell = Command::new("bash");
+    let mut shell = with_path("bash");
     shell.args(options).args(["-c", &script]).current_dir(place);
-    shell.env("PATH", path).env("SYNOD_TIMEOUT", "20s");
+    shell.env("SYNOD_TIMEOUT", "20s");
     shell
 }
 
 /// Whether the commands succeed, and both outputs.
 fn outcome(shell: &mut Command) -> (bool, String) {
-    let output = shell.output().expect("bash runs");
-    let shown = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.success(), shown)
+    let (code, shown) = shell.run().merged();
+    (code == Some(0), shown)
 }
 
 /// Runs commands as an administrator of the cluster. Returns both outputs.
 fn run(cluster: &TestCluster, place: &Path, script: &str) -> String {
-    let (is_done, shown) = outcome(shell(&["-euo", "pipefail"], place, script).envs(cluster.variables()));
-    assert!(is_done, "{script}\n{shown}");
-    shown
+    shell(&["-euo", "pipefail"], place, script).envs(cluster.variables()).run().ok().text()
 }
 
 /// The machines db1 to db3 of "Restoring". Their shells go on after an error, as an operator's does.
 struct Machines<'a> {
     place: &'a Path,
+    nodes: Vec<Process>,
     ports: Ports,
-    nodes: Vec<Child>,
 }
 
 impl Machines<'_> {
@@ -67,17 +60,7 @@ impl Machines<'_> {
 
     fn start(&mut self, script: &str, file: &str) {
         for id in 1..=3 {
-            let mut shell = self.shell(id, script, file);
-            let node = shell.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-            self.nodes.push(node.expect("bash runs"));
-        }
-    }
-}
-
-impl Drop for Machines<'_> {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ = node.kill().and_then(|()| node.wait()); // it may have ended
+            self.nodes.push(Process::spawn(self.shell(id, script, file).stdout(Stdio::null()).stderr(Stdio::null())));
         }
     }
 }

@@ -3,11 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::http::{OPERATIONS, block};
+use crate::support::process::Process;
 use crate::support::{TLS, now, start_default_cluster};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod::client::Options;
 use synod::client::blocking::Client;
@@ -20,7 +21,7 @@ const VARIABLES: [(&str, &str); 2] = [("$job", "synod"), ("$__rate_interval", "1
 
 /// A running server. Dropping it ends the process.
 struct Prometheus {
-    process: Child,
+    _process: Process,
     address: SocketAddr,
     _directory: tempfile::TempDir,
 }
@@ -45,7 +46,7 @@ impl Prometheus {
             .stdin(Stdio::null())
             .spawn();
         Prometheus {
-            process: process.unwrap_or_else(|error| panic!("{program}: {error}")),
+            _process: Process(process.unwrap_or_else(|error| panic!("{program}: {error}"))),
             address,
             _directory: directory,
         }
@@ -70,14 +71,6 @@ impl Prometheus {
         let samples = data["result"].as_array().into_iter().flatten();
         let mut values = samples.filter_map(|sample| sample["value"][1].as_str());
         values.any(|value| value != "NaN")
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -8,6 +8,7 @@ mod version_2;
 mod version_3;
 
 use crate::support::examples::{DOCUMENT, Example, FILE_FORMATS, examples};
+use crate::support::run::{self, Run};
 use crate::support::start_cluster;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -79,12 +80,7 @@ fn documented_bodies_and_records_match_the_encoder() {
 
 /// Runs `synod inspect` on these bytes. Returns its JSON objects.
 fn inspected(bytes: &[u8]) -> Vec<serde_json::Value> {
-    let inspect = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["--output", "json", "inspect", "--hex", &hex(bytes)])
-        .output()
-        .expect("synod runs");
-    let shown = String::from_utf8(inspect.stdout).expect("JSON is text");
-    assert!(inspect.status.success(), "{shown}{}", String::from_utf8_lossy(&inspect.stderr));
+    let shown = run::synod(["--output", "json", "inspect", "--hex", &hex(bytes)]).run().ok().stdout;
     let lines = shown.lines().map(|line| serde_json::from_str(line).expect("a JSON object a line"));
     lines.collect()
 }
@@ -318,15 +314,11 @@ fn the_documented_client_program_works() {
         // A cluster each, so that a program cannot read what the other one wrote.
         let cluster = start_cluster(1, &[]);
         // A new cluster activates the current version just after it has a leader, and the programs do not retry.
-        let upgrade = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
-            .arg("finish-upgrade")
-            .envs(cluster.variables())
-            .output()
-            .expect("synod runs");
-        assert!(upgrade.status.success(), "{upgrade:?}");
+        cluster.synod(["finish-upgrade"]).run().ok();
         let port = cluster.nodes.address(1).port().to_string();
-        let output = std::process::Command::new("python3").args(["-c", program, &port]).output().expect("python3 runs");
-        let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert_eq!((stdout.trim_end(), output.status.code()), ("blue", Some(0)), "{stderr}");
+        assert_eq!(
+            std::process::Command::new("python3").args(["-c", program, &port]).run().ok().stdout.trim_end(),
+            "blue"
+        );
     }
 }

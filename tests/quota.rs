@@ -2,11 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
+use crate::support::redis::Redis;
+use crate::support::run::Run;
 use crate::support::{SYNODD, TestCluster, client, http_get, now, start_cluster, start_cluster_of};
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::Duration;
 use synod::client::blocking::Client;
 use synod::client::{Cause, End};
@@ -113,28 +113,12 @@ fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
     cluster.rest(Duration::from_millis(1)); // fails if a node has ended
 }
 
-fn synod(cluster: &TestCluster, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.envs(cluster.variables()).args(arguments).output().unwrap()
-}
-
 /// A client that does not move to the leader.
 #[cfg(target_os = "linux")]
 fn staying_client(endpoints: &[String], timeout: Duration) -> Client {
     let mut options = synod::client::Options::random().unwrap();
     (options.timeout, options.follow_leader) = (timeout, false);
     Client::connect(endpoints, options).unwrap()
-}
-
-/// The reply line of a Redis `SET`.
-fn redis_set(address: SocketAddr, key: &str, value: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let arguments = ["SET", key, value].map(|text| format!("${}\r\n{text}\r\n", text.len()));
-    write!(stream, "*3\r\n{}", arguments.concat()).unwrap();
-    let mut reply = String::new();
-    BufReader::new(stream).read_line(&mut reply).unwrap();
-    reply
 }
 
 #[test]
@@ -147,21 +131,19 @@ fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
     assert!(cluster.wait_until(TIMEOUT, is_applied));
 
     let follower = cluster.wait_for_leader() % 3 + 1;
-    let set = || redis_set(cluster.redis_address(follower), "second", &value);
+    let set = || Redis::connect(cluster.redis_address(follower)).call(&["SET", "second", &value]);
     let error = set();
     assert!(error.starts_with("-OOM ") && error.contains("memory quota of n1"), "{error}");
 
     let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
     assert!(metrics.contains("\nsynod_quota_bytes 1048576\n"), "{metrics}");
     assert!(metrics.contains("\nsynod_quota_used_bytes 921"), "{metrics}");
-    let (doctor, upgrade) = (synod(&cluster, &["doctor"]), synod(&cluster, &["finish-upgrade"]));
-    assert!(!doctor.status.success() && upgrade.status.success(), "{doctor:?} {upgrade:?}");
-    for text in [&doctor.stdout, &upgrade.stderr].map(|bytes| String::from_utf8_lossy(bytes)) {
-        assert!(text.contains("87% of the"), "{text}");
-    }
+    let doctor = cluster.synod(["doctor"]).run();
+    assert!(doctor.code != Some(0) && doctor.stdout.contains("87% of the"), "{doctor:?}");
+    cluster.synod(["finish-upgrade"]).run().reports(0, "87% of the");
 
     writer.del("first").unwrap();
-    assert_eq!(set(), "+OK\r\n");
+    assert_eq!(set(), "+OK");
 }
 
 #[test]
@@ -189,7 +171,7 @@ fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted()
     assert!(detail.contains(&format!("n{follower} is short of memory")), "{detail}");
     let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
     assert!(metrics.contains("\nsynod_quota_lowered 1\n"), "{metrics}");
-    let doctor = String::from_utf8(synod(&cluster, &["doctor"]).stdout).unwrap();
+    let doctor = cluster.synod(["doctor"]).run().stdout;
     assert!(doctor.contains("defragment"), "{doctor}");
 
     // The last values stay, so the allocator cannot return the others to the system. Whether their gaps join into blocks

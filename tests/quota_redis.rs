@@ -2,46 +2,15 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
+use crate::support::redis::Redis;
 use crate::support::{TestCluster, client, start_cluster};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 use synod::client::blocking::{LockOptions, Once};
 use synod_lab::cluster::local::{LocalCluster, REDIS_ADDRESS};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Redis(BufReader<TcpStream>);
-
 impl Redis {
-    fn connect(cluster: &TestCluster) -> Redis {
-        let stream = TcpStream::connect(cluster.redis_address(1)).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        Redis(BufReader::new(stream))
-    }
-
-    /// The first line of the reply.
-    fn call(&mut self, words: &[&str]) -> String {
-        let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        self.0.get_mut().write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes()).unwrap();
-        self.reply()
-    }
-
-    fn ask(&mut self, line: &str) -> String {
-        self.call(&Vec::from_iter(line.split(' ')))
-    }
-
-    fn reply(&mut self) -> String {
-        let mut line = String::new();
-        self.0.read_line(&mut line).unwrap();
-        match (&line[..1], line[1..].trim_end().parse::<usize>()) {
-            ("$", Ok(bytes)) => self.0.read_exact(&mut vec![0; bytes + 2]).unwrap(),
-            ("*", Ok(items)) => (0..items).for_each(|_| drop(self.reply())),
-            _ => {}
-        }
-        line.trim_end().into()
-    }
-
     fn transaction(&mut self, lines: &[&str]) -> String {
         self.ask("MULTI");
         lines.iter().for_each(|line| assert_eq!(self.ask(line), "+QUEUED"));
@@ -67,7 +36,7 @@ fn usage(nodes: &LocalCluster) -> Option<u64> {
 #[test]
 fn what_redis_allows_at_maxmemory_and_locks_work_at_the_quota_within_a_reserve() {
     let cluster = start("256KiB");
-    let (mut redis, native) = (Redis::connect(&cluster), client(&cluster.addresses(), TIMEOUT));
+    let (mut redis, native) = (Redis::connect(cluster.redis_address(1)), client(&cluster.addresses(), TIMEOUT));
     let options = LockOptions { ttl: Duration::from_secs(600), ..LockOptions::default() };
     let Once::Held(job) = native.lock_once(b"nightly", &options).unwrap() else { panic!("the lock is free") };
     redis.ask("XGROUP CREATE jobs workers 0 MKSTREAM");
@@ -111,13 +80,13 @@ fn what_redis_allows_at_maxmemory_and_locks_work_at_the_quota_within_a_reserve()
 #[test]
 fn replies_are_freed_when_they_are_large_or_their_connection_closes() {
     let mut cluster = start("8MiB");
-    let mut redis = Redis::connect(&cluster);
+    let mut redis = Redis::connect(cluster.redis_address(1));
     redis.call(&["SET", "large", &"x".repeat(1_000_000)]);
     redis.call(&["SET", "medium", &"x".repeat(10_000)]);
     drop(redis);
     let data = 1_010_000 + 2 * 160 + "largemedium".len() as u64;
     let fetch = |key: &str, reply: &str| {
-        let mut redis = Redis::connect(&cluster);
+        let mut redis = Redis::connect(cluster.redis_address(1));
         assert_eq!(redis.ask(&format!("GETEX {key} EX 600")), reply);
         redis
     };
@@ -133,7 +102,7 @@ fn replies_are_freed_when_they_are_large_or_their_connection_closes() {
 fn a_command_that_consumes_more_than_the_log_can_keep_has_no_effect() {
     let mut cluster = start_cluster(1, &["--redis-bytes", "4MiB", "--redis-listen", REDIS_ADDRESS]);
     cluster.wait_for_leader();
-    let mut redis = Redis::connect(&cluster);
+    let mut redis = Redis::connect(cluster.redis_address(1));
     for _ in 0..6 {
         redis.call(&["RPUSH", "jobs", &"x".repeat(800_000)]);
         redis.call(&["XADD", "events", "*", "event", &"x".repeat(800_000)]);

@@ -3,22 +3,20 @@
 //! Both languages have programs with the same names and arguments, so each scenario runs once for each. Those in Python
 //! belong to `make test-recipes`.
 
-use crate::support::{TestCluster, client, now, start_cluster};
+use crate::support::run::with_path;
+use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::API_ADDRESS;
 
 const PAGE: &str = include_str!("../docs/recipes.md");
 /// The TTL in the recipes for discovery and elections.
 const TTL: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(30);
-
 /// The user's own programs, which the recipes call. The first report fails.
 const PROGRAMS: [(&str, &str); 3] = [
     ("reload", "echo $(cat config.tsv)"),
@@ -75,8 +73,6 @@ impl Scene {
             Language::Shell => ("sh".into(), "sh"),
             Language::Python => (std::env::var("PYTHON").unwrap_or("python3".into()), "py"),
         };
-        let synod = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a directory");
-        let path = format!("{}:{}", synod.display(), std::env::var("PATH").unwrap_or_default());
         let url = |id| format!("http://{}", self.cluster.api_address(id));
         let mut words = line.split(' ');
         let number = self.programs.len();
@@ -85,13 +81,13 @@ impl Scene {
         let mut ids = self.cluster.ids();
         let leader = self.cluster.leader();
         ids.sort_by_key(|id| Some(*id) != leader);
-        let program = Command::new(interpreter)
+        let program = with_path(interpreter)
             .arg(format!("{}.{extension}", words.next().expect("a name")))
             .args(words)
             .current_dir(self.directory.path())
             .envs(self.cluster.variables())
             .env("SYNOD_URLS", ids.into_iter().map(url).collect::<Vec<_>>().join(","))
-            .envs([("PATH", path.as_str()), ("no_proxy", "*")])
+            .env("no_proxy", "*")
             .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(output("out"))

@@ -8,7 +8,7 @@ mod applications;
 mod programs;
 
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
+use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use synod_gateway::redis::command::table;
 use synod_lab::cluster::local::{LocalCluster, REDIS_ADDRESS};
 
-const PATIENCE: Duration = Duration::from_secs(20);
 /// The reply to the command that ends each exchange.
 const END: &[u8] = b"$7\r\n--end--\r\n";
 
@@ -25,8 +24,7 @@ struct Redis(TcpStream);
 
 impl Redis {
     fn connect(address: SocketAddr) -> Redis {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let stream = crate::support::connect(address);
         Redis(stream)
     }
 

@@ -1,11 +1,10 @@
 //! `synod salvage`: on simulated clusters under faults, and on the directories of real processes.
 
+use crate::support::run::{self, Ran, Run};
 use crate::support::{client, start_cluster};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 use synod_lab::sim::report::Counts;
 use synod_lab::sim::{self, Options};
@@ -38,14 +37,8 @@ fn whenever_a_simulated_cluster_stops_its_acknowledged_writes_are_salvaged() {
     assert!(is_reached(&total), "{counts:?}");
 }
 
-/// Runs `synod` in a directory. Returns the exit code, the output and the error output.
-fn synod(place: &Path, line: &str) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let output = command.current_dir(place).args(line.split(' ')).output();
-    let output = output.expect("synod runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let code = output.status.code().expect("it ends by itself");
-    (code, text(&output.stdout), text(&output.stderr))
+fn synod(place: &Path, line: &str) -> Ran {
+    run::synod(line.split(' ')).current_dir(place).run()
 }
 
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -67,23 +60,19 @@ fn the_last_acknowledged_write_is_salvaged_from_each_directory_that_voted_for_it
     let place = directory.parent().expect("the directories have a parent");
     let before = contents(&directory);
     for id in [1, 2] {
-        let (code, report, warnings) = synod(place, &format!("salvage {id}.snap --data-dir {id}"));
-        assert!(
-            code == 0 && report.starts_with(&format!("n{id}: configuration 1, chosen up to slot ")),
-            "{report}{warnings}"
-        );
+        let (_, report, warnings) = synod(place, &format!("salvage {id}.snap --data-dir {id}")).ok().parts();
+        assert!(report.starts_with(&format!("n{id}: configuration 1, chosen up to slot ")), "{report}");
         let missing = format!("read 1 of 3 voters. Writes that only n{} and n3 stored are missing", 3 - id);
         assert!(warnings.contains(&missing), "{warnings}");
-        let (_, exported, _) = synod(place, &format!("export --backup {id}.snap --key last"));
+        let exported = synod(place, &format!("export --backup {id}.snap --key last")).stdout;
         assert_eq!(exported, "{\"key\":\"last\",\"value\":\"precious\"}\n");
     }
-    let (_, report, warnings) = synod(place, "--output json salvage both.snap --data-dir 1 --data-dir 2");
-    let report: Value = serde_json::from_str(&report).unwrap_or_else(|_| panic!("{warnings}"));
+    let report = synod(place, "--output json salvage both.snap --data-dir 1 --data-dir 2").json();
     assert!(report["complete"] == true && report["keys"] == 2 && report["taken"].is_string(), "{report}");
 
     let last = &report["slot"];
-    let (code, _, warnings) = synod(place, &format!("salvage skipped.snap --data-dir 1 --skip {last}"));
-    assert!(code == 0 && warnings.contains(&format!("slot {last} was skipped")), "{warnings}");
+    synod(place, &format!("salvage skipped.snap --data-dir 1 --skip {last}"))
+        .reports(0, &format!("slot {last} was skipped"));
     for (line, expected, part) in [
         ("1.snap --data-dir 1", 3, "--force replaces it"),
         ("1/new.snap --data-dir 1", 3, "1 must not change"),
@@ -91,8 +80,7 @@ fn the_last_acknowledged_write_is_salvaged_from_each_directory_that_voted_for_it
         ("new.snap --data-dir nowhere", 2, "cannot read the directory nowhere"),
         ("new.snap --data-dir 1 --skip 99999", 2, "cannot be skipped"),
     ] {
-        let (code, _, error) = synod(place, &format!("salvage {line}"));
-        assert!(code == expected && error.contains(part), "{line}: {code}: {error}");
+        synod(place, &format!("salvage {line}")).reports(expected, part);
     }
     assert!(contents(&directory) == before, "the directory has changed");
 
@@ -100,7 +88,6 @@ fn the_last_acknowledged_write_is_salvaged_from_each_directory_that_voted_for_it
     let mut bytes = before[&segment].clone();
     bytes[4096 + 50] ^= 1; // in the first record
     fs::write(&segment, bytes).expect("it can be written");
-    let (code, _, error) = synod(place, "salvage new.snap --data-dir 2 --data-dir 1");
-    assert!(code == 6 && error.contains("1/wal-0000000001.log is damaged at offset"), "{error}");
+    synod(place, "salvage new.snap --data-dir 2 --data-dir 1").reports(6, "1/wal-0000000001.log is damaged at offset");
     assert!(!place.join("new.snap").exists() && !place.join("new.snap.tmp").exists());
 }

@@ -2,11 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 
-use crate::support::{RawClient, TestCluster, client, start_cluster};
+use crate::support::process::Process;
+use crate::support::run::{Run, lines_of};
+use crate::support::{PATIENCE, RawClient, TestCluster, client, start_cluster};
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::net::SocketAddr;
 use synod::client::Cause;
 use synod::client::blocking::{self, Cas};
 use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue};
@@ -14,24 +14,15 @@ use synod::paxos::{LogTime, Slot};
 use synod::wire::{Code, Outcome, RequestOp, Served};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
-const PATIENCE: Duration = Duration::from_secs(30);
-
 /// The first `count` lines that `synod` prints.
 fn synod(cluster: &TestCluster, words: &[&str], count: usize) -> Vec<String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(["--timeout", "30s", "--endpoints", &cluster.addresses().join(",")]);
-    let mut child = command.args(words).stdout(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let lines = lines.take(count).map(Result::unwrap).collect();
-    child.kill().unwrap();
-    child.wait().unwrap();
-    lines
+    let mut child = Process(cluster.synod(["--timeout", "30s"]).args(words).start());
+    lines_of(child.0.stdout.take().unwrap()).iter().take(count).collect()
 }
 
 /// The first `count` lines that a port answers.
 fn talk(address: SocketAddr, text: &str, count: usize) -> Vec<String> {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut stream = crate::support::connect(address);
     stream.write_all(text.as_bytes()).unwrap();
     BufReader::new(stream).lines().take(count).map(Result::unwrap).collect()
 }

@@ -1,13 +1,14 @@
 //! `synod shell`, without a terminal and at one.
 
+use crate::support::process::Process;
+use crate::support::run::{self, Run, SYNOD};
 use crate::support::start_cluster;
 use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
 const PROMPT: &str = "synod> ";
 
 #[test]
@@ -15,20 +16,7 @@ fn lines_of_standard_input_run_like_command_lines() {
     let cluster = start_cluster(1, &[]);
     let endpoints = cluster.addresses().join(",");
     let run = |flags: &[&str], lines: &str| {
-        let mut child = Command::new(SYNOD)
-            .args(["--endpoints", &endpoints, "--timeout", "1m500ms", "shell"])
-            .args(flags)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("synod runs");
-        let mut stdin = child.stdin.take().expect("piped");
-        stdin.write_all(lines.as_bytes()).expect("written");
-        drop(stdin);
-        let output = child.wait_with_output().expect("it ends");
-        let text = |bytes| String::from_utf8(bytes).expect("text");
-        (output.status.code(), text(output.stdout), text(output.stderr))
+        run::synod(["--endpoints", &endpoints, "--timeout", "1m500ms", "shell"]).args(flags).run_with(lines).parts()
     };
     let done = |stdout: &str| (Some(0), stdout.to_owned(), String::new());
 
@@ -113,7 +101,7 @@ fn lines_of_standard_input_run_like_command_lines() {
 
 /// A shell at a terminal. `script` provides the terminal, and passes on what is typed.
 struct Terminal {
-    child: Child,
+    process: Process,
     output: mpsc::Receiver<Vec<u8>>,
     /// Output after the last expected part.
     seen: String,
@@ -140,14 +128,14 @@ impl Terminal {
                 let _ = sender.send(bytes[..count].to_vec());
             }
         });
-        let mut terminal = Terminal { child, output, seen: String::new(), directory };
+        let mut terminal = Terminal { process: Process(child), output, seen: String::new(), directory };
         terminal.expect(&[PROMPT]);
         terminal
     }
 
     /// Types the keys at once, and waits for these parts of the output, in their order.
     fn send(&mut self, keys: &str, parts: &[&str]) {
-        let stdin = self.child.stdin.as_mut().expect("piped");
+        let stdin = self.process.0.stdin.as_mut().expect("piped");
         stdin.write_all(keys.as_bytes()).expect("the terminal takes it");
         self.expect(parts);
     }
@@ -167,16 +155,8 @@ impl Terminal {
     /// Ends the shell, and returns its history.
     fn exit(mut self) -> String {
         self.send("exit\r", &[]);
-        assert!(self.child.wait().expect("it ends").success());
+        assert!(self.process.0.wait().expect("it ends").success());
         std::fs::read_to_string(self.directory.path().join("synod/history")).expect("a history")
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        // Only after a failure does it still run. The shell ends with its terminal.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -3,7 +3,7 @@
 mod reconnect;
 mod refusals;
 
-use crate::support::{TLS, TestCluster, now, prepare, start_cluster};
+use crate::support::{PATIENCE, TLS, TestCluster, now, prepare, start_cluster};
 use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
@@ -18,9 +18,6 @@ use synod::paxos::NodeId;
 use synod::tls::Files;
 use synod_lab::cluster::local::LocalCluster;
 use synod_node::certs::{Folder, Holder};
-
-/// Time limit of every wait, which is sufficient on a busy machine, too.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Writes until it is stopped. Every write must succeed.
 struct Writer {

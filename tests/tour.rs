@@ -1,48 +1,20 @@
 //! Runs `docs/tour.md` like a new user: every command, in order, against the cluster of `synod cluster`.
 
-use crate::support;
 use crate::support::ports::Ports;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread;
-use std::time::Duration;
+use crate::support::process::Process;
+use crate::support::run::{self, Run, lines_of};
+use crate::support::{self, PATIENCE};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::Receiver;
 
 const PAGE: &str = include_str!("../docs/tour.md");
-/// Timeout of every wait, which is sufficient on a busy machine, too.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 /// Number of port blocks to try.
 const STARTS_MAX: usize = 10;
-
-/// A process that is killed at the end of the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The commands of the page, one script for each block.
 fn scripts() -> Vec<&'static str> {
     let blocks = PAGE.split("```sh\n").skip(1);
     blocks.map(|rest| rest.split("```").next().unwrap_or_default()).collect()
-}
-
-/// The lines of a stream, as they arrive.
-fn lines(stream: impl std::io::Read + Send + 'static) -> Receiver<String> {
-    let (sender, receiver) = channel();
-    thread::spawn(move || {
-        for line in BufReader::new(stream).lines().map_while(Result::ok) {
-            if sender.send(line).is_err() {
-                break;
-            }
-        }
-    });
-    receiver
 }
 
 /// Waits for a line for which `choose` returns a value.
@@ -58,22 +30,18 @@ fn wait_for(lines: &Receiver<String>, choose: impl Fn(&str) -> Option<String>) -
 }
 
 /// Starts five nodes on free ports. Returns the launcher, its shell commands for the second terminal, its log and its ports.
-fn start(directory: &std::path::Path) -> (Running, String, Receiver<String>, Ports) {
+fn start(directory: &std::path::Path) -> (Process, String, Receiver<String>, Ports) {
     for _ in 0..STARTS_MAX {
         let ports = Ports::reserve();
         let port = ports.base.to_string();
-        let mut launcher = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args(["cluster", "--nodes", "5", "--base-port", &port, "--data-dir"])
+        let mut launcher = run::synod(["cluster", "--nodes", "5", "--base-port", &port, "--data-dir"])
             .arg(directory)
             .args(["--", "--segment-bytes", "8MiB"])
             .args(support::LONG_ELECTION_TIMEOUT)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("synod runs");
+            .start();
         let (stdout, stderr) = (launcher.stdout.take(), launcher.stderr.take());
-        let (printed, log) = (lines(stdout.expect("piped")), lines(stderr.expect("piped")));
-        let launcher = Running(launcher);
+        let (printed, log) = (lines_of(stdout.expect("piped")), lines_of(stderr.expect("piped")));
+        let launcher = Process(launcher);
         let exports: Vec<String> = printed
             .iter()
             .map(|line| line.trim().to_string())
@@ -96,13 +64,11 @@ fn the_commands_of_the_tour_work_in_order() {
     let scripts = scripts();
     assert!(scripts.len() >= 5, "the page has its blocks of commands");
     for script in scripts {
-        let output = Command::new("bash")
+        Command::new("bash")
             .args(["-euo", "pipefail", "-c", &format!("{exports}\n{script}")])
             .env("SYNOD_TIMEOUT", "30s")
-            .output()
-            .expect("bash runs");
-        let shown = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{script}\n{shown}");
+            .run()
+            .ok();
         if script.contains("fault crash") {
             // The reader enters the command that the first terminal shows.
             let command = wait_for(&log, |line| {
@@ -111,7 +77,7 @@ fn the_commands_of_the_tour_work_in_order() {
                 Some(line.split_once("to start it again: ")?.1.to_string())
             });
             let node = Command::new("bash").args(["-c", &format!("exec {command}")]).stderr(Stdio::null()).spawn();
-            restarted = Some(Running(node.expect("bash runs")));
+            restarted = Some(Process(node.expect("bash runs")));
             let all_up =
                 format!("{exports}\nuntil [ \"$(synod status | grep -c ' follower ')\" = 4 ]; do sleep 0.1; done");
             let waited = Command::new("timeout").args(["30", "bash", "-c", &all_up]).status();

@@ -1,5 +1,6 @@
 //! Endpoints that lead to two clusters, as after a move, and the pin that tells them apart.
 
+use crate::support::run::{self, Ran, Run};
 use crate::support::{PATIENCE, TestCluster, client, prepare, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
@@ -9,18 +10,16 @@ use synod::client::Options;
 use synod::client::blocking::Client;
 
 fn command(endpoints: &str, pin: &str, arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = run::synod(arguments.split(' '));
     let variables = [("ENDPOINTS", endpoints), ("CLUSTER_ID", pin), ("TIMEOUT", "40s")];
     command.envs(variables.map(|(name, value)| (format!("SYNOD_{name}"), value)));
-    command.args(arguments.split(' '));
     command
 }
 
 /// The exit code, and both outputs.
 fn synod(endpoints: &str, pin: &str, arguments: &str) -> (i32, String) {
-    let output = command(endpoints, pin, arguments).output().expect("synod runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.code().expect("it exits"), text)
+    let ran = command(endpoints, pin, arguments).run();
+    (ran.code.expect("it exits"), ran.text())
 }
 
 /// A cluster of one node in which `side` has this value, with its address and the id that `status` prints.
@@ -95,9 +94,7 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
     assert!(new_cluster.kill_node(1));
     // The first line runs in the shell itself, or as a process.
     let shells = ["get side", "list", "watch side --initial"].map(|first| {
-        let mut shell = command(&format!("{old},{new}"), "", "shell");
-        let piped = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut shell = piped.spawn().expect("synod runs");
+        let mut shell = command(&format!("{old},{new}"), "", "shell").stdin(Stdio::piped()).start();
         writeln!(shell.stdin.as_mut().expect("piped"), "{first}").expect("written");
         let mut line = String::new();
         let mut output = BufReader::new(shell.stdout.as_mut().expect("piped"));
@@ -117,8 +114,7 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
         // One line gets a new client, and the others a new process.
         let lines = "get side --timeout 500ms\nexport --timeout 500ms\nstatus";
         writeln!(shell.stdin.take().expect("piped"), "{lines}").expect("written");
-        let rest = shell.wait_with_output().expect("it ends");
-        let [output, errors] = [&rest.stdout, &rest.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        let (_, output, errors) = Ran::end_of(shell).parts();
         assert!(!output.contains("new"), "{output}");
         let has_failed = |line| errors.contains(&format!("line {line} ended with exit code"));
         assert!((2..=4).all(has_failed), "{errors}");
@@ -133,8 +129,7 @@ fn a_child_gets_the_cluster_that_was_found_unless_it_has_other_endpoints() {
     let script =
         format!("printenv SYNOD_CLUSTER_ID; '{program}' get side; '{program}' get side --endpoints {new}; exit 9");
     for parent in ["lock job", "lease run 60s", "watch side --initial"] {
-        let output = command(&old, "", parent).args(["--", "sh", "-c", &script]).output();
-        let output = output.expect("synod runs").stdout;
-        assert_eq!(String::from_utf8_lossy(&output), format!("{old_id}\nold\nnew\n"), "{parent}");
+        let output = command(&old, "", parent).args(["--", "sh", "-c", &script]).run().stdout;
+        assert_eq!(output, format!("{old_id}\nold\nnew\n"), "{parent}");
     }
 }

@@ -1,6 +1,8 @@
 //! A cluster with users: what each may do, and what a removed one still gets.
 
-use crate::support::{TLS, http_get, now, start_cluster};
+use crate::support::process::Process;
+use crate::support::run::{self, Run};
+use crate::support::{PATIENCE, TLS, http_get, start_cluster};
 use rustix::process::Signal;
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, IoSlice, Read, Write};
@@ -8,34 +10,27 @@ use std::net::{Shutdown, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::process::Command;
 use synod::paxos::NodeId;
 use synod::tls::{Credentials, Expected, Files, Session};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 use synod_node::certs::Holder;
 
-/// Time limit of every wait, which is sufficient on a busy machine, too.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Certainly not done.
-const NOT_DONE: Option<i32> = Some(3);
+const NOT_DONE: i32 = 3;
 
 /// `synod` without variables of the machine.
 fn synod(words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = run::synod(words);
     for name in ["SYNOD_SECRET", "SYNOD_SECRET_FILE", "SYNOD_USERS"] {
         command.env_remove(name);
     }
-    command.args(words).stdin(Stdio::null());
     command
 }
 
 /// Runs `synod user`, and returns what it prints.
 fn user(file: &Path, words: &[&str]) -> String {
-    let output = synod(&["user"]).args(words).arg("--users").arg(file).output();
-    let Output { status, stdout, stderr } = output.expect("synod runs");
-    assert!(status.success(), "{words:?}: {}", String::from_utf8_lossy(&stderr));
-    String::from_utf8(stdout).expect("text").trim_end().to_owned()
+    synod(&["user"]).args(words).arg("--users").arg(file).run().ok().stdout.trim_end().to_owned()
 }
 
 /// `synod` as the user with this secret; as nobody if it is empty.
@@ -46,23 +41,6 @@ fn synod_as(variables: &[(&str, OsString)], secret: &str, words: &[&str]) -> Com
     command.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY");
     command.env("SYNOD_SECRET", secret);
     command
-}
-
-/// The exit code, and all output.
-fn run(command: &mut Command) -> (Option<i32>, String) {
-    let Output { status, stdout, stderr } = command.output().expect("synod runs");
-    (status.code(), String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned())
-}
-
-/// A running command. Dropping it ends the process.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]
@@ -76,10 +54,9 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let mut cluster = start_cluster(3, &[TLS, "--users", path]);
 
     let variables = cluster.variables();
-    let run_as = |secret: &str, words: &[&str]| run(&mut synod_as(&variables, secret, words));
-    let (code, words) = run_as(&shop, &["put", "shop/1", "open"]);
-    assert_eq!(code, Some(0), "{words}");
-    assert_eq!(run_as(&guest, &["get", "shop/1"]), (Some(0), "open\n".into()));
+    let run_as = |secret: &str, words: &[&str]| synod_as(&variables, secret, words).run();
+    run_as(&shop, &["put", "shop/1", "open"]).ok();
+    assert_eq!(run_as(&guest, &["get", "shop/1"]).merged(), (Some(0), "open\n".into()));
     let unknown = "syn_aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
     let refusals: [(&str, &[&str], &str); 7] = [
         (&shop, &["put", "other", "1"], "shop may not write \"other\""),
@@ -91,19 +68,14 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
         (unknown, &["debug", "1", "ping"], "no user of this node has the client's secret"),
     ];
     for (secret, words, part) in refusals {
-        let (code, said) = run_as(secret, words);
-        assert!(code == NOT_DONE && said.contains(part), "{words:?}: {code:?} {said}");
+        run_as(secret, words).shows(NOT_DONE, part);
     }
     let backup = directory.path().join("backup");
-    let (code, said) = run_as(&shop, &["backup", backup.to_str().expect("text")]);
+    let (code, said) = run_as(&shop, &["backup", backup.to_str().expect("text")]).merged();
     assert!(code != Some(0) && said.contains("requires the admin right") && !backup.exists(), "{said}");
 
     // The guest watches, the shop goes on writing, and the guest is removed.
-    let watching = synod_as(&variables, &guest, &["watch", "--prefix", "shop/", "--initial"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut watching = Running(watching.expect("synod runs"));
+    let mut watching = Process(synod_as(&variables, &guest, &["watch", "--prefix", "shop/", "--initial"]).start());
     let mut lines = BufReader::new(watching.0.stdout.take().expect("it is piped")).lines();
     assert!(lines.next().expect("a line").expect("text").contains("shop/1"));
     user(&file, &["remove", "guest"]);
@@ -111,8 +83,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let mut written = 0;
     let ended = cluster.wait_until(PATIENCE, |_| {
         written += 1;
-        let (code, words) = run_as(&shop, &["put", "shop/2", &written.to_string()]);
-        assert_eq!(code, Some(0), "{words}");
+        run_as(&shop, &["put", "shop/2", &written.to_string()]).ok();
         watching.0.try_wait().expect("it is a child").is_some()
     });
     assert!(ended, "the watch goes on after {written} writes");
@@ -131,9 +102,8 @@ fn a_user_whose_secret_cannot_be_printed_is_not_added() {
     let (output, reader) = UnixStream::pair().expect("two sockets");
     output.shutdown(Shutdown::Write).expect("it is connected");
     let mut add = synod(&["user", "add", "shop", "read", "--users"]);
-    let (code, said) = run(add.arg(&file).stdout(OwnedFd::from(output)));
+    add.arg(&file).stdout(OwnedFd::from(output)).run().shows(NOT_DONE, "shop was not added");
     drop(reader);
-    assert!(code == NOT_DONE && said.contains("shop was not added"), "{code:?} {said}");
     assert!(!user(&file, &["list"]).contains("shop"));
 }
 
@@ -156,13 +126,9 @@ fn denials_at_every_port_are_logged() {
     assert_eq!(http_get(cluster.debug_address(2), "/metrics", "localhost").0, 401);
     let mut debug = TcpStream::connect(cluster.debug_address(3)).expect("the port is open");
     debug.write_all(b"config\n").expect("the node reads");
-    let until = now() + PATIENCE;
     for denial in
         ["Redis SET: shop may not write \"other\"", "HTTP: this needs a user", "debug port: this needs a user"]
     {
-        while !cluster.log().iter().any(|line| line.contains(denial)) {
-            assert!(now() < until, "no node has logged {denial:?}");
-            cluster.rest(Duration::from_millis(20));
-        }
+        cluster.wait_for_line(&[denial]);
     }
 }

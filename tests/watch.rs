@@ -1,63 +1,32 @@
 //! `synod watch` against real nodes.
 
-use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
+use crate::support::process::Process;
+use crate::support::run::{Run, lines_of};
+use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use rustix::process::Signal;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 use synod::kv::{Action, Txn};
 use synod_lab::cluster::LocalCluster;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
-/// Timeout of every wait, which is sufficient on a busy machine, too.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Far longer than a watch needs to leave a node, and shorter than it waits for a list. The simulator checks the exact time.
 const LEAVES_WITHIN: Duration = Duration::from_secs(15);
 /// Writes while the node of a watch dies.
 const WRITES: u64 = 400;
 
-/// A running command. Dropping it ends the process.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn synod(cluster: &TestCluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.arg("--endpoints").arg(cluster.addresses().join(","));
-    command.args(words).stdin(Stdio::null());
-    command
-}
-
 fn output(cluster: &TestCluster, words: &[&str]) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } = synod(cluster, words).output().expect("synod runs");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (status.code(), text(stdout), text(stderr))
+    cluster.synod(words).run().parts()
 }
 
 /// Starts a watch. Returns its lines as they arrive.
-fn watch(cluster: &TestCluster, words: &[&str]) -> (Running, Receiver<String>) {
-    let spawned = synod(cluster, words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut running = Running(spawned.expect("synod runs"));
+fn watch(cluster: &TestCluster, words: &[&str]) -> (Process, Receiver<String>) {
+    let mut running = Process(cluster.synod(words).start());
     let lines = lines_of(running.0.stdout.take().expect("it is piped"));
     (running, lines)
-}
-
-fn lines_of(output: impl Read + Send + 'static) -> Receiver<String> {
-    let (sender, lines) = channel();
-    thread::spawn(move || {
-        let mut read = BufReader::new(output).lines().map_while(Result::ok);
-        read.try_for_each(|line| sender.send(line))
-    });
-    lines
 }
 
 fn next(lines: &Receiver<String>) -> String {
@@ -79,12 +48,7 @@ fn watches_of_the_command_line() {
 
 fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
     let mut client = client(&cluster.addresses(), PATIENCE);
-    let mut spawned = Running(
-        synod(cluster, &["watch", "color", "--initial", "--output", "json"])
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("synod runs"),
-    );
+    let mut spawned = Process(cluster.synod(["watch", "color", "--initial", "--output", "json"]).start());
     let mut lines = BufReader::new(spawned.0.stdout.take().expect("it is piped")).lines();
     let mut next = || lines.next().expect("another line").expect("text");
     assert_eq!(next(), r#"{"revision":1,"change":"put","key":"color","value":"blue"}"#);
@@ -94,8 +58,7 @@ fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
     drop(lines); // as `head -2` does, and no further change shows it to the watch
     assert!(spawned.0.wait().expect("it ends").success());
 
-    let (code, _, error) = output(cluster, &["watch", "color", "--from", "999"]);
-    assert!(code == Some(2) && error.contains("the revision of the store is 3"), "{error}");
+    cluster.synod(["watch", "color", "--from", "999"]).run().reports(2, "the revision of the store is 3");
 }
 
 fn a_command_runs_once_for_a_burst(cluster: &TestCluster) {
@@ -117,8 +80,7 @@ fn a_command_runs_once_for_a_burst(cluster: &TestCluster) {
     let next_step = format!("--from {} continues with this burst", revision - 1);
     assert!(errors.concat().contains(&next_step), "{errors:?}");
     for words in ["watch k --debounce 1s", "watch k --debounce 0s -- true"] {
-        let (code, _, stderr) = output(cluster, &words.split(' ').collect::<Vec<_>>());
-        assert!(code == Some(2) && stderr.contains("--debounce"), "{words}: {stderr}");
+        cluster.synod(words.split(' ')).run().reports(2, "--debounce");
     }
 }
 
@@ -141,8 +103,7 @@ fn a_command_runs_for_each_change(cluster: &TestCluster) {
     let (code, _, error) = output(cluster, &["watch", "--prefix", "job/", "--initial", "--", "false"]);
     assert!(code == Some(1) && error.contains("--initial") && !error.contains("--from"), "{error}");
 
-    let (code, _, error) = output(cluster, &["watch", "color", "--", "no-such-command"]);
-    assert!(code == Some(127) && error.contains("not found"), "{error}");
+    cluster.synod(["watch", "color", "--", "no-such-command"]).run().reports(127, "not found");
 }
 
 fn the_death_of_its_node_costs_no_change_and_repeats_none(cluster: &mut TestCluster) {

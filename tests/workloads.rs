@@ -1,48 +1,29 @@
 //! Workloads against real clusters: the scripts of `workloads/`, the presets of `synod bench`, and their output.
 
 use crate::support::ports::Ports;
+use crate::support::run::{Ran, Run, synod};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-fn synod(cluster: &TestCluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.arg("--endpoints").arg(cluster.addresses().join(","));
-    command.args(words).stdin(Stdio::null());
-    command
-}
-
-/// Runs a command, and reads the nodes' logs meanwhile, because a node blocks if its log pipe is full.
-fn run(cluster: &mut TestCluster, command: &mut Command) -> Output {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
+/// Runs `synod`, and reads the nodes' logs meanwhile, because a node blocks if its log pipe is full.
+fn run(cluster: &mut TestCluster, words: &[&str], line: &str) -> Ran {
+    let mut child = cluster.synod(words).args(line.split_whitespace()).start();
     while child.try_wait().expect("a child").is_none() {
         cluster.rest(Duration::from_millis(20));
     }
-    child.wait_with_output().expect("a child's output")
+    Ran::end_of(child)
 }
 
-fn run_script(cluster: &mut TestCluster, text: impl AsRef<[u8]>, flags: &[&str]) -> (i32, Output) {
+fn run_script(cluster: &mut TestCluster, text: impl AsRef<[u8]>, flags: &[&str]) -> Ran {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(text.as_ref()).expect("room for a script");
     let path = file.path().to_str().expect("a name that is text").to_owned();
-    let mut command = synod(cluster, &["run", &path]);
-    let output = run(cluster, command.args(flags));
-    (output.status.code().expect("no signal"), output)
-}
-
-fn said(output: &Output) -> String {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    format!("{}{}", text(&output.stdout), text(&output.stderr))
-}
-
-fn json(output: &Output) -> Value {
-    let text = String::from_utf8(output.stdout.clone()).expect("JSON is text");
-    assert_eq!(text.lines().count(), 1, "one object on one line: {}", said(output));
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {}", said(output)))
+    run(cluster, &[&["run", &path], flags].concat(), "")
 }
 
 /// These tests share one cluster, because starting a cluster takes most of the time.
@@ -69,12 +50,8 @@ fn scripts_and_presets_run_against_a_cluster() {
 fn workload_scripts_pass(cluster: &mut TestCluster) {
     for name in ["smoke", "counter", "mixed", "faults"] {
         let path = format!("{}/workloads/{name}.workload", env!("CARGO_MANIFEST_DIR"));
-        let mut command = synod(cluster, &["run", &path]);
-        if name == "mixed" {
-            command.args(["--set", "rate=300"]); // it limits the latency, so even a busy machine must keep up
-        }
-        let output = run(cluster, &mut command);
-        assert_eq!(output.status.code(), Some(0), "{name}: {}", said(&output));
+        // `mixed` limits the latency, so even a busy machine must keep up.
+        run(cluster, &["run", &path], if name == "mixed" { "--set rate=300" } else { "" }).ok();
     }
 }
 
@@ -134,8 +111,7 @@ del v.word v.hits v.lock
 expect ok
 expect txn p99 < 30s
 ";
-    let (code, output) = run_script(cluster, script, &[]);
-    assert_eq!(code, 0, "{}", said(&output));
+    run_script(cluster, script, &[]).ok();
     for (text, expected) in [
         ("txn\n  if a odd\nend\n", "line 2, column 3: unknown condition"),
         ("txn\n  put a 1 --ttl 0s\nend\n", "line 2, column 3: a TTL must be above zero"),
@@ -144,19 +120,15 @@ expect txn p99 < 30s
         ("del --prefix a\n", "line 1, column 1: del --prefix takes several"),
         ("settle x\n", "line 1, column 1: settle resolves"),
     ] {
-        let (code, output) = run_script(cluster, text, &[]);
-        assert_eq!(code, 2, "{text}: {}", said(&output));
-        assert!(said(&output).contains(expected), "{text}: {}", said(&output));
+        run_script(cluster, text, &[]).shows(2, expected);
     }
 }
 
 fn a_failed_expectation_is_named_and_is_exit_code_1(cluster: &mut TestCluster) {
-    let (code, output) = run_script(cluster, "put a 1\nget a\n  expect value 2\n", &[]);
-    assert_eq!(code, 1, "{}", said(&output));
-    assert!(said(&output).contains("line 3, column 3: main: expected value = \"2\""), "{}", said(&output));
-    let (code, output) = run_script(cluster, "get a\nexpect ops > 1\nexpect p50 < 10s\n", &[]);
-    assert_eq!(code, 1, "{}", said(&output));
-    assert!(said(&output).contains("line 2, column 1: expected ops > 1, and it was 1"), "{}", said(&output));
+    run_script(cluster, "put a 1\nget a\n  expect value 2\n", &[])
+        .shows(1, "line 3, column 3: main: expected value = \"2\"");
+    run_script(cluster, "get a\nexpect ops > 1\nexpect p50 < 10s\n", &[])
+        .shows(1, "line 2, column 1: expected ops > 1, and it was 1");
 }
 
 fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
@@ -167,43 +139,30 @@ fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
         ("put bad 1\n", &["--set", "n=3"], "the script has no `param n`"),
         ("\n", &[], "the script is empty"),
     ] {
-        let (code, output) = run_script(cluster, text, flags);
-        assert_eq!(code, 2, "{text}: {}", said(&output));
-        assert!(said(&output).contains(expected), "{text}: {}", said(&output));
+        run_script(cluster, text, flags).shows(2, expected);
     }
-    let (code, output) = run_script(cluster, "get bad\nexpect absent\n", &[]);
-    assert_eq!(code, 0, "nothing of a bad script is run: {}", said(&output));
+    // Nothing of a bad script has run.
+    run_script(cluster, "get bad\nexpect absent\n", &[]).ok();
 }
 
 fn a_script_is_read_from_standard_input_with_parameters(cluster: &mut TestCluster) {
-    let mut command = synod(cluster, &["run", "-", "--set", "what=given"]);
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
-    let mut input = child.stdin.take().expect("a pipe");
-    input
-        .write_all(b"param what default\nput piped $what\nget piped\nexpect value given\nprint it is $value\n")
-        .expect("it reads");
-    drop(input);
-    let output = child.wait_with_output().expect("a child's output");
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("it is given"));
+    let script = "param what default\nput piped $what\nget piped\nexpect value given\nprint it is $value\n";
+    cluster.synod(["run", "-", "--set", "what=given"]).run_with(script).reports(0, "it is given");
 }
 
 fn a_script_saved_by_windows_is_read(cluster: &mut TestCluster) {
     let text = "\u{feff}put saved grün\r\nget saved\r\nexpect value grün\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf16] {
-        let (code, output) = run_script(cluster, bytes, &[]);
-        assert_eq!(code, 0, "{}", said(&output));
+        run_script(cluster, bytes, &[]).ok();
     }
-    let (code, output) = run_script(cluster, b"get saved\r\nput saved gr\xfcn\r\n", &[]);
-    assert_eq!(code, 2, "{}", said(&output));
-    assert!(said(&output).contains("line 2: the byte 0xFC is not UTF-8"), "{}", said(&output));
+    run_script(cluster, b"get saved\r\nput saved gr\xfcn\r\n", &[]).shows(2, "line 2: the byte 0xFC is not UTF-8");
 }
 
 fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("a full disk");
-    let mut child = synod(cluster, &["run", "-"])
+    let mut child = cluster
+        .synod(["run", "-"])
         .stdin(Stdio::piped())
         .stdout(full)
         .stderr(Stdio::piped())
@@ -212,15 +171,13 @@ fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {
     let mut input = child.stdin.take().expect("a pipe");
     input.write_all(b"put full 1\n").expect("it reads");
     drop(input);
-    let output = child.wait_with_output().expect("a child's output");
-    assert_eq!(output.status.code(), Some(0), "the key was written: {}", said(&output));
-    assert!(said(&output).contains("the results of the run cannot be written"), "{}", said(&output));
+    Ran::end_of(child).shows(0, "the results of the run cannot be written");
 }
 
 fn json_figures_have_the_documented_fields(cluster: &mut TestCluster) {
-    let (code, output) = run_script(cluster, "put a 1\nget a\nget b", &["--output", "json", "--seed", "7"]);
-    assert_eq!(code, 0, "{}", said(&output));
-    let figures = json(&output);
+    let figures = run_script(cluster, "put a 1\nget a\nget b", &["--output", "json", "--seed", "7"])
+        .reports(0, "--seed 7")
+        .json();
     for (name, expected) in [("ops", 3), ("done", 3), ("not_done", 0), ("unknown", 0), ("seed", 7)] {
         assert_eq!(figures[name], expected, "{name} of {figures}");
     }
@@ -231,7 +188,6 @@ fn json_figures_have_the_documented_fields(cluster: &mut TestCluster) {
         }
     }
     assert_eq!(figures["operations"]["get"]["done"], 2);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("--seed 7"));
 }
 
 /// The operations of a history by process, without times and the run's key prefix.
@@ -258,8 +214,7 @@ fn a_seed_repeats_the_operations(cluster: &mut TestCluster) {
     for (name, seed) in [("first", "5"), ("second", "5"), ("other", "6")] {
         let path = directory.path().join(name);
         let flags = ["--seed", seed, "--history", path.to_str().expect("text")];
-        let (code, output) = run_script(cluster, text, &flags);
-        assert_eq!(code, 0, "{}", said(&output));
+        run_script(cluster, text, &flags).ok();
         // Process numbers depend on timing, so only the sequences of operations are compared.
         let mut run: Vec<_> = operations(&path).into_values().collect();
         run.sort();
@@ -271,13 +226,9 @@ fn a_seed_repeats_the_operations(cluster: &mut TestCluster) {
 
 fn every_preset_runs_operations(cluster: &mut TestCluster) {
     for preset in ["ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-f", "scan", "txn", "put", "get", "mixed", "register"] {
-        let words = ["--output", "json", "bench", preset, "--clients", "4", "--pipeline", "2", "--keys", "100"];
-        let mut command = synod(cluster, &words);
-        command.args(["--duration", "300ms", "--warmup", "50ms", "--value-size", "64B"]);
-        command.args(["--rate", "200"]); // fixes the number of operations
-        let output = run(cluster, &mut command);
-        assert_eq!(output.status.code(), Some(0), "{preset}: {}", said(&output));
-        let figures = json(&output);
+        // The rate fixes the number of operations.
+        let flags = "--clients 4 --pipeline 2 --keys 100 --duration 300ms --warmup 50ms --value-size 64B --rate 200";
+        let figures = run(cluster, &["--output", "json", "bench", preset], flags).ok().json();
         assert!(figures["done"].as_u64() > Some(10), "{preset}: {figures}");
         assert_eq!(figures["ops"], figures["done"], "{preset}: {figures}");
         let seconds = figures["seconds"]["done"].as_array().expect("a column");
@@ -294,12 +245,10 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
 fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestCluster) {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("history.jsonl");
-    let mut command = synod(cluster, &["--output", "json", "bench", "register", "--check", "--history"]);
-    command.arg(&path).args(["--clients", "8", "--pipeline", "2", "--keys", "20"]);
-    command.args(["--duration", "1s", "--warmup", "100ms", "--rate", "2000", "--seed", "1"]);
-    let output = run(cluster, &mut command);
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-    let figures = json(&output);
+    let path = path.to_str().expect("text");
+    let flags = "--clients 8 --pipeline 2 --keys 20 --duration 1s --warmup 100ms --rate 2000 --seed 1";
+    let figures =
+        run(cluster, &["--output", "json", "bench", "register", "--check", "--history", path], flags).ok().json();
     assert_eq!(figures["check"]["verdict"], "linearizable", "{figures}");
     let cas = &figures["operations"]["cas"];
     let (all, no) = (cas["done"].as_f64().expect("a number"), cas["no"].as_f64().expect("a number"));
@@ -309,11 +258,9 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
         let ops = figures["operations"][name]["ops"].as_f64().expect("a number");
         assert!((ops / total - share).abs() < 0.06, "{name}: {ops} of {total}");
     }
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let output = run(cluster, command.arg("check").arg(&path));
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    run(cluster, &["check", path], "").ok();
     // The history includes loading and warm-up, and each line has its fields in the documented order.
-    let text = std::fs::read_to_string(&path).expect("a history");
+    let text = std::fs::read_to_string(path).expect("a history");
     assert!(text.lines().count() as f64 > 2.0 * total);
     for line in text.lines() {
         assert!(line.starts_with("{\"process\":"), "{line}");
@@ -334,72 +281,51 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
 
 fn transactions_and_scans_are_replayed(cluster: &mut TestCluster) {
     for preset in ["txn", "ycsb-e"] {
-        let words = ["--output", "json", "bench", preset, "--check", "--clients", "8", "--keys", "50"];
-        let mut command = synod(cluster, &words);
-        let output = run(cluster, command.args(["--duration", "500ms", "--warmup", "0s", "--rate", "1000"]));
-        assert_eq!(output.status.code(), Some(0), "{preset}: {}", said(&output));
-        let check = &json(&output)["check"];
+        let flags = "--check --clients 8 --keys 50 --duration 500ms --warmup 0s --rate 1000";
+        let check = &run(cluster, &["--output", "json", "bench", preset], flags).ok().json()["check"];
         assert_eq!((&check["verdict"], &check["method"]), (&"linearizable".into(), &"replay".into()), "{check}");
     }
 }
 
 fn leases_are_replayed(cluster: &mut TestCluster) {
-    let (code, output) = run_script(cluster, include_str!("../workloads/leases.workload"), &["--check"]);
-    assert_eq!(code, 0, "{}", said(&output));
-    assert!(said(&output).contains("linearizable"), "{}", said(&output));
+    run_script(cluster, include_str!("../workloads/leases.workload"), &["--check"]).shows(0, "linearizable");
 }
 
 fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
-    let words = ["--output", "json", "bench", "get", "--clients", "4", "--keys", "50", "--rate", "200"];
-    let mut command = synod(cluster, &words);
-    let output = run(cluster, command.args(["--duration", "1s", "--warmup", "0s"]));
-    let figures = json(&output);
+    let figures =
+        run(cluster, &[], "--output json bench get --clients 4 --keys 50 --rate 200 --duration 1s --warmup 0s").json();
     assert_eq!(figures["ops"], 200, "every intended start of the second is one operation: {figures}");
 }
 
 fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
     let mut client = client(&cluster.addresses(), PATIENCE);
     let before = client.revision().expect("a revision");
-    let mut command = synod(cluster, &["--output", "json", "bench", "put", "--duration", "60s", "--warmup", "0s"]);
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("synod runs");
+    let mut child = cluster.synod("--output json bench put --duration 60s --warmup 0s".split(' ')).start();
     // There are more writes than clients, so some client has had an answer.
     cluster.wait_for("it writes", |_| client.revision().expect("a revision") > before + 100);
-    let pid = rustix::process::Pid::from_raw(i32::try_from(child.id()).expect("a pid")).expect("a pid");
+    let pid = rustix::process::Pid::from_child(&child);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     while child.try_wait().expect("a child").is_none() {
         cluster.rest(Duration::from_millis(20));
     }
-    let output = child.wait_with_output().expect("a child's output");
     // A shell ends its loop on Ctrl-C only if the command died by the signal.
-    assert_eq!(output.status.signal(), Some(2), "{}", said(&output));
-    assert!(json(&output)["done"].as_u64() > Some(0), "{}", said(&output));
+    assert_eq!(child.wait().expect("a child").signal(), Some(2));
+    assert!(Ran::end_of(child).json()["done"].as_u64() > Some(0));
 }
 
 #[test]
 fn a_workload_without_a_cluster_is_exit_code_5() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     // No service listens on port 9 of the loopback interface.
-    command.args(["--endpoints", "127.0.0.1:9", "--timeout", "500ms"]);
-    command.args(["bench", "get", "--duration", "1s"]);
-    let output = command.output().expect("synod runs");
-    assert_eq!(output.status.code(), Some(5), "{}", said(&output));
+    let command = || synod(["--endpoints", "127.0.0.1:9", "--timeout", "500ms"]);
+    command().args(["bench", "get", "--duration", "1s"]).run().shows(5, "");
     for (script, code) in [("get a", 5), ("get a\nexpect no_endpoint", 0), ("get a\nexpect ok", 1)] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        command.args(["--endpoints", "127.0.0.1:9", "--timeout", "500ms", "run", "-"]).stdin(Stdio::piped());
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("synod runs");
-        let mut input = child.stdin.take().expect("a pipe");
-        input.write_all(script.as_bytes()).expect("it reads");
-        drop(input);
-        assert_eq!(child.wait().expect("a child").code(), Some(code), "{script}");
+        command().args(["run", "-"]).run_with(script).shows(code, "");
     }
 }
 
 #[test]
 fn a_preset_prints_its_script_with_the_flags_applied() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let output = command.args(["bench", "ycsb-f", "--clients", "3", "--show"]).output().expect("synod runs");
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = synod(["bench", "ycsb-f", "--clients", "3", "--show"]).run().ok().stdout;
     assert!(text.contains("param clients 3\n"), "{text}");
     assert!(synod_workload::script::parse(text.as_bytes(), &BTreeMap::new()).is_ok());
 }
@@ -411,19 +337,15 @@ fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
     for _ in 0..10 {
         let directory = tempfile::tempdir().expect("a directory");
         let ports = Ports::reserve();
-        let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args(["cluster", "--base-port", &ports.base.to_string(), "--run", &path, "--data-dir"])
+        let output = synod(["cluster", "--base-port", &ports.base.to_string(), "--run", &path, "--data-dir"])
             .arg(directory.path())
             .args(["--", "--segment-bytes", "8MiB"])
-            .stdin(Stdio::null())
-            .output()
-            .expect("synod runs");
+            .run();
         // A taken port is a usage error. Another one is tried.
-        if output.status.code() == Some(2) {
-            continue;
+        if output.code != Some(2) {
+            output.ok();
+            return;
         }
-        assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-        return;
     }
     panic!("no free ports");
 }

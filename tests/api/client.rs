@@ -5,9 +5,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One connection, which all requests share.
 pub(super) struct Api<'a> {
@@ -43,8 +40,7 @@ impl Response {
 
 impl<'a> Api<'a> {
     pub(super) fn connect(address: SocketAddr, document: &'a Document) -> Api<'a> {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let stream = crate::support::connect(address);
         let stream = BufReader::new(stream);
         Api { stream, document }
     }

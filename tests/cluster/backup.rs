@@ -1,13 +1,13 @@
 //! Backup and restore with real processes: from a running cluster to a new one that continues from the backup.
 
 use super::{Writers, verify};
+use crate::support::run::{self, Ran, Run};
 use crate::support::{self, PATIENCE, RawClient, TLS, TestCluster, client, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use std::io::Write;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
@@ -18,45 +18,23 @@ use synod_engine::storage::{Disk, Files};
 /// The Unix time at the beginning of 2020, in microseconds.
 const MICROS_OF_2020: u64 = 1_577_836_800_000_000;
 
-fn synod(words: &[&str]) -> Output {
-    let synod = Command::new(env!("CARGO_BIN_EXE_synod")).args(words).output();
-    synod.expect("synod runs")
+fn synod(words: &[&str]) -> Ran {
+    run::synod(words).run()
 }
 
-/// Runs `synod` with a pipe as its standard input.
-fn synod_reading(input: &[u8], words: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(words).stdin(Stdio::piped());
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut child = child.expect("synod runs");
-    let mut pipe = child.stdin.take().expect("it is piped");
-    let _ = pipe.write_all(input); // a foreign file is refused before its end
-    drop(pipe);
-    child.wait_with_output().expect("synod ends")
+fn synod_reading(input: &[u8], words: &[&str]) -> Ran {
+    run::synod(words).run_with(input)
 }
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("temporary directories have names of ASCII")
 }
 
-/// The exit code and the error output.
-fn refusal(output: &Output) -> (Option<i32>, String) {
-    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+fn backup(cluster: &TestCluster, file: &Path, more: &[&str]) -> Ran {
+    cluster.synod(["--output", "json", "backup", text(file)]).args(more).run()
 }
 
-fn backup(cluster: &TestCluster, file: &Path, more: &[&str]) -> Output {
-    let endpoints = cluster.endpoints();
-    let words = ["--endpoints", &endpoints, "--output", "json", "backup", text(file)];
-    synod(&[&words, more].concat())
-}
-
-fn backup_of(cluster: &TestCluster, file: &Path, more: &[&str]) -> Value {
-    let made = backup(cluster, file, more);
-    assert_eq!(made.status.code(), Some(0), "{:?}", refusal(&made));
-    serde_json::from_slice(&made.stdout).expect("a JSON object")
-}
-
-fn restore(file: &Path, directories: &[&Path]) -> Output {
+fn restore(file: &Path, directories: &[&Path]) -> Ran {
     let mut words = vec!["restore", text(file)];
     directories.iter().for_each(|directory| words.extend(["--data-dir", text(directory)]));
     synod(&words)
@@ -97,20 +75,18 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     let writers = Writers::start(&old, 2);
     writers.wait_for_more(&mut old, 20);
     let before = writer.put("last", "before").expect("writes are served");
-    let shown = backup_of(&old, &first, &[]);
+    let shown = backup(&old, &first, &[]).ok().json();
     assert!(shown["revision"].as_u64() >= Some(before), "{shown}, {before} was acknowledged before");
     assert!(shown["keys"].as_u64() >= Some(121) && shown["bytes"].as_u64() > Some(1_000_000), "{shown}");
     writers.wait_for_more(&mut old, 20);
 
     // An existing file is overwritten only with `--force`.
-    let (code, words) = refusal(&backup(&old, &first, &[]));
-    assert!(code == Some(3) && words.contains("--force"), "{words}");
+    backup(&old, &first, &[]).reports(3, "--force");
     std::fs::copy(&first, &second).expect("there is room");
-    let later = backup_of(&old, &second, &["--force"]);
+    let later = backup(&old, &second, &["--force"]).ok().json();
     assert!(later["slot"].as_u64() > shown["slot"].as_u64(), "{later} behind {shown}");
     writers.finish(&mut old);
-    let whole = synod(&["inspect", text(&old.data_dir(1)), text(&first)]);
-    assert_eq!(whole.status.code(), Some(0), "{:?}", refusal(&whole));
+    synod(&["inspect", text(&old.data_dir(1)), text(&first)]).ok();
     drop(old);
 
     damage_is_refused_by_name(place.path(), &second);
@@ -134,26 +110,20 @@ fn a_backup_comes_from_a_pipe_as_from_a_file() {
     for (number, source) in [text(&file), "-", "/dev/stdin"].into_iter().enumerate() {
         let directories = ["a", "b"].map(|name| place.path().join(format!("{name}{number}")));
         let [a, b] = [text(&directories[0]), text(&directories[1])];
-        let (code, words) = refusal(&synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b]));
-        assert!(code == Some(0) && words.contains("--min-revision"), "{source}: {words}");
+        synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b]).reports(0, "--min-revision");
         for directory in directories {
             let mut files = std::fs::read_dir(directory).expect("it was created");
             let snapshot = files.next().expect("it has a file").expect("it can be listed");
             snapshots.push(std::fs::read(snapshot.path()).expect("it can be read"));
         }
-        let inspected = synod_reading(&bytes, &["inspect", source]);
-        assert_eq!(refusal(&inspected), (Some(0), String::new()), "{source}");
+        assert_eq!(synod_reading(&bytes, &["inspect", source]).ok().stderr, "");
     }
     assert!(snapshots.iter().all(|snapshot| *snapshot == snapshots[0]));
 }
 
 #[test]
 fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
-    let run = |words: &[&str]| {
-        let output = synod_reading(&golden_backup(), words);
-        let (code, errors) = refusal(&output);
-        (code, String::from_utf8_lossy(&output.stdout).into_owned(), errors)
-    };
+    let run = |words: &[&str]| synod_reading(&golden_backup(), words).parts();
     let export = |words: &[&str]| run(&[&["export", "--backup", "-"], words].concat());
     let (code, all, note) = export(&[]);
     assert!(code == Some(0) && note.starts_with("4 keys as of revision"), "{note}");
@@ -167,9 +137,7 @@ fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
     let mut damaged = golden_backup();
     *damaged.last_mut().expect("it has a trailer") ^= 1;
     for words in [["export", "--backup", "-"], ["inspect", "--check", "-"]] {
-        let output = synod_reading(&damaged, &words);
-        assert_eq!(output.status.code(), Some(6), "{output:?}");
-        assert!(!String::from_utf8_lossy(&output.stdout).contains("lease"), "{output:?}");
+        assert!(!synod_reading(&damaged, &words).shows(6, "").stdout.contains("lease"));
     }
     let (code, summary, _) = run(&["inspect", "--check", "-"]);
     assert!(code == Some(0) && summary.contains("4 keys") && summary.lines().count() == 3, "{summary}");
@@ -181,7 +149,7 @@ fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
 fn count_prints_the_number_of_keys_or_nothing() {
     let count = |bytes: &[u8], more: &[&str]| {
         let output = synod_reading(bytes, &[&["inspect", "--count"], more].concat());
-        (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+        (output.code, output.stdout)
     };
     let backup = golden_backup();
     let truncated = &backup[..backup.len() - 40];
@@ -213,8 +181,7 @@ fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
             let restore = synod_reading(bytes, &["restore", source, "--data-dir", text(&target)]);
             for (output, expected_code) in [(restore, 6), (synod_reading(bytes, &["inspect", source]), code_of_inspect)]
             {
-                let (code, words) = refusal(&output);
-                assert!(code == Some(expected_code) && words.contains(expected), "{code:?}: {words}");
+                let words = output.reports(expected_code, expected).stderr;
                 assert_eq!(words.contains("damaged"), code_of_inspect == 6, "{words}");
                 assert!(!words.contains("vote"), "{words}");
                 assert_eq!(names(&target), ["LOCK", "RESTORING"]);
@@ -231,10 +198,10 @@ fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
     let restore = |min_revision: u64| {
         let flag = format!("--min-revision={min_revision}");
         let words = ["restore", "-", "--data-dir", text(&directory), &flag];
-        refusal(&synod_reading(&golden_backup(), &words))
+        synod_reading(&golden_backup(), &words)
     };
-    assert_eq!(restore(1 << 53).0, Some(2), "JSON numbers would lose precision");
-    assert_eq!(restore(MIN_REVISION), (Some(0), String::new()));
+    assert_eq!(restore(1 << 53).code, Some(2), "JSON numbers would lose precision");
+    assert_eq!(restore(MIN_REVISION).ok().stderr, "");
     let mut cluster = support::launch_in(place, 1, &[]);
     cluster.wait_for_leader();
     let revision = client(&cluster.addresses(), PATIENCE).put("new", "value");
@@ -246,14 +213,12 @@ fn damage_is_refused_by_name(place: &Path, backup: &Path) {
     std::fs::copy(backup, &bad).expect("there is room");
     flip(&bad, 300_000);
     for refused in [restore(&bad, &[&target]), synod(&["inspect", text(&bad)])] {
-        let (code, words) = refusal(&refused);
-        assert_eq!(code, Some(6), "{words}");
-        assert!(words.contains("bad.snap is damaged at offset"), "{words}");
+        refused.reports(6, "bad.snap is damaged at offset");
     }
     assert_eq!(names(&target), ["LOCK", "RESTORING"]);
     let target = place.join("other");
-    let (code, words) = refusal(&restore(backup, &[&target, place]));
-    assert!(code == Some(3) && words.contains("not empty") && !target.exists(), "{words}");
+    restore(backup, &[&target, place]).reports(3, "not empty");
+    assert!(!target.exists());
 }
 
 /// Nodes restored from different backups do not found a cluster. With one backup for all they do, with a new cluster
@@ -262,15 +227,14 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
     let place = tempfile::tempdir().expect("the system has room for a directory");
     let directories = [1, 2, 3].map(|id: u16| place.path().join(id.to_string()));
     let [a, b, c] = &directories;
-    let restored = restore(first, &[a, b]);
-    assert_eq!(restored.status.code(), Some(0), "{:?}", refusal(&restored));
-    assert_eq!(restore(second, &[c]).status.code(), Some(0));
+    restore(first, &[a, b]).ok();
+    restore(second, &[c]).ok();
     let mut new = support::launch_in(place, 3, &[]);
     new.wait_for_line(&["restored from different backups"]);
     assert!(new.status(1).is_none_or(|status| status["founded"] == false));
     assert!(new.kill_node(3));
     std::fs::remove_dir_all(c).expect("it is dead");
-    assert_eq!(restore(first, &[c]).status.code(), Some(0));
+    restore(first, &[c]).ok();
     new.start_node(3).expect("it starts again");
     new.wait_until_settled();
 
@@ -317,7 +281,7 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
     new.wait_for_line(&["repaired: the damage in", "snap-"]);
     assert!(new.kill_node(2));
     new.start_node(2).expect("it starts again");
-    new.wait_for("verify finds no damage", |cluster| verify(cluster).0 == Some(0));
+    new.wait_for("verify finds no damage", |cluster| verify(cluster).code == Some(0));
 }
 
 #[test]
@@ -332,12 +296,11 @@ fn a_backup_that_no_node_can_provide_names_salvage() {
     cluster.set_flags(vec!["--disk-reserve=1000000GiB".into()]);
     cluster.start_node(1).expect("it starts again");
     cluster.wait_for_leader();
-    let (code, words) = refusal(&backup(&cluster, &file, &["--timeout", "3s"]));
+    let (code, _, words) = backup(&cluster, &file, &["--timeout", "3s"]).parts();
     assert!(code != Some(0) && words.contains("`synod salvage FILE"), "{words}");
 
     assert!(cluster.kill_node(1));
-    let (code, words) = refusal(&backup(&cluster, &file, &["--timeout", "100ms"]));
-    assert!(code == Some(5) && words.contains("`synod salvage FILE"), "{words}");
+    backup(&cluster, &file, &["--timeout", "100ms"]).reports(5, "`synod salvage FILE");
 }
 
 #[test]
@@ -346,9 +309,8 @@ fn a_backup_outlasts_being_stopped_and_continued() {
         let (cluster, place) = (start_cluster(1, flags), tempfile::tempdir().expect("a directory"));
         let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
         proxy.set_nonblocking(true).expect("a socket option");
-        let mut tool = Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args(["--timeout", "40s", "backup", text(&place.path().join("backup"))])
-            .envs(cluster.variables())
+        let mut tool = cluster
+            .synod(["--timeout", "40s", "backup", text(&place.path().join("backup"))])
             .env("SYNOD_ENDPOINTS", proxy.local_addr().expect("an address").to_string())
             .stdout(Stdio::null())
             .spawn()

@@ -2,7 +2,8 @@
 
 use super::backup::golden_backup;
 use crate::support::ports::Ports;
-use crate::support::wait_for;
+use crate::support::run::{Run, SYNOD};
+use crate::support::{SYNODD, wait_for};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
@@ -10,23 +11,15 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
 const NOBODY: u32 = 65534;
 
 fn restore(file: &Path, directories: &[&Path]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = Command::new(SYNOD);
     command.arg("restore").arg(file).stdout(Stdio::null());
     for directory in directories {
         command.arg("--data-dir").arg(directory);
     }
     command
-}
-
-/// The exit code and the error output.
-fn run(mut command: Command) -> (Option<i32>, String) {
-    let output = command.output().expect("synod runs");
-    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status.code(), errors)
 }
 
 /// Starts a node, with `--cluster` or `--join` as `flag`, and ends it once it has read its directory. Returns its exit
@@ -66,13 +59,13 @@ fn nodes_refuse_the_directories_of_a_failed_restore_until_it_is_repeated() {
     killed.kill().expect("it is our child");
     killed.wait().expect("it ends");
     assert_refused(&a);
-    assert_eq!(run(restore(&file, &[&a])).0, Some(0));
+    restore(&file, &[&a]).run().ok();
 
-    let (code, errors) = run(restore(&place.path().join("mistyped"), &[&a, &b, &c]));
+    let (code, _, errors) = restore(&place.path().join("mistyped"), &[&a, &b, &c]).run().parts();
     assert!(code == Some(3) && errors.matches("no node starts on").count() == 2, "{errors}");
     assert_refused(&c);
 
-    assert_eq!(run(restore(&file, &[&a, &b, &c, &c])).0, Some(0));
+    restore(&file, &[&a, &b, &c, &c]).run().ok();
     for directory in [a, b, c] {
         let (code, log) = start(Command::new(SYNODD), "--cluster", &directory);
         assert!(code.is_none() && log.contains("4 keys up to slot"), "{log}");
@@ -87,7 +80,7 @@ fn a_directory_that_cannot_be_marked_leaves_no_other_unmarked() {
     symlink("unmounted/data", &link).expect("a link");
     // The first cannot be created, and the second cannot even be listed.
     for (bad, good) in [(link, a), (file.join("data"), b)] {
-        let (code, errors) = run(restore(&file, &[&bad, &good]));
+        let (code, _, errors) = restore(&file, &[&bad, &good]).run().parts();
         assert!(code == Some(3) && errors.contains(&*bad.to_string_lossy()), "{errors}");
         assert_refused(&good);
     }
@@ -107,11 +100,11 @@ fn root_gives_away_only_what_the_restore_has_written() {
     chown(&volume, Some(NOBODY), Some(NOBODY)).expect("root may");
     let owner = |path: &Path| path.metadata().expect("it exists").uid();
 
-    assert_eq!(run(restore(&file, &[&volume])).0, Some(3));
+    restore(&file, &[&volume]).run().shows(3, "");
     let of_other = owner(&other);
     fs::remove_file(other).expect("it is ours");
-    assert_eq!(run(restore(&file, &[&volume])).0, Some(0));
-    assert_eq!(run(restore(&file, &[&volume.join("new/../../data")])).0, Some(0));
+    restore(&file, &[&volume]).run().ok();
+    restore(&file, &[&volume.join("new/../../data")]).run().ok();
     assert_eq!([of_other, owner(&found), owner(place.path())], [0; 3]);
 }
 
@@ -136,9 +129,9 @@ fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
     };
 
     let inside = volume.join("1/data");
-    assert_eq!(run(restore(&place.path().join("mistyped"), &[&inside])).0, Some(3));
+    restore(&place.path().join("mistyped"), &[&inside]).run().shows(3, "");
     assert!(start_as_nobody(&inside).1.contains("did not finish"));
-    assert_eq!(run(restore(&file, &[&inside, &of_root])).0, Some(0));
+    restore(&file, &[&inside, &of_root]).run().ok();
     assert!(start_as_nobody(&inside).1.contains("4 keys up to slot"));
     assert_eq!(of_root.metadata().expect("it exists").uid(), 0);
 

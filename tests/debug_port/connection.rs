@@ -1,6 +1,5 @@
 //! A connection to the debug port, as with `nc`.
 
-use crate::support::PATIENCE;
 use crate::support::TestCluster;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -14,8 +13,7 @@ pub(super) struct Nc {
 
 impl Nc {
     pub(super) fn connect(cluster: &TestCluster, id: u16) -> Nc {
-        let stream = TcpStream::connect(cluster.nodes.debug_address(id)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let stream = crate::support::connect(cluster.nodes.debug_address(id));
         let lines = BufReader::new(stream.try_clone().unwrap());
         Nc { stream, lines }
     }

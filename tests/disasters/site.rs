@@ -1,12 +1,13 @@
 //! The machines of a cluster, and an operator's shell.
 
-use crate::support::hosts::Process;
 use crate::support::ports::Ports;
+use crate::support::process::Process;
+use crate::support::run::{Run, with_path};
 use crate::support::{self, PATIENCE, SYNODD};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -145,13 +146,11 @@ impl Site {
 
     /// Runs shell commands as they are, without `-e`. Returns whether the last succeeded, and both outputs.
     pub(super) fn try_run(&self, script: &str) -> (bool, String) {
-        let programs = Path::new(SYNODD).parent().expect("a directory").display();
         let endpoints = Vec::from_iter(self.endpoints.iter().map(|id| format!("db{id}:7001")));
-        let mut command = Command::new("bash");
+        let mut command = with_path("bash");
         command
             .args(["-c", &format!("exec 2>&1\n{}", self.localize(script))])
             .current_dir(&self.place)
-            .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()))
             .env("SYNOD_TIMEOUT", "20s")
             .env("SYNOD_ENDPOINTS", self.localize(&endpoints.join(",")));
         if self.mode == Mode::Secure {
@@ -161,8 +160,8 @@ impl Site {
                 ("SYNOD_TLS_KEY", "certs/user-admin/tls.key"),
             ]);
         }
-        let output = command.output().expect("bash runs");
-        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+        let ran = command.run();
+        (ran.code == Some(0), ran.stdout)
     }
 
     #[track_caller]

@@ -1,6 +1,7 @@
 //! Runs a command as a container engine would: as process 1, with its own host name, a read-only root and no privileges.
 
-use crate::hosts::{Host, Process};
+use crate::hosts::Host;
+use crate::process::Process;
 use crate::tools::{poll, write};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;

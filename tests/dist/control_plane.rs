@@ -1,6 +1,7 @@
 //! A real etcd, `kube-apiserver` and `kube-controller-manager`, on the loopback of one host.
 
-use crate::hosts::{Host, Process};
+use crate::hosts::Host;
+use crate::process::Process;
 use crate::tools::{REPOSITORY, attempt, programs, run, wait_until, write};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;

@@ -20,5 +20,7 @@ mod kubelet;
 mod machine;
 mod notices;
 mod procedure;
+#[path = "../support/process.rs"]
+mod process;
 mod systemd;
 mod tools;

@@ -1,6 +1,6 @@
 //! Runs a block of commands from `docs/deployment.md`. The test plays the programs that need a daemon, such as `systemctl`.
 
-use crate::hosts::Process;
+use crate::process::Process;
 use crate::tools::{poll, write};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

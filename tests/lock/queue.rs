@@ -1,11 +1,12 @@
 //! The order of waiters, elections, and jobs that run once.
 
 use super::{PATIENCE, end, pid_in, start, wait_for};
+use crate::support::redis::Redis;
+use crate::support::run::Ran;
 use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::Write;
 use std::process::Child;
 use std::time::Duration;
 use synod::client::blocking::Client;
@@ -26,16 +27,10 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
         let mut file = fs::File::options().create(true).append(true).open(&log).expect("a file");
         file.write_all(line.as_bytes()).expect("written");
     };
-    let redis = TcpStream::connect(cluster.redis_address(1)).expect("it listens");
-    let ask = |command: &str| {
-        let mut reply = String::new();
-        (&redis).write_all(format!("{command}\r\n").as_bytes()).expect("sent");
-        BufReader::new(&redis).read_line(&mut reply).expect("a reply");
-        reply
-    };
-    let redis_takes_it = || ask("SET lock/job redis NX PX 60000") == "+OK\r\n";
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    let takes_it = |redis: &mut Redis| redis.ask("SET lock/job redis NX PX 60000") == "+OK";
 
-    assert!(redis_takes_it());
+    assert!(takes_it(&mut redis));
     let mut watch = client.watch(Range::of_key("lock/job"), None).expect("a watch");
     let mut children: Vec<Child> = Vec::new();
     for index in 0..5 {
@@ -47,16 +42,15 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
     }
     let mut killed = children.remove(2);
     killed.kill().and_then(|()| killed.wait()).expect("it is killed");
-    let (code, _, stderr) = end(start(&cluster, "lock job --wait 100ms --", "true"));
-    assert!(code == Some(1) && stderr.contains("is held by redis;"), "{stderr}");
+    Ran::end_of(start(&cluster, "lock job --wait 100ms --", "true")).reports(1, "is held by redis;");
     assert!(waiters(&mut client, "job") <= 5, "who gives up leaves the queue");
 
-    ask("DEL lock/job");
+    redis.ask("DEL lock/job");
     wait_for("all have had the lock", || {
-        if redis_takes_it() {
+        if takes_it(&mut redis) {
             note("redis\n");
             note("redis\n");
-            assert_eq!(ask("DELIFEQ lock/job redis"), ":1\r\n");
+            assert_eq!(redis.ask("DELIFEQ lock/job redis"), ":1");
         }
         children.iter_mut().all(|child| child.try_wait().expect("a child").is_some())
     });
@@ -139,14 +133,12 @@ fn an_interrupted_job_is_not_done(cluster: &TestCluster) {
     let first = start(cluster, "lock weekly --keep 1h --", &script);
     pid_in(&file);
     kill_process(Pid::from_child(&first), Signal::TERM).expect("it runs");
-    let (code, _, stderr) = end(first);
-    assert!(code == Some(0) && stderr.contains("the lock is not kept"), "{stderr}");
+    Ran::end_of(first).reports(0, "the lock is not kept");
     assert_eq!(end(start(cluster, "lock weekly --keep 1h --", "echo again")).1, "again\n");
 }
 
 fn wrong_flags_are_refused(cluster: &TestCluster) {
     for (flag, cause) in [("--keep=0s", "longer than"), ("--wait=never", "`forever`"), ("--holder=", "empty")] {
-        let (code, _, stderr) = end(start(cluster, &format!("lock job {flag} --"), "true"));
-        assert!(code == Some(2) && stderr.contains(cause), "{flag}: {stderr}");
+        Ran::end_of(start(cluster, &format!("lock job {flag} --"), "true")).reports(2, cause);
     }
 }

@@ -1,15 +1,17 @@
 //! What becomes of the descendants of a command under `synod lock` and `synod watch`.
 
 use super::{PATIENCE, pid_in, wait_for};
+use crate::support::process::Process;
+use crate::support::run::with_path;
 use crate::support::signals::restore_defaults_for_children;
 use crate::support::{TestCluster, client, start_cluster};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use std::fs;
 use std::io::{self, PipeReader, PipeWriter, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::{env, fs};
+use std::process::{Command, ExitStatus, Stdio};
 use synod_platform as platform;
 
 const LOCK: &str = "synod lock job --";
@@ -30,9 +32,6 @@ struct Scene {
     directory: tempfile::TempDir,
 }
 
-/// A process that is killed at the end of the test.
-struct Running(Child);
-
 impl Scene {
     fn new() -> Scene {
         restore_defaults_for_children();
@@ -52,10 +51,8 @@ impl Scene {
 
     /// A program that finds `synod` and the node, and runs in the directory.
     fn command(&self, program: &str) -> Command {
-        let built = PathBuf::from(env!("CARGO_BIN_EXE_synod")).with_file_name("");
-        let path = format!("{}:{}", built.display(), env::var("PATH").unwrap_or_default());
-        let mut command = Command::new(program);
-        command.env("PATH", path).env("SYNOD_ENDPOINTS", self.cluster.endpoints());
+        let mut command = with_path(program);
+        command.env("SYNOD_ENDPOINTS", self.cluster.endpoints());
         command.current_dir(self.directory.path()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command
@@ -70,10 +67,10 @@ impl Scene {
     }
 
     /// Runs a line of bash at a terminal. What is written to its standard input is typed.
-    fn at_terminal(&self, line: &str) -> Running {
+    fn at_terminal(&self, line: &str) -> Process {
         let mut script = self.command("script");
         script.args(["-qec", line, "/dev/null"]).env("SHELL", "/bin/bash");
-        Running::start(script.stdin(Stdio::piped()))
+        Process::spawn(script.stdin(Stdio::piped()))
     }
 
     /// Takes the process id that a script writes to this file.
@@ -95,11 +92,7 @@ impl Scene {
     }
 }
 
-impl Running {
-    fn start(command: &mut Command) -> Running {
-        Running(command.spawn().expect("it starts"))
-    }
-
+impl Process {
     fn pid(&self) -> Pid {
         Pid::from_child(&self.0)
     }
@@ -116,12 +109,6 @@ impl Running {
     fn status(&mut self) -> ExitStatus {
         wait_for("it ends", || self.0.try_wait().expect("a child").is_some());
         self.0.wait().expect("a child")
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
@@ -155,7 +142,7 @@ fn a_signal_ends_all_descendants_before_synod_ends() {
         (WATCH, Signal::TERM, None, Some(Signal::TERM.as_raw())),
         (WATCH, Signal::HUP, None, Some(Signal::HUP.as_raw())),
     ] {
-        let mut synod = Running::start(&mut scene.job(words, FAMILY));
+        let mut synod = Process::spawn(&mut scene.job(words, FAMILY));
         let family = scene.family();
         synod.signal(signal);
         let status = synod.status();
@@ -169,7 +156,7 @@ fn the_lock_is_held_while_a_child_cleans_up_undisturbed() {
     let scene = Scene::new();
     let worker = "trap 'sleep 1 && synod get lock/job >owner; exit' TERM; sleep 60 & echo $$ >worker; wait";
     fs::write(scene.file("worker.sh"), worker).expect("written");
-    let mut synod = Running::start(&mut scene.job(LOCK, "sh worker.sh; exit"));
+    let mut synod = Process::spawn(&mut scene.job(LOCK, "sh worker.sh; exit"));
     scene.pid("worker");
     synod.signal(Signal::TERM);
     assert_eq!(synod.status().code(), Some(143));
@@ -182,7 +169,7 @@ fn processes_that_ignore_sigterm_are_killed_after_a_grace_period() {
     let deaf = "trap '' TERM; sleep 60 & echo $! >deaf";
     // `lock` would wait for a command that ignores the signal, but not for its child.
     let jobs = [(LOCK, format!("({deaf}); sleep 60")), (WATCH, format!("{deaf}; wait"))].map(|(words, script)| {
-        let synod = Running::start(&mut scene.job(words, &script));
+        let synod = Process::spawn(&mut scene.job(words, &script));
         let deaf = scene.pid("deaf");
         synod.signal(Signal::TERM);
         (synod, deaf)
@@ -199,7 +186,7 @@ fn sigkill_of_synod_its_group_or_its_supervisor_ends_all_descendants() {
     let deaf = format!("trap '' TERM; {FAMILY}");
     for words in [LOCK, WATCH] {
         for kill in [kill_process, kill_process_group] {
-            let synod = Running::start(&mut scene.job(words, &deaf));
+            let synod = Process::spawn(&mut scene.job(words, &deaf));
             let family = scene.family();
             kill(synod.pid(), Signal::KILL).expect("it runs");
             wait_for(words, || have_ended(&family));
@@ -208,7 +195,7 @@ fn sigkill_of_synod_its_group_or_its_supervisor_ends_all_descendants() {
 
         // The shell leaves `synod` a child that is no part of the job.
         let line = format!(r#"sleep 60 & echo $! >older; exec {words} sh -c "$0""#);
-        let mut synod = Running::start(scene.command("sh").args(["-c", &line, &deaf]));
+        let mut synod = Process::spawn(scene.command("sh").args(["-c", &line, &deaf]));
         let (family, older) = (scene.family(), scene.pid("older"));
         kill_process(family[0], Signal::KILL).expect("it runs");
         assert_eq!(synod.status().code(), Some(137), "{words}");
@@ -221,7 +208,7 @@ fn sigkill_of_synod_its_group_or_its_supervisor_ends_all_descendants() {
 fn sigkill_of_both_synod_and_its_supervisor_ends_the_command() {
     let scene = Scene::new();
     let script = "echo $PPID >supervisor; echo $$ >command; exec sleep 60";
-    let synod = Running::start(&mut scene.job(LOCK, script));
+    let synod = Process::spawn(&mut scene.job(LOCK, script));
     let (supervisor, command) = (scene.pid("supervisor"), scene.pid("command"));
     synod.signal(Signal::STOP);
     wait_for("it stops", || state(synod.pid()) == Some('T'));
@@ -234,11 +221,11 @@ fn sigkill_of_both_synod_and_its_supervisor_ends_the_command() {
 fn a_job_ends_before_the_next_holder_begins_although_synod_is_stopped() {
     let scene = Scene::new();
     // The job is killed a tenth of the TTL early, which leaves a busy machine a second.
-    let mut synod = Running::start(&mut scene.job("synod lock job --ttl 10s --", &format!("trap '' TERM; {FAMILY}")));
+    let mut synod = Process::spawn(&mut scene.job("synod lock job --ttl 10s --", &format!("trap '' TERM; {FAMILY}")));
     let family = scene.family();
     synod.signal(Signal::STOP);
     let alive = family[1..].iter().map(|pid| format!("kill -0 {} && exit 9;", pid.as_raw_nonzero()));
-    let mut next = Running::start(&mut scene.job(LOCK, &(alive.collect::<String>() + "exit 0")));
+    let mut next = Process::spawn(&mut scene.job(LOCK, &(alive.collect::<String>() + "exit 0")));
     assert_eq!(next.status().code(), Some(0));
     synod.signal(Signal::CONT);
     assert_eq!(synod.status().code(), Some(4));
@@ -248,7 +235,7 @@ fn a_job_ends_before_the_next_holder_begins_although_synod_is_stopped() {
 fn neither_a_lost_lock_nor_a_signal_waits_for_standard_error() {
     let scene = Scene::new();
     let (_reader, stderr) = full_pipe();
-    let mut synod = Running::start(scene.job("synod lock job --ttl 3s --", FAMILY).stderr(stderr));
+    let mut synod = Process::spawn(scene.job("synod lock job --ttl 3s --", FAMILY).stderr(stderr));
     let family = scene.family();
     scene.remove_lock();
     wait_for("the job ends", || have_ended(&family));
@@ -262,7 +249,7 @@ fn only_a_command_that_exits_by_itself_leaves_a_daemon_behind() {
     let scene = Scene::new();
     for words in [LOCK, WATCH] {
         for (end, code, stays) in [("exit 9", 9, true), ("kill -KILL $$", 137, false)] {
-            let mut synod = Running::start(&mut scene.job(words, &format!("sleep 60 & echo $! >daemon; {end}")));
+            let mut synod = Process::spawn(&mut scene.job(words, &format!("sleep 60 & echo $! >daemon; {end}")));
             assert_eq!(synod.status().code(), Some(code), "{words} {end}");
             let daemon = scene.pid("daemon");
             assert_eq!(!have_ended(&[daemon]), stays, "{words} {end}");
@@ -282,7 +269,7 @@ fn a_command_runs_if_synod_was_started_through_the_dynamic_loader() {
     let scene = Scene::new();
     for words in [LOCK, WATCH] {
         let words = words.replacen("synod", &format!("{loader} {}", env!("CARGO_BIN_EXE_synod")), 1);
-        let status = Running::start(&mut scene.job(&words, "exit 9")).status();
+        let status = Process::spawn(&mut scene.job(&words, "exit 9")).status();
         assert_eq!(status.code(), Some(9), "{words}");
     }
 }
@@ -290,7 +277,7 @@ fn a_command_runs_if_synod_was_started_through_the_dynamic_loader() {
 #[test]
 fn a_command_inherits_what_it_would_without_a_supervisor() {
     let scene = Scene::new();
-    let status = |words: &str, script| Running::start(&mut scene.job(words, script)).status();
+    let status = |words: &str, script| Process::spawn(&mut scene.job(words, script)).status();
     for words in [LOCK, WATCH] {
         assert_eq!(status(&format!("env --ignore-signal=CHLD {words}"), "exit 9").code(), Some(9));
         assert_eq!(status(&format!("nohup {words}"), "kill -HUP $$; exit 9").code(), Some(9));

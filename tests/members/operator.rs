@@ -1,15 +1,14 @@
 //! What an operator does: runs commands, and starts and stops nodes.
 
 use crate::support::load::Load;
+use crate::support::run::{SYNOD, read_to, with_path};
 use crate::support::{self, TestCluster, start_cluster_within};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
-const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
 /// Timeout of every wait, which is sufficient on a busy machine, too.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -50,11 +49,9 @@ impl Operator {
         let address =
             |script: String, id| script.replace(&format!("db{id}:7001"), &self.cluster.address(id).to_string());
         let script = self.cluster.ids().into_iter().fold(script.to_owned(), address);
-        let programs = Path::new(SYNOD).parent().expect("a directory").display();
-        let mut command = Command::new("bash");
+        let mut command = with_path("bash");
         command
             .args(["-ec", &format!("exec 2>&1\n{script}")])
-            .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()))
             .env("SYNOD_TIMEOUT", "20s")
             .envs(self.cluster.variables())
             .stdout(Stdio::piped());
@@ -152,13 +149,7 @@ impl Operator {
 
 /// Reads the output of a running command up to `text`.
 pub(super) fn read_until(child: &mut Child, text: &str) {
-    let (output, mut shown) = (child.stdout.as_mut().expect("it is piped"), Vec::new());
-    while !shown.ends_with(text.as_bytes()) {
-        let mut byte = [0];
-        let read = output.read_exact(&mut byte);
-        read.unwrap_or_else(|_| panic!("it has ended: {}", String::from_utf8_lossy(&shown)));
-        shown.extend(byte);
-    }
+    read_to(text, child.stdout.as_mut().expect("it is piped"));
 }
 
 /// Reads and writes of the listed nodes, whose history is checked.

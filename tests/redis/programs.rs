@@ -9,7 +9,9 @@
 //! | `counting` | kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
 
 use super::{Redis, wait_until_the_leader_is_named};
+use crate::support::process::Process;
 use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
+use crate::support::run::{self, Run};
 use crate::support::{TLS, TestCluster, start_default_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -17,22 +19,11 @@ use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use synod_gateway::redis::command::table;
 use synod_node::certs::Holder;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
-
-/// A running script. Dropping it ends the process.
-struct Script(Child);
-
-impl Drop for Script {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The program in this variable, or that with the usual name.
 pub(super) fn program(variable: &str, name: &str) -> Command {
@@ -77,7 +68,7 @@ fn run_script(mut command: Command) {
         .env("COMMANDS", Path::new(SCRIPTS).join("commands.json"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
-    let mut script = Script(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")));
+    let mut script = Process::spawn(&mut command);
     let mut input = script.0.stdin.take().unwrap();
     let mut output = BufReader::new(script.0.stdout.take().unwrap()).lines();
     let mut expect = |expected: &str| match output.next() {
@@ -137,14 +128,7 @@ fn node_redis_4_scans_counts_and_locks_while_nodes_are_killed() {
 /// Runs one of Redis' own programs, and returns what it prints.
 fn run(mut command: Command, address: SocketAddr, words: &[&str]) -> String {
     let port = address.port().to_string();
-    let output = command
-        .args(["-h", "127.0.0.1", "-p", &port])
-        .args(words)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let text = [output.stdout, output.stderr].concat();
-    String::from_utf8_lossy(&text).trim_end().replace('\r', "\n")
+    command.args(["-h", "127.0.0.1", "-p", &port]).args(words).run().text().trim_end().replace('\r', "\n")
 }
 
 #[test]
@@ -176,10 +160,7 @@ fn redis_cli_uses_certificates_and_secrets() {
     let directory = tempfile::tempdir().unwrap();
     let users = directory.path().join("users");
     let add = |words: &[&str]| {
-        let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let added = synod.args(["user", "add"]).args(words).arg("--users").arg(&users).output().unwrap();
-        assert!(added.status.success(), "{added:?}");
-        String::from_utf8(added.stdout).unwrap().trim().to_string()
+        run::synod(["user", "add"]).args(words).arg("--users").arg(&users).run().ok().stdout.trim().to_string()
     };
     add(&["admin", "--no-secret", "admin"]);
     let secret = add(&["alice", "read=app/"]);

@@ -2,7 +2,8 @@
 
 use super::{SYNOD, Shell};
 use crate::support::SYNODD;
-use crate::support::hosts::{Host, Network, Process};
+use crate::support::hosts::{Host, Network};
+use crate::support::process::Process;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;

@@ -2,7 +2,8 @@
 
 mod hosts;
 
-use crate::support::hosts::Process;
+use crate::support::process::Process;
+use crate::support::run::{Run, SYNOD};
 use crate::support::{TLS, TestCluster, now, start_cluster};
 use serde_json::Value;
 use std::ffi::OsString;
@@ -10,7 +11,6 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
 /// Time limit of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -41,9 +41,7 @@ impl Shell<'_> {
 
     /// The exit code, and standard output followed by standard error.
     fn run(&self, line: &str) -> (Option<i32>, String) {
-        let output = self.command(line).output().expect("synod runs");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        (output.status.code(), text)
+        self.command(line).run().merged()
     }
 
     /// Repeats a command until it exits with `code` and prints all `parts`. Returns its output.

@@ -4,26 +4,10 @@
 //! `ip`, `unshare` and `nsenter`. Tests that use this are ignored by default, and `make test-hosts` runs those whose
 //! path contains `hosts::`.
 
+use super::process::Process;
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
-
-/// A child process that is killed when this is dropped.
-pub struct Process(pub Child);
-
-impl Process {
-    pub fn spawn(command: &mut Command) -> Process {
-        Process(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use std::process::{Command, Stdio};
 
 /// A network namespace. The process that holds it ends with its standard input, so also when the test is killed.
 struct Namespace(Process);

@@ -1,10 +1,12 @@
 //! A load of `synod bench` with a checked history, from its start until the test ends it.
 
 use super::TestCluster;
+use super::process::Process;
+use super::run::{Run, synod};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The longest time that a client may wait for an answer, microseconds. A failover of a busy machine takes about one
 /// second.
@@ -13,7 +15,7 @@ const WAIT_MAX_US: f64 = 8e6;
 /// A running load, which is killed if the test fails.
 pub(crate) struct Load {
     name: &'static str,
-    child: Child,
+    process: Process,
     history: PathBuf,
 }
 
@@ -29,8 +31,7 @@ impl Load {
             .args(["--warmup", "0s", "--duration", "1h", "--history"])
             .arg(&history)
             .stdout(Stdio::piped());
-        let child = command.spawn().expect("synod can be run");
-        Load { name, child, history }
+        Load { name, process: Process::spawn(&mut command), history }
     }
 
     /// As [`Load::finish`], and the cluster has kept up with the rate.
@@ -48,23 +49,12 @@ impl Load {
 
     /// Ends the load, and returns its summary. The history is linearizable.
     pub(crate) fn finish_after_faults(mut self) -> Value {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.expect("it has a process"), Signal::INT).expect("the load runs");
-        let output = self.child.stdout.take().expect("it is piped");
+        kill_process(Pid::from_child(&self.process.0), Signal::INT).expect("the load runs");
+        let output = self.process.0.stdout.take().expect("it is piped");
         let summary: Value = serde_json::from_reader(output).expect("a summary as JSON");
         let name = self.name;
         assert!(summary["done"].as_u64() > Some(100), "{name}: {summary}");
-        let check = Command::new(env!("CARGO_BIN_EXE_synod")).arg("check").arg(&self.history).output();
-        let check = check.expect("synod can be run");
-        assert!(check.status.success(), "{name}: {check:?}");
+        synod(["check"]).arg(&self.history).run().ok();
         summary
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        // Both can only fail if the process has ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -11,17 +11,19 @@ pub(crate) mod hosts;
 pub(crate) mod load;
 pub(crate) mod pages;
 pub(crate) mod ports;
+pub(crate) mod process;
 pub(crate) mod redis;
+pub(crate) mod run;
 pub(crate) mod signals;
 
 use ports::Ports;
 use serde_json::Value;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 use synod::client::Options as ClientOptions;
 use synod::client::blocking::Client;
@@ -280,6 +282,13 @@ impl TestCluster {
         variables
     }
 
+    /// `synod` with these arguments and [`TestCluster::variables`].
+    pub fn synod(&self, words: impl IntoIterator<Item: AsRef<OsStr>>) -> Command {
+        let mut command = run::synod(words);
+        command.envs(self.variables());
+        command
+    }
+
     /// The log lines of all nodes so far.
     pub fn log(&self) -> &[String] {
         &self.log
@@ -316,6 +325,13 @@ pub fn client(endpoints: &[String], timeout: Duration) -> Client {
     Client::connect(endpoints, options).expect("a client")
 }
 
+/// A connection whose reads wait for at most [`PATIENCE`].
+pub fn connect(address: impl ToSocketAddrs) -> TcpStream {
+    let stream = TcpStream::connect(address).expect("the port is open");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
+    stream
+}
+
 /// The status and the body of the response to a GET.
 pub fn http_get(address: SocketAddr, path: &str, host: &str) -> (u16, String) {
     http(address, &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: keep-alive\r\n\r\n"))
@@ -331,8 +347,7 @@ pub fn http_post(address: SocketAddr, path: &str, body: &str) -> (u16, String) {
 }
 
 fn http(address: SocketAddr, request: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).expect("the port is open");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
+    let mut stream = connect(address);
     stream.write_all(request.as_bytes()).expect("the node reads");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("the node answers in text");
@@ -375,8 +390,7 @@ pub struct RawClient {
 impl RawClient {
     /// Connects to a node, and performs the handshake of a client.
     pub fn connect(address: &str) -> RawClient {
-        let stream = TcpStream::connect(address).expect("the node listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let stream = connect(address);
         stream.set_nodelay(true).expect("no delay");
         let mut client = RawClient { stream, input: bytes::BytesMut::new(), next_id: 0 };
         client.send(0, &Frame::Hello(hello()));

@@ -1,6 +1,8 @@
 //! What the tests of all Redis clients share.
 
 use super::{PATIENCE, TestCluster};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use synod_lab::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
 
@@ -35,5 +37,35 @@ impl Restarts {
                 .wait_until(PATIENCE, |nodes| nodes.status(id).is_some_and(|status| status["has_quorum"] == true));
             assert!(is_back, "node {id} finds no leader");
         }
+    }
+}
+
+/// A connection to a Redis port, of whose replies only the first line matters.
+pub struct Redis(BufReader<TcpStream>);
+
+impl Redis {
+    pub fn connect(address: SocketAddr) -> Redis {
+        Redis(BufReader::new(super::connect(address)))
+    }
+
+    pub fn call(&mut self, words: &[&str]) -> String {
+        let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+        self.0.get_mut().write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes()).expect("the connection is open");
+        self.reply()
+    }
+
+    pub fn ask(&mut self, line: &str) -> String {
+        self.call(&Vec::from_iter(line.split(' ')))
+    }
+
+    fn reply(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).expect("the connection is open");
+        match (&line[..1], line[1..].trim_end().parse::<usize>()) {
+            ("$", Ok(bytes)) => self.0.read_exact(&mut vec![0; bytes + 2]).expect("the connection is open"),
+            ("*", Ok(items)) => (0..items).for_each(|_| drop(self.reply())),
+            _ => {}
+        }
+        line.trim_end().into()
     }
 }

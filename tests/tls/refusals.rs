@@ -1,10 +1,11 @@
 //! Certificates of users that nodes do not accept: the client gets no answer, and the log of the node has the reason.
 
-use super::{PATIENCE, today};
-use crate::support::{TLS, TestCluster, now, start_cluster};
+use super::today;
+use crate::support::run::{Ran, Run, SYNOD};
+use crate::support::{TLS, TestCluster, start_cluster};
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::Duration;
 use synod::paxos::NodeId;
 use synod::tls::Files;
@@ -64,25 +65,19 @@ fn refused(cluster: &mut TestCluster, directory: &Path) -> [Refused; 4] {
 }
 
 /// Runs a client with each certificate. `run` returns all output; it must fail with one that is refused.
-fn check(run: impl Fn(&TestCluster, &Files) -> Output, reports: bool) {
+fn check(run: impl Fn(&TestCluster, &Files) -> Ran, reports: bool) {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = start_cluster(3, &[TLS, "--redis-listen", REDIS_ADDRESS]);
-    let said = |output: &Output| String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
     let folder = cluster.nodes.certificates().expect("it has certificates");
     let admin = folder.files(&Holder::User("admin".into()));
-    let output = run(&cluster, &admin);
-    assert!(output.status.success(), "{}", said(&output));
+    run(&cluster, &admin).ok();
     for Refused { files, logged, reported } in refused(&mut cluster, directory.path()) {
-        let output = run(&cluster, &files);
-        let words = said(&output);
-        assert!(!output.status.success(), "{logged:?}: {words}");
+        let (code, words) = run(&cluster, &files).merged();
+        assert_ne!(code, Some(0), "{logged:?}: {words}");
         assert!(!reports || words.contains(reported), "{reported}: {words}");
-        let until = now() + PATIENCE;
-        let is_named = |line: &String| logged.iter().any(|part| line.contains(part));
-        while !cluster.log().iter().any(is_named) {
-            assert!(now() < until, "no node says {logged:?}");
-            cluster.rest(Duration::from_millis(20));
-        }
+        cluster.wait_for(&format!("a node says {logged:?}"), |cluster| {
+            logged.iter().any(|part| cluster.count_lines(&[part]) > 0)
+        });
     }
 }
 
@@ -90,13 +85,13 @@ fn check(run: impl Fn(&TestCluster, &Files) -> Output, reports: bool) {
 fn a_node_logs_why_it_refuses_a_user_and_the_user_learns_what_that_means() {
     let synod = |cluster: &TestCluster, files: &Files| {
         let (certificate, key) = files.own.as_ref().expect("a user has a certificate");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+        let mut command = Command::new(SYNOD);
         // Certificates name hosts for other programs. `synod` needs none, so any name of the node works.
         let endpoints = cluster.nodes.endpoints().replace("127.0.0.1", "localhost");
         command.args(["put", "key", "value", "--endpoints", &endpoints]);
         command.arg("--tls-ca").arg(&files.ca);
         command.arg("--tls-cert").arg(certificate).arg("--tls-key").arg(key);
-        command.output().expect("synod runs")
+        command.run()
     };
     check(synod, true);
 }
@@ -112,7 +107,7 @@ fn a_node_logs_why_it_refuses_a_client_of_redis() {
         command.args(["-h", "localhost", "-p", &port, "--tls", "--cacert"]).arg(&files.ca);
         command.arg("--cert").arg(certificate).arg("--key").arg(key);
         command.args(["set", "key", "value"]);
-        command.output().unwrap_or_else(|error| panic!("{program}: {error}"))
+        command.run()
     };
     check(redis, false);
 }

@@ -1,9 +1,9 @@
 //! An administrator who works on the release `synod`, while the kubelet runs its pods.
 
 use crate::control_plane::{ControlPlane, NAMESPACE};
-use crate::hosts::Process;
 use crate::kubelet::Kubelet;
 use crate::procedure;
+use crate::process::Process;
 use crate::tools::{items, run, text};
 use std::fs;
 use tempfile::NamedTempFile;

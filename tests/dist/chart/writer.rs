@@ -1,8 +1,9 @@
 //! The load on a release while it is changed.
 
 use crate::container::Container;
-use crate::hosts::{Network, Process};
+use crate::hosts::Network;
 use crate::kubelet::Kubelet;
+use crate::process::Process;
 use crate::tools::{attempt, now};
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
