@@ -158,6 +158,11 @@ impl Acceptor {
             }
             self.bytes -= first.remove().entry.body.len();
         }
+        assert!(
+            !self.accepted.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a vote",
+            self.bytes
+        );
     }
 
     /// Restores a promise from the log. The log may hold a higher used ballot before it, so the maximum counts.
@@ -187,6 +192,8 @@ impl Acceptor {
     }
 
     fn hold(&mut self, slot: Slot, vote: Vote) {
+        let (ballot, promised) = (vote.ballot, self.promised);
+        assert!(ballot <= promised, "accepting-raises-promise: slot {slot} accepted at {ballot}, promised {promised}");
         self.bytes += vote.entry.body.len();
         if let Some(before) = self.accepted.insert(slot, vote) {
             self.bytes -= before.entry.body.len();

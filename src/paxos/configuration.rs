@@ -156,6 +156,12 @@ impl Configurations {
     /// Any entry was applied in `slot`. The pending configuration becomes current after the last slot of the old one.
     pub fn advance(&mut self, slot: Slot) {
         if let Some(next) = self.pending.take_if(|next| next.first <= slot.next()) {
+            assert!(
+                next.number == self.number() + 1,
+                "one-change-at-a-time: configuration {} after {}",
+                next.number,
+                self.number()
+            );
             self.current = Some(next);
         }
     }

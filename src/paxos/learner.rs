@@ -184,6 +184,11 @@ impl Learner {
             let Some(entry) = self.recent.pop_front() else { break };
             self.recent_bytes -= entry.body.len();
         }
+        assert!(
+            !self.recent.is_empty() || self.recent_bytes == 0,
+            "totals-match-contents: {} bytes without a chosen entry",
+            self.recent_bytes
+        );
     }
 
     /// Asserts the invariants that are visible in the state.

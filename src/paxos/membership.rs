@@ -95,6 +95,12 @@ impl Membership {
         if self.rules.more_than_majority { voters >= self.quorum() } else { voters == self.quorum() }
     }
 
+    /// Whether `votes` intersect every other quorum, unless `majority` is broken on purpose. Assertions use this and not
+    /// [`Membership::quorum`], which they check.
+    pub(crate) fn is_majority(&self, votes: VoterSet) -> bool {
+        2 * votes.len() > self.voters.len() || !self.rules.majority
+    }
+
     /// Adds `node` to `votes`. False if it is no voter, or in the set already.
     pub fn add(&self, votes: &mut VoterSet, node: NodeId) -> bool {
         let Some(index) = self.index(node) else { return false };

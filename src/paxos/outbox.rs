@@ -281,10 +281,15 @@ impl Outbox {
 
     /// All records up to number `up_to` are durable.
     pub fn note_synced(&mut self, up_to: u64) {
-        assert!(up_to <= self.written(), "synced {up_to} of {} records", self.written());
+        assert!(up_to <= self.written(), "sync-covers-its-unit: synced {up_to} of {} records", self.written());
         let count = up_to.saturating_sub(self.synced);
         self.unsynced_bytes -= self.unsynced.drain(..count as usize).sum::<usize>();
         self.synced += count;
+        assert!(
+            !self.unsynced.is_empty() || self.unsynced_bytes == 0,
+            "totals-match-contents: {} bytes without an unsynced record",
+            self.unsynced_bytes
+        );
     }
 
     /// Number of requests that are not taken yet.

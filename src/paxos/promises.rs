@@ -56,9 +56,14 @@ impl Promises {
         if !follows {
             return false; // a part before it was lost: the next attempt brings all again
         }
-        let is_last = part.is_last;
+        let (is_last, attempt) = (part.is_last, part.attempt);
         parts.push(part);
         if is_last {
+            let (began, first) = (parts[0].attempt, parts[0].first);
+            assert!(
+                (began, first) == (attempt, self.from_slot),
+                "promise-is-one-moment: attempt {attempt} of {from} began as attempt {began} at slot {first}"
+            );
             members.add(&mut self.whole, from);
         }
         true

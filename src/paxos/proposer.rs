@@ -175,8 +175,18 @@ impl Phase2 {
         if !members.suffice(open.votes.len() + open.repeated) {
             return None;
         }
-        let Open { entry, .. } = self.open.remove(&slot)?;
+        let Open { entry, votes, .. } = self.open.remove(&slot)?;
+        assert!(
+            members.is_majority(votes) || !self.rules.count_votes_once,
+            "chosen-needs-quorum: slot {slot} has {} votes in {members}",
+            votes.len()
+        );
         self.open_bytes -= entry.body.len();
+        assert!(
+            !self.open.is_empty() || self.open_bytes == 0,
+            "totals-match-contents: {} bytes without an open slot",
+            self.open_bytes
+        );
         Some(entry)
     }
 

@@ -108,6 +108,10 @@ impl Grants {
         };
         let until = clock + self.length;
         let before = self.to.insert(ballot.node, Grant { ballot, until });
+        assert!(
+            before.is_none_or(|before| before.until <= until),
+            "lease-binds-acceptor: {before:?} now ends at {until:?}"
+        );
         before.is_none_or(|before| before.ballot != ballot)
     }
 

@@ -101,6 +101,11 @@ impl Rounds {
             for node in members.voters().iter().filter(|node| answered(**node) >= reached) {
                 members.add(&mut quorum, *node);
             }
+            assert!(
+                members.is_majority(quorum),
+                "confirm-reads: round {reached} has {} answers in {members}",
+                quorum.len()
+            );
             self.confirmed_by = quorum;
         }
         self.confirm(reached);
@@ -117,6 +122,7 @@ impl Rounds {
                 break;
             }
             self.begun.pop_front();
+            assert!(number > self.confirmed, "confirmed-round-never-falls: round {number} after {}", self.confirmed);
             self.confirmed = number;
             self.confirmed_begun = Some(begun);
         }

@@ -196,6 +196,7 @@ impl Replica {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return;
         };
+        assert!(phase1.is_durable, "sync-before-promise: PREPARE of {} before its sync", phase1.ballot);
         phase1.resend_at = now + self.config.timing.heartbeat * 2;
         let missing: Vec<NodeId> = phase1.missing(&self.config.membership).collect();
         for node in missing.into_iter().filter(|node| *node != self.config.node) {

@@ -75,6 +75,11 @@ impl Claims {
         self.queue.front().filter(|(record, claim)| *record <= synced && is_taken(claim))?;
         let (_, claim) = self.queue.pop_front()?;
         self.bytes -= claim.bytes();
+        assert!(
+            !self.queue.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a claim",
+            self.bytes
+        );
         Some(claim)
     }
 

@@ -84,6 +84,13 @@ impl Replica {
             return;
         };
         let (ballot, report) = (phase1.ballot, phase1.report(&self.config.membership, self.config.rules));
+        let (members, promised) = (&self.config.membership, phase1.promised_by());
+        assert!(
+            members.is_majority(promised),
+            "majority: {ballot} leads with {} promises in {members}",
+            promised.len()
+        );
+        assert!(!self.is_installing(), "no-leader-while-installing: {ballot} leads during a fetch");
         // A chosen entry above the watermark must be learned now, or this leader would propose another one there.
         // Entries below it can be fetched.
         let (mark, chosen) = (report.chosen_upto, &report.chosen);
@@ -159,6 +166,7 @@ impl Replica {
 
     /// Phase 2a. ACCEPT is sent before the sync, so that all disks work at the same time.
     pub(super) fn send_accept(&mut self, now: Time, slot: Slot, entry: Entry, out: &mut Outbox) {
+        assert!(slot <= self.window_end(), "alpha-window: ACCEPT for slot {slot}, window up to {}", self.window_end());
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };

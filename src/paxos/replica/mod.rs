@@ -326,7 +326,10 @@ impl Replica {
         self.use_window(now, out);
         while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
-                Claim::Send { to, message } => out.send(to, message),
+                Claim::Send { to, message } => {
+                    assert!(self.acceptor().is_some(), "nonvoter-stays-silent: a failed acceptor answers {to}");
+                    out.send(to, message);
+                }
                 Claim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
                 Claim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
                 Claim::Recovered => self.on_recovered(out),
@@ -547,6 +550,8 @@ impl Replica {
     /// Asserts the invariants that are visible in the state of the three roles.
     pub fn check(&self) {
         self.learner.check();
+        let (chosen, recorded) = (self.learner.chosen_upto(), self.recorded_upto);
+        assert!(chosen >= recorded, "watermarks-never-fall: chosen up to {chosen}, and the log says {recorded}");
         if let Proposer::Leader(leader) = &self.proposer {
             let ballot = leader.phase2.ballot;
             assert!(ballot <= self.used, "use-ballots-once: leads at {ballot}, used only {}", self.used);

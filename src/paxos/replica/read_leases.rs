@@ -79,6 +79,10 @@ impl Replica {
             if self.config.rules.lease_from_sending { leader.rounds.confirmed_clock() } else { self.grants.clock() };
         leader.held.round = round;
         if let Some(from) = from {
+            assert!(
+                Some(from) <= self.grants.clock(),
+                "lease-from-sending: round {round} began in the future, at {from:?}"
+            );
             leader.held.until = from + read_lease::term(self.grants.length(), ppm);
         }
     }

@@ -114,7 +114,7 @@ impl Replica {
     }
 
     /// `alpha-window`: the last slot whose voters are known to be those of this configuration.
-    fn window_end(&self) -> Slot {
+    pub(super) fn window_end(&self) -> Slot {
         if !self.config.rules.alpha_window {
             return Slot(u64::MAX);
         }

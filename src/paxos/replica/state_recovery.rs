@@ -204,6 +204,8 @@ impl Replica {
 
     /// The end of the recovery is durable. This node votes again.
     pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
+        let stage = self.recovery.as_ref().map(|recovery| recovery.stage);
+        assert!(stage == Some(Stage::Closing), "recover-before-votes: a recovery ends at {stage:?}");
         (self.recovery, self.recovered_in) = (None, Some(self.config.membership.number));
         self.grants.restart(); // an earlier incarnation may have granted leases
         out.note(Note::Recovered { incarnation: self.incarnations.own(), promised: self.promised() });

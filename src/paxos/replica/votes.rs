@@ -72,6 +72,12 @@ impl Replica {
 
     /// A promise of this acceptor, in parts (`promise-is-one-moment`).
     pub(super) fn promise_parts(&self, ballot: Ballot, attempt: u32, from_slot: Slot) -> Vec<Promise> {
+        assert!(self.acceptor().is_some(), "promise-lists-votes: a failed acceptor promises {ballot}");
+        assert!(
+            self.promised() == ballot,
+            "promise-survives-restart: promises {ballot}, has stored {}",
+            self.promised()
+        );
         let part = |first: Slot| Promise {
             ballot,
             attempt,
@@ -160,6 +166,7 @@ impl Replica {
 
     /// Accepts `entry`, and writes the vote if it is new. False: this node does not vote for it.
     pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
+        self.assert_may_vote(slot);
         if self.learner.knows(slot) && self.learner.entry(slot).is_some_and(|chosen| chosen != entry) {
             return false; // a late message of an old leader; the log must end with the chosen entry of each slot
         }
@@ -187,8 +194,21 @@ impl Replica {
         }
     }
 
+    fn assert_may_vote(&self, slot: Slot) {
+        assert!(self.may_vote, "nonvoter-stays-silent: a vote in slot {slot} without founded, intact state");
+        assert!(self.recovery.is_none(), "recover-before-votes: a vote in slot {slot} during a recovery");
+        assert!(self.named.is_some(), "learner-never-counts: a learner votes in slot {slot}");
+        assert!(!self.lacks_recovery(), "vote-if-named-or-recovered: {} votes in slot {slot}", self.incarnations.own());
+        assert!(!self.digests.is_diverged(), "diverged-node-stops: a vote in slot {slot} with a wrong state");
+    }
+
     /// Sends ACCEPTED after the sync.
     fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
+        let promised = self.promised();
+        assert!(
+            promised == ballot,
+            "never-accept-below-promise: slot {slot} accepted at {ballot}, promised {promised}"
+        );
         let voter = self.voter();
         let message = Message::Accepted { ballot, first: slot, last: slot, voter };
         self.run_after_sync(Claim::Send { to, message }, out);
