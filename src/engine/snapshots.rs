@@ -372,6 +372,11 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Gives a synced snapshot its name.
     fn publish(&mut self, write: &SnapshotWrite<Fs::File>, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let slot = write.slot();
+        assert!(
+            write.is_synced() && context.machine.is_synced(write.record()),
+            "named-snapshot-is-whole: the snapshot of slot {slot}, or record {}, is not synced",
+            write.record()
+        );
         if !context.machine.is_sound() {
             self.abandon(slot, context); // it may contain a wrong state
             return Ok(());

@@ -131,6 +131,8 @@ impl Changes {
 
     /// Notes the change of a key. Without a value, the key was removed.
     pub(super) fn push(&mut self, revision: u64, key: Key, value: Option<&[u8]>) {
+        let last = self.recent.back().map_or(0, Recorded::revision);
+        assert!(revision >= last, "changes-without-gaps: revision {revision} after {last}");
         let bytes_before = self.bytes;
         let value = value.map(|value| self.keep(value));
         let change = Recorded {
@@ -220,6 +222,11 @@ impl Changes {
             }
             self.forgotten += 1;
         }
+        assert!(
+            !self.recent.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a change",
+            self.bytes
+        );
     }
 
     /// The changes after `revision`, in order. `None`: some of them are forgotten.

@@ -192,9 +192,20 @@ impl ClientRecords {
         {
             self.by_end.pop_first();
             let client = self.records.remove(id).expect("the index holds living clients");
+            assert!(
+                now.0 > client.until.0.saturating_add(GRACE_MS) || !rules.keep_client_records,
+                "keep-client-records: a record with writes until {} is removed at {}",
+                client.until.0,
+                now.0
+            );
             self.bytes -= client.replies.bytes() as u64;
             removed.push(id);
         }
+        assert!(
+            !self.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a client record",
+            self.bytes
+        );
         removed
     }
 

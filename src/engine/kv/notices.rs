@@ -103,6 +103,11 @@ impl Notices {
             self.bytes -= first.bytes();
             self.complete_after = first.slot;
         }
+        assert!(
+            !self.recent.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a notice",
+            self.bytes
+        );
     }
 
     pub(super) fn after(&self, slot: Slot) -> Option<impl ExactSizeIterator<Item = &Notice>> {

@@ -153,6 +153,7 @@ impl Replies {
     /// # Errors
     /// [`Refusal::Busy`] if there is no space.
     pub(super) fn keep(&mut self, number: u64, mark: Mark, done: &Done, part: u64) -> Result<usize, Refusal> {
+        assert!(number >= self.low, "run-writes-once: number {number} runs, and all below {} are settled", self.low);
         if !self.has_space(number, mark, done) {
             return Err(Refusal::Busy);
         }
@@ -182,6 +183,11 @@ impl Replies {
             self.bytes -= reply_bytes(&kept.done);
             self.kept.pop_front();
         }
+        assert!(
+            !self.kept.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a kept reply",
+            self.bytes
+        );
         dropped
     }
 

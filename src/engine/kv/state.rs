@@ -250,7 +250,7 @@ impl State {
     fn advance_slot(&mut self, slot: Slot) {
         assert!(
             slot == self.applied.next() || !self.rules.apply_without_holes,
-            "slot {slot} applied behind slot {}",
+            "apply-without-holes: slot {slot} applied behind slot {}",
             self.applied
         );
         self.applied = slot;
@@ -265,6 +265,11 @@ impl State {
         self.digest.stamp(stamp);
         if self.timeline.advance(slot, stamp) {
             let revision = revision_after_restore(self.store.revision(), unix_ms);
+            assert!(
+                revision > self.store.revision(),
+                "restore-raises-revision: {revision} after {}",
+                self.store.revision()
+            );
             self.store.set_revision(revision);
             self.digest.word(revision);
         }
@@ -735,6 +740,8 @@ impl State {
         }
         let guards_keys = has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty());
         change.commit(&mut self.store, &mut self.timeline, clock, guards_keys);
+        let revision = self.store.revision();
+        assert!(done.revision == revision, "answers-fit-slot: answered revision {}, made {revision}", done.revision);
         (Applied::Done(done), None)
     }
 }

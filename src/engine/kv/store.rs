@@ -349,7 +349,9 @@ impl Store {
         match self.expiries.due(lease.map_or(now, |(deadline, _)| deadline)) {
             Some(place) => {
                 let key = self.map.at(place).0.clone();
-                self.expire_key(&key, now, digest)
+                let expired = self.expire_key(&key, now, digest);
+                assert!(expired.is_some(), "expire-in-order: a key is listed as due at {}, and is not", now.0);
+                expired
             }
             None => lease.map(|(_, number)| self.end_lease(number, digest)),
         }
@@ -398,6 +400,11 @@ impl Store {
         };
         self.recent.push(self.revision, key.into(), None);
         self.totals.subtract(key, &old);
+        assert!(
+            !self.map.is_empty() || self.totals.bytes == 0,
+            "totals-match-contents: {} bytes without a key",
+            self.totals.bytes
+        );
         if !self.expiries.is_empty() {
             self.unlist(&old);
             self.note_moved(place);
@@ -460,6 +467,7 @@ impl Store {
             self.leases.reattach(key, present.expiry(), expiry);
         }
         let present = self.map.at_mut(place);
+        assert!(present.version() < version, "version-never-repeats: version {version} after {}", present.version());
         if !is_new {
             new.created = present.created();
         }

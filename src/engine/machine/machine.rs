@@ -524,7 +524,13 @@ impl Machine {
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         self.state.share(&entry.body);
         let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
+        let (time, revision) = (self.state.log_time(), self.state.revision());
         apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+        assert!(self.state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
+        assert!(
+            self.state.revision() >= revision,
+            "revision-counts-changes: slot {slot} has lowered it from {revision}"
+        );
         self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
         if entry.body.len() > ANSWER_BYTES_MAX {
             self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);

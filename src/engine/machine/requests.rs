@@ -230,7 +230,13 @@ impl Machine {
 
     /// The read index for reads that arrive now: the slot that must be applied before they are answered.
     fn read_index(&self) -> Slot {
-        self.replica.learner().chosen_upto().max(self.time.last_old_write())
+        let (index, applied) =
+            (self.replica.learner().chosen_upto().max(self.time.last_old_write()), self.state.applied());
+        assert!(
+            index >= applied || !self.settings.rules.apply_without_holes,
+            "reads-see-done-writes: read index {index}, and slot {applied} is applied"
+        );
+        index
     }
 
     /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.

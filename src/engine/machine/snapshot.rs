@@ -60,6 +60,11 @@ impl Machine {
     /// Begins a snapshot of the present state. The record for `snapshot-covers-prefix` is the last one so far,
     /// and the snapshot may get its name only after that is synced.
     pub fn begin_snapshot(&mut self, directives: &mut Vec<Directive>) -> Summary {
+        let (slot, chosen) = (self.state.applied(), self.replica.learner().chosen_upto());
+        assert!(
+            slot <= chosen || !self.settings.rules.apply_without_holes,
+            "snapshot-covers-prefix: a snapshot of slot {slot}, chosen up to {chosen}"
+        );
         self.replica.record_chosen_upto(&mut self.out);
         self.drain(directives);
         self.state.begin_snapshot()

@@ -261,6 +261,7 @@ impl<Fs: Files> Wal<Fs> {
         assert!(tip.end == synced, "only-last-unit-unproven: a unit at {at}, synced only up to {synced}");
         buffer.place(at, synced, log_id);
         let end = at.plus(buffer.length() as u32);
+        assert!(end.offset <= size, "log-space-is-allocated: a unit ends at {end} in a segment of {size} bytes");
         let mut pieces = buffer.pieces();
         pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
         let file = next.as_mut().or(tip.file.as_mut()).expect("a synced log has its segment");

@@ -57,6 +57,11 @@ impl Reads {
 impl<F: Files> Turn<F> {
     /// One bounded step of each kind of work. No sync may be running.
     pub(super) fn work_on_files(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        assert!(
+            self.syncing.is_none(),
+            "files-between-syncs: records up to {} are being synced",
+            self.records.appended
+        );
         self.read(now)?;
         self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
         let now = self.advance_snapshots(env)?;
@@ -93,7 +98,9 @@ impl<F: Files> Turn<F> {
     fn read(&mut self, now: Time) -> Result<(), Fatal> {
         let due = self.reads.0.partition_point(|(record, _)| self.machine.is_synced(*record));
         for _ in 0..due {
-            match self.reads.0.remove(0).1 {
+            let (record, read) = self.reads.0.remove(0);
+            assert!(self.machine.is_synced(record), "log-read-after-sync: record {record} is not synced");
+            match read {
                 Read::Chosen { to, first, last, bytes_max } => self.read_chosen(now, to, (first, last), bytes_max)?,
                 Read::Reread { restart } => {
                     let (records, more) = self.storage.wal_mut().reread(restart).map_err(Fatal::Storage)?;

@@ -76,6 +76,8 @@ impl<F: Files> Turn<F> {
         env: &mut impl Environment<F::File>,
     ) -> Result<Input, Fatal> {
         let Unit { records, up_to, took } = unit;
+        let appended = self.records.appended;
+        assert!(up_to == appended, "sync-covers-its-unit: records up to {up_to} synced, up to {appended} written");
         let took = took + synced.as_ref().map_or(Duration::ZERO, |(_, took)| *took);
         let file = synced.map(|(file, _)| file);
         self.storage.wal_mut().end_sync(file).map_err(Fatal::Storage)?;

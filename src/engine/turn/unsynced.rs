@@ -76,6 +76,11 @@ impl UnsyncedRecords {
         }
         let bytes: u64 = self.records.drain(..written).map(|record| record_bytes(&record)).sum();
         self.bytes -= bytes;
+        assert!(
+            !self.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a waiting record",
+            self.bytes
+        );
         self.appended_bytes += bytes;
         self.appended += written as u64;
         Ok(written)

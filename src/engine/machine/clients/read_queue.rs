@@ -169,6 +169,11 @@ impl ReadQueue {
 
     /// All new reads wait for the answer to read index request `number`, which leaves after they arrived.
     pub(super) fn request_index(&mut self, number: u64) {
+        let last = self.requested.back().map_or(0, |waiting| waiting.until);
+        assert!(
+            self.new.is_empty() || number > last,
+            "read-index-requested-after-reads: new reads wait for request {number}, and {last} has left"
+        );
         let requested = self.new.drain(..).map(|read| Waiting { read, until: number });
         self.requested.extend(requested);
     }

@@ -73,6 +73,11 @@ impl Relays {
         }
         let relay = self.in_flight.remove(&number)?;
         self.bytes -= relay.bytes;
+        assert!(
+            !self.in_flight.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a relay",
+            self.bytes
+        );
         Some(relay)
     }
 

@@ -96,6 +96,11 @@ impl WriteQueue {
         let write = self.queue.pop_front()?;
         self.bytes -= write.bytes;
         self.programs -= usize::from(write.program().is_some());
+        assert!(
+            !self.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a queued write",
+            self.bytes
+        );
         Some(write)
     }
 

@@ -278,7 +278,8 @@ impl Writes {
 
     /// `batch` was proposed in `slot`.
     pub(in crate::machine) fn on_proposed(&mut self, slot: Slot, batch: ProposedBatch) {
-        self.proposed.insert(slot, batch);
+        let before = self.proposed.insert(slot, batch);
+        assert!(before.is_none(), "done-after-apply: clients of two batches wait for slot {slot}");
     }
 
     /// The last batch was cut into a chain, which ends in `last`.

@@ -81,7 +81,13 @@ impl PeerIdentities {
 
     fn write(&mut self, node: NodeId, life: PeerIdentity, written: u64) -> Record {
         let record = written + 1;
-        self.peers.insert(node, Known { life, record });
+        let before =
+            self.peers.insert(node, Known { life, record }).map_or(0, |known| known.life.incarnation.generation);
+        assert!(
+            life.incarnation.generation >= before,
+            "starts-only-count-up: {node} is {} after generation {before}",
+            life.incarnation
+        );
         Record::Peer { node, incarnation: life.incarnation, start: life.start }
     }
 

@@ -451,6 +451,11 @@ impl Timekeeper {
     fn on_stamped(&mut self, now: Time, slot: Slot, is_expiry: bool, state: &State) {
         self.clock.rebase(self.turn().boottime, self.run_limit(state));
         if let Some(term) = &mut self.term {
+            let (barrier, applied) = (term.barrier, state.applied());
+            assert!(
+                barrier <= applied,
+                "barrier-before-service: slot {slot} is stamped, barrier {barrier}, applied {applied}"
+            );
             (term.last_stamped, term.is_expiry_unannounced) = ((slot, now), is_expiry);
         }
     }

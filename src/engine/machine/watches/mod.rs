@@ -174,6 +174,7 @@ impl Watches {
             progress_at: self.progress.schedule(now, id),
         };
         self.watches.insert(id, watch);
+        assert!(self.bytes <= WATCHES_BYTES_MAX, "watches-are-bounded: they take {} bytes", self.bytes);
         self.behind.insert(id);
         Ok(())
     }
@@ -199,6 +200,11 @@ impl Watches {
         }
         self.progress.cancel(watch.progress_at, id);
         self.bytes -= watch_bytes(&watch.range);
+        assert!(
+            !self.watches.is_empty() || self.bytes == 0,
+            "totals-match-contents: {} bytes without a watch",
+            self.bytes
+        );
     }
 
     /// A connection is closed.
@@ -394,6 +400,10 @@ impl Watches {
                 reports.directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
             }
             Next::Report(news, revision) => {
+                assert!(
+                    (position..=now_at).contains(&revision),
+                    "watch-without-gaps: a watch moves from revision {position} to {revision} of {now_at}"
+                );
                 if revision == now_at {
                     watch.position = None;
                     self.ranges.insert(&watch.range, id);

@@ -237,7 +237,11 @@ impl<Fs: Files> Wal<Fs> {
             return Ok(None);
         }
         let first = self.first_segment();
-        self.tip()?; // refuses after a failure
+        let end = self.tip()?.end; // refuses after a failure
+        assert!(
+            first < end.segment,
+            "log-reaches-older-snapshot: removing segment {first} of a log that ends at {end}"
+        );
         let name = segment_name(first);
         let is_spare = self.is_reusable(first);
         self.reader.close();
