@@ -54,6 +54,7 @@ impl InFlight {
             _ => self.requests.remove(self.place(id).ok()?),
         }?;
         self.bytes -= removed.answer_bytes;
+        assert!(!self.is_empty() || self.bytes == 0, "totals-match-contents: {} bytes without a request", self.bytes);
         Some(removed)
     }
 

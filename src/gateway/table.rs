@@ -35,7 +35,8 @@ impl Table {
             self.connections.push(None);
             self.connections.len() - 1
         });
-        self.places.insert(client.id, place);
+        let before = self.places.insert(client.id, place);
+        assert!(before.is_none(), "numbers-never-repeat: two connections have the number {}", client.id);
         self.last.set((client.id, Some(place)));
         self.connections[place] = Some(Box::new(Connection { client, session }));
     }

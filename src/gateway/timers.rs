@@ -28,7 +28,8 @@ impl Timers {
     /// Removes a connection from the queue.
     pub fn disarm(&mut self, id: u64, timer: &mut Timer) {
         if let Some(armed) = timer.0.take() {
-            self.0.remove(&(armed, id));
+            let was_queued = self.0.remove(&(armed, id));
+            assert!(was_queued, "timer-matches-link: connection {id} is not queued for {armed:?}");
         }
     }
 

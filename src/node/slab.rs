@@ -42,12 +42,14 @@ impl<T> Slab<T> {
     pub(crate) fn insert(&mut self, entry: T) -> u64 {
         let number = self.next;
         let place = self.place(number);
-        self.places[place] = Some((number, Box::new(entry)));
+        let before = self.places[place].replace((number, Box::new(entry)));
+        assert!(before.is_none(), "slab-place-matches-number: the place of {number} is occupied");
         self.occupied += 1;
         if self.occupied * 2 > self.places.len() {
             self.grow();
         }
-        // There is a free place, because of `slab-is-half-empty`.
+        let (occupied, places) = (self.occupied, self.places.len());
+        assert!(occupied * 2 <= places, "slab-is-half-empty: {occupied} of {places} places are occupied");
         while self.places[self.place(self.next)].is_some() {
             self.next += 1;
         }

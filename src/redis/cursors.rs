@@ -48,6 +48,8 @@ impl Cursors {
             let subkey = self.subkeys.remove(&oldest).unwrap_or_default();
             self.bytes -= oldest.1.len() + subkey.len() + OVERHEAD_BYTES;
         }
+        assert_eq!(self.subkeys.len(), self.order.len(), "totals-match-contents: cursors and their order");
+        assert!(self.bytes <= BYTES_MAX, "queues-are-bounded: cursors take {} bytes", self.bytes);
         cursor
     }
 

@@ -120,6 +120,11 @@ impl Output {
                 Err(error) => return Err(error),
             }
         }
+        let (pieces, tail) = (self.pieces.len(), self.tail.len());
+        assert!(
+            pieces + tail == 0,
+            "totals-match-contents: {pieces} pieces and {tail} bytes of output are not counted"
+        );
         // An encrypted connection may have accepted bytes that its socket has not.
         match socket.flush() {
             Ok(()) => Ok((written, Flush::Empty)),

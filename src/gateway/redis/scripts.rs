@@ -94,6 +94,8 @@ impl Scripts {
         {
             self.bytes -= ENTRY_BYTES + evicted.text.len();
         }
+        assert_eq!(self.texts.len(), self.by_use.len(), "totals-match-contents: scripts and their uses");
+        assert!(self.bytes <= CACHE_BYTES_MAX, "queues-are-bounded: scripts take {} bytes", self.bytes);
     }
 
     /// Forgets all scripts.

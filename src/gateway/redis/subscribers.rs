@@ -137,6 +137,8 @@ impl Subscribers {
             self.keyspace_channels -= usize::from(channel.is_keyspace());
             self.lock_channels.remove(channel);
         }
+        let left = self.keyspace_channels + self.lock_channels.len();
+        assert!(!self.is_empty() || left == 0, "totals-match-contents: {left} channels without a subscriber");
     }
 
     fn of_kind(&mut self, channel: &Channel) -> &mut BTreeMap<Bytes, Connections> {
@@ -179,12 +181,24 @@ impl Subscribers {
                 if is_tired && change.revision() > self.position.revision && self.ends_slot(notices.peek()) {
                     break;
                 }
+                assert!(
+                    change.revision() >= self.position.revision,
+                    "publish-in-log-order: revision {} after {:?}",
+                    change.revision(),
+                    self.position
+                );
                 self.position.revision = change.revision();
                 self.on_change(change, has_publish);
             } else if let Some(notice) = notices.next() {
                 if is_tired && notice.slot > self.position.slot {
                     break;
                 }
+                assert!(
+                    notice.slot >= self.position.slot,
+                    "publish-in-log-order: slot {} after {:?}",
+                    notice.slot,
+                    self.position
+                );
                 self.position.slot = notice.slot;
                 self.on_notice(notice, previous.replace(notice));
             } else {

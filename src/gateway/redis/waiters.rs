@@ -113,6 +113,8 @@ impl Waiters {
                 self.by_key.remove(key);
             }
         }
+        let left = self.by_key.len();
+        assert!(!self.waiting.is_empty() || left == 0, "totals-match-contents: {left} keys without a waiter");
         Some(command)
     }
 
