@@ -101,6 +101,31 @@ fn checks() -> BTreeSet<&'static str> {
     names.filter(|name| !["panic", "history"].contains(name)).collect()
 }
 
+/// The names with which the messages of the server's assertions begin, without those in tests.
+fn asserted() -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for path in sources(&["src/paxos", "src/engine", "src/redis", "src/gateway", "src/node"]) {
+        let own_path = path.strip_prefix(env!("CARGO_MANIFEST_DIR")).expect("it is in the repository");
+        if own_path.to_string_lossy().contains("test") {
+            continue;
+        }
+        let text = read(&path);
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let calls = ["assert!(", "assert_eq!(", "panic!(", ".expect("].map(|call| product.split(call).skip(1));
+        let messages = calls.into_iter().flatten().filter_map(|rest| rest.split(";\n").next()?.split('"').nth(1));
+        names.extend(messages.filter_map(|message| Some(message.split_once(": ")?.0.to_string())));
+    }
+    names
+}
+
+#[test]
+fn the_register_says_which_invariants_are_asserted() {
+    let asserted = asserted();
+    let is_wrong = |row: &Row| row.noticed_by.starts_with("assertion") != asserted.contains(&row.name);
+    let wrong: Vec<String> = register().into_iter().filter(is_wrong).map(|row| row.name).collect();
+    assert!(wrong.is_empty(), "docs/invariants.md is wrong about the assertions of {wrong:?}");
+}
+
 #[test]
 fn every_invariant_that_the_code_names_is_in_the_register() {
     let rows = register();

@@ -69,7 +69,7 @@ impl Spares {
     ) -> Collection {
         if let Some(spare) = self.take(key) {
             if spare.slot == stored.program_slot && floor < spare.slot {
-                assert_eq!(spare.collection.sum(), stored.sum(), "spares-equal-the-state");
+                assert_eq!(spare.collection.sum(), stored.sum(), "spares-equal-the-state: the sums differ");
                 return spare.collection;
             }
             spare.collection.retire(garbage);

@@ -1,7 +1,7 @@
 //! The sizes of queues and caches, each with its bound.
 //!
 //! None of them grows beyond its bound, whatever clients and peers do (`queues-are-bounded`). The simulator checks this
-//! after every turn.
+//! after every turn. The sizes are running totals, and each queue asserts that they return to zero (`totals-match-contents`).
 //!
 //! Not here: sizes on the disk and in sockets (`node::limits`).
 
