@@ -5,6 +5,7 @@ mod backup;
 mod failed_restore;
 mod storage;
 
+use crate::support::background::Background;
 use crate::support::ports::Ports;
 use crate::support::run::{Ran, Run, SYNOD};
 use crate::support::{self, PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
@@ -13,8 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use synod::client::blocking::{Cas, Error};
@@ -24,75 +24,51 @@ use synod::wire::{Code, Outcome, RequestOp, Served};
 use synod_lab::cluster::local::ClusterError;
 use synod_lab::cluster::torture;
 
-/// Clients that put unique keys until they are stopped, and remember the acknowledged ones.
+/// Clients that put unique keys until they are stopped.
 struct Writers {
-    stop: Arc<AtomicBool>,
-    done: Arc<AtomicUsize>,
-    failed: Arc<AtomicUsize>,
-    threads: Vec<JoinHandle<BTreeMap<String, u64>>>,
+    threads: Vec<Background>,
+    /// Each key, with its value if the write was acknowledged.
+    written: Arc<Mutex<BTreeMap<String, Option<u64>>>>,
 }
 
 impl Writers {
     fn start(cluster: &TestCluster, count: u64) -> Writers {
-        let (stop, done, failed) = Default::default();
-        let mut writers = Writers { stop, done, failed, threads: Vec::new() };
-        for writer in 0..count {
-            let (endpoints, stop) = (cluster.addresses(), writers.stop.clone());
-            let (done, failed) = (writers.done.clone(), writers.failed.clone());
-            writers.threads.push(std::thread::spawn(move || {
-                let mut client = client(&endpoints, PATIENCE);
-                let mut acknowledged = BTreeMap::new();
-                for number in 0.. {
-                    if stop.load(Ordering::Relaxed) {
-                        break;
-                    }
-                    let key = format!("writer-{writer}-{number}");
-                    match client.put(key.clone(), number.to_string()) {
-                        Ok(_) => {
-                            acknowledged.insert(key, number);
-                            done.fetch_add(1, Ordering::Relaxed);
-                        }
-                        Err(error) => {
-                            eprintln!("put {key}: {error}");
-                            failed.fetch_add(1, Ordering::Relaxed);
-                        }
-                    }
-                }
-                let _ = client.close(); // the session expires by itself otherwise
-                acknowledged
-            }));
-        }
-        writers
+        let written = Arc::<Mutex<BTreeMap<_, _>>>::default();
+        let start = |writer| {
+            let (mut client, written, mut number) = (client(&cluster.addresses(), PATIENCE), written.clone(), 0_u64);
+            Background::start(move || {
+                number += 1;
+                let key = format!("writer-{writer}-{number}");
+                let put =
+                    client.put(key.clone(), number.to_string()).inspect_err(|error| eprintln!("put {key}: {error}"));
+                written.lock().expect("no writer panics").insert(key, put.is_ok().then_some(number));
+                put.is_ok()
+            })
+        };
+        Writers { threads: (0..count).map(start).collect(), written }
     }
 
     /// Waits until `more` further writes are acknowledged.
-    fn wait_for_more(&self, cluster: &mut TestCluster, more: usize) {
-        let goal = self.done.load(Ordering::Relaxed) + more;
-        let done = &self.done;
-        let came = cluster.wait_until(PATIENCE, |_| done.load(Ordering::Relaxed) >= goal);
-        assert!(came, "writes do not go on");
+    fn wait_for_more(&self, cluster: &mut TestCluster, more: u64) {
+        self.threads.iter().for_each(|thread| thread.wait_for_more(cluster, more.div_ceil(self.threads.len() as u64)));
     }
 
     fn failed(&self) -> usize {
-        self.failed.load(Ordering::Relaxed)
+        self.written.lock().expect("no writer panics").values().filter(|value| value.is_none()).count()
     }
 
-    /// Stops all writers, and checks that every acknowledged write is present.
+    /// Stops all writers, and checks that every acknowledged write is present. Returns their number.
     fn finish(self, cluster: &mut TestCluster) -> usize {
-        self.stop.store(true, Ordering::Relaxed);
-        let mut reader = client(&cluster.addresses(), PATIENCE);
-        let mut count = 0;
-        for thread in self.threads {
-            let acknowledged = thread.join().expect("a writer ends well");
-            let found = reader.get_many(acknowledged.keys().cloned()).expect("reads are served");
-            assert_eq!(found.len(), acknowledged.len());
-            for ((key, number), found) in acknowledged.into_iter().zip(found) {
-                let value = found.unwrap_or_else(|| panic!("{key} was acknowledged, and is gone")).value;
-                assert_eq!(value, number.to_string().as_bytes(), "{key}");
-                count += 1;
-            }
+        self.threads.into_iter().for_each(|thread| _ = thread.finish());
+        let mut acknowledged = std::mem::take(&mut *self.written.lock().expect("no writer panics"));
+        acknowledged.retain(|_, value| value.is_some());
+        let found =
+            client(&cluster.addresses(), PATIENCE).get_many(acknowledged.keys().cloned()).expect("reads are served");
+        assert_eq!(found.len(), acknowledged.len());
+        for ((key, number), found) in acknowledged.iter().zip(found) {
+            assert_eq!(found.map(|found| found.value), number.map(|number| Bytes::from(number.to_string())), "{key}");
         }
-        count
+        acknowledged.len()
     }
 }
 
@@ -110,10 +86,7 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
         victims.iter().for_each(|id| cluster.start_node(*id).expect("it starts again"));
         writers.wait_for_more(&mut cluster, 30);
         // All nodes must be back before the next two are killed, so that there is always a majority.
-        let all_follow = |cluster: &synod_lab::cluster::LocalCluster| {
-            cluster.ids().iter().all(|id| cluster.status(*id).is_some_and(|status| status["has_quorum"] == true))
-        };
-        assert!(cluster.wait_until(PATIENCE, all_follow), "not all nodes are back");
+        cluster.ids().into_iter().for_each(|id| cluster.wait_for_quorum(id));
     }
     assert_eq!(writers.failed(), 0, "operations failed though a majority lived all the time");
     cluster.kill_all();
@@ -274,16 +247,10 @@ fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
     let get = RequestOp::Get { key: Bytes::from("before") };
     let outcome = raw.request(SessionRef::default(), 0, get).expect("an answer");
     assert!(matches!(outcome, Outcome::NotDone { .. }), "a leader that hears nobody must not serve reads: {outcome:?}");
-    let stepped_down = |cluster: &synod_lab::cluster::LocalCluster| {
-        cluster.status(leader).is_some_and(|status| status["role"] != "leader")
-    };
-    assert!(cluster.wait_until(PATIENCE, stepped_down), "it still calls itself leader");
+    cluster.wait_for_status(leader, |status| status["role"] != "leader");
     writer.put("during", "2").expect("the others serve meanwhile");
     cluster.ask(leader, "fault clear").expect("the debug port answers");
-    let is_back = |cluster: &synod_lab::cluster::LocalCluster| {
-        cluster.status(leader).is_some_and(|status| status["role"] == "follower" && status["has_quorum"] == true)
-    };
-    assert!(cluster.wait_until(PATIENCE, is_back), "it does not come back");
+    cluster.wait_for_status(leader, |status| status["role"] == "follower" && status["has_quorum"] == true);
     let mut on_it = client(&[cluster.address(leader).to_string()], PATIENCE);
     assert_eq!(on_it.get("during").expect("served").expect("there").value, b"2"[..]);
 }
@@ -317,11 +284,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     writer.put("after", "2").expect("the others serve");
     let slot = cluster.status(leader).expect("it answers")["applied"].clone();
     writer.put("more", "3").expect("the others serve");
-    let is_diverged = |cluster: &synod_lab::cluster::LocalCluster| {
-        let status = cluster.status(victim).unwrap_or_default();
-        status["diverged"].is_u64() && status["voter"] == false
-    };
-    assert!(cluster.wait_until(PATIENCE, is_diverged), "nobody notices: {:?}", cluster.status(victim));
+    cluster.wait_for_status(victim, |status| status["diverged"].is_u64() && status["voter"] == false);
     verify(&cluster).shows(1, &format!("DIFFERENT from slot {slot} on"));
     let get = RequestOp::GetStale { key: Bytes::from("before"), at_least: Slot::ZERO };
     let outcome = RawClient::connect(&cluster.address(victim).to_string()).request(SessionRef::default(), 0, get);
@@ -330,11 +293,9 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     writer.put("meanwhile", "4").expect("two of three go on");
     cluster.kill_node(victim);
     cluster.start_node(victim).expect("it starts again");
-    let is_well = |cluster: &synod_lab::cluster::LocalCluster| {
-        let status = cluster.status(victim).unwrap_or_default();
+    cluster.wait_for_status(victim, |status| {
         status["diverged"].is_null() && status["voter"] == true && status["has_quorum"] == true
-    };
-    assert!(cluster.wait_until(PATIENCE, is_well), "it stays wrong");
+    });
     cluster.wait_for_line(&["ERROR", "DIVERGED"]);
     verify(&cluster).ok();
 }

@@ -37,13 +37,11 @@ fn empty(cluster: &mut TestCluster, id: u16) {
 }
 
 fn wait_for_reason(cluster: &mut TestCluster, id: u16, part: &str) {
-    let says = |status: serde_json::Value| status["voter_reason"].as_str().is_some_and(|text| text.contains(part));
-    cluster.wait_for(part, |cluster| cluster.status(id).is_some_and(says));
+    cluster.wait_for_status(id, |status| status["voter_reason"].as_str().is_some_and(|text| text.contains(part)));
 }
 
 fn wait_for_voter(cluster: &mut TestCluster, id: u16) {
-    let votes = |cluster: &TestCluster| cluster.status(id).is_some_and(|status| status["voter"] == true);
-    cluster.wait_for("the node votes", votes);
+    cluster.wait_for_status(id, |status| status["voter"] == true);
 }
 
 #[test]
@@ -141,8 +139,7 @@ fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
     cluster.set_listed(vec![1]);
     (1..=3).for_each(|id| start(&mut cluster, id));
     // No directory has an address yet: nodes 2 and 3 learn each other's from node 1.
-    let is_linked = |status: serde_json::Value| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2);
-    cluster.wait_for("all links", |cluster| cluster.status(2).is_some_and(is_linked));
+    cluster.wait_for_status(2, |status| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2));
     cluster.kill_node(1);
     synod(&cluster, &format!("--endpoints {} get color", cluster.address(3))).shows(0, "blue");
 }

@@ -3,13 +3,11 @@
 mod reconnect;
 mod refusals;
 
+use crate::support::background::Background;
 use crate::support::{PATIENCE, TLS, TestCluster, now, prepare, start_cluster};
 use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 use synod::client::blocking::Client;
 use synod::client::{Options, Security};
@@ -20,36 +18,16 @@ use synod_lab::cluster::local::LocalCluster;
 use synod_node::certs::{Folder, Holder};
 
 /// Writes until it is stopped. Every write must succeed.
-struct Writer {
-    is_over: Arc<AtomicBool>,
-    written: Arc<AtomicU32>,
-    thread: JoinHandle<()>,
+fn writer(cluster: &TestCluster, security: Security) -> Background {
+    let options = Options { timeout: PATIENCE, ..Options::random().expect("randomness") };
+    let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
+    Background::start(move || client.put("key", "value").expect("no write fails") > 0)
 }
 
-impl Writer {
-    fn start(cluster: &TestCluster, security: Security) -> Writer {
-        let (is_over, written) = (Arc::<AtomicBool>::default(), Arc::<AtomicU32>::default());
-        let (endpoints, over, count) = (cluster.addresses(), is_over.clone(), written.clone());
-        let thread = std::thread::spawn(move || {
-            let mut options = Options::random().expect("randomness");
-            options.timeout = PATIENCE;
-            let mut client = Client::connect_with(&endpoints, options, security).expect("a client");
-            while !over.load(Ordering::Relaxed) {
-                client.put("key", "value").expect("no write fails");
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-        });
-        Writer { is_over, written, thread }
-    }
-
-    /// Stops it after one more write.
-    fn stop(self, cluster: &mut TestCluster) {
-        let before = self.written.load(Ordering::Relaxed);
-        let written = self.written.clone();
-        let goes_on = cluster.wait_until(PATIENCE, |_| written.load(Ordering::Relaxed) > before + 1);
-        self.is_over.store(true, Ordering::Relaxed);
-        assert!(goes_on && self.thread.join().is_ok(), "the writes end after {before}");
-    }
+/// Stops a writer after one more whole write.
+fn stop(writer: Background, cluster: &mut TestCluster) {
+    writer.wait_for_more(cluster, 2);
+    writer.finish();
 }
 
 #[expect(clippy::disallowed_methods, reason = "certificates have dates")]
@@ -150,11 +128,11 @@ fn sum(cluster: &TestCluster, field: &str) -> u64 {
 #[test]
 fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_without_a_failed_write() {
     let mut change = Change::start();
-    let plain = Writer::start(&change.cluster, Security::default());
+    let plain = writer(&change.cluster, Security::default());
     change.restart(&["--tls-mode=allow"]);
     change.cluster.wait_for("the writer is connected", |cluster| sum(cluster, "plain_clients") > 0);
-    plain.stop(&mut change.cluster);
-    let secure = Writer::start(&change.cluster, change.security("admin"));
+    stop(plain, &mut change.cluster);
+    let secure = writer(&change.cluster, change.security("admin"));
     // Nodes that were restarted first were dialled by nodes that knew no TLS yet.
     let all_secure = |nodes: &LocalCluster| {
         let is_plain = |id| nodes.status(id).is_none_or(|status| status["plain_links"] != 0);
@@ -174,10 +152,10 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     remove_a_user_during_a_watch(&mut change);
 
     change.restart(&["--tls-mode=allow"]);
-    secure.stop(&mut change.cluster);
-    let plain = Writer::start(&change.cluster, Security::default());
+    stop(secure, &mut change.cluster);
+    let plain = writer(&change.cluster, Security::default());
     restart_all(&mut change.cluster, &[]);
-    plain.stop(&mut change.cluster);
+    stop(plain, &mut change.cluster);
 }
 
 /// Brings in users. One of them watches the writes, and is removed.

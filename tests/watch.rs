@@ -10,7 +10,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 use synod::kv::{Action, Txn};
-use synod_lab::cluster::LocalCluster;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// Far longer than a watch needs to leave a node, and shorter than it waits for a list. The simulator checks the exact time.
@@ -142,22 +141,12 @@ fn the_death_of_its_node_costs_no_change_and_repeats_none(cluster: &mut TestClus
 fn forgotten_changes_end_a_watch(cluster: &mut TestCluster) {
     let revision = client(&cluster.addresses(), PATIENCE).revision().expect("a revision");
     let ids = cluster.ids();
-    let has_all = |cluster: &TestCluster, id: u16, name: &str| {
-        let status = cluster.status(id);
-        status.is_some_and(|status| status[name].as_u64() >= Some(revision))
-    };
     for id in &ids {
-        assert!(
-            cluster.wait_until(PATIENCE, |nodes| {
-                nodes.status(*id).is_some_and(|status| status["revision"] == revision)
-            })
-        );
+        cluster.wait_for_status(*id, |status| {
+            status["revision"] == revision && status["applied"].as_u64() >= Some(revision)
+        });
         cluster.ask(*id, "snapshot").expect("it answers");
-        assert!(cluster.wait_until(PATIENCE, |nodes| {
-            let status = nodes.status(*id);
-            status.is_some_and(|status| status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null())
-        }));
-        assert!(has_all(cluster, *id, "applied"));
+        cluster.wait_for_status(*id, |status| status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null());
     }
     let (_watch, lines) = watch(cluster, &["watch", "size", "--initial"]);
     assert_eq!(next(&lines), "2\tput\tsize\t5");
@@ -206,15 +195,13 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     assert!(cluster.signal(paused, Signal::STOP));
     let has_left = is_shown("paused");
     assert!(cluster.signal(paused, Signal::CONT) && has_left);
-    let has_quorum = |nodes: &LocalCluster| nodes.status(paused).is_some_and(|status| status["has_quorum"] == true);
-    assert!(cluster.wait_until(PATIENCE, has_quorum));
+    cluster.wait_for_quorum(paused);
 
     let isolated = node_of_watch(&cluster, paused);
     let (_redis, messages) = subscribe(cluster.redis_address(isolated), "SUBSCRIBE __keyspace@0__:k\r\n");
     let (_debug, local) = subscribe(cluster.debug_address(isolated), "watch k\n");
-    let has_all = |nodes: &LocalCluster| nodes.status(isolated).is_some_and(|status| status["watches"] == 2);
     assert_eq!(next(&messages), "*3", "the subscription is confirmed");
-    assert!(cluster.wait_until(PATIENCE, has_all));
+    cluster.wait_for_status(isolated, |status| status["watches"] == 2);
     cluster.ask(isolated, "fault isolate 60s").expect("it answers");
     assert!(is_shown("isolated"));
     let error = std::iter::repeat_with(|| next(&messages)).find(|line| line.starts_with('-'));

@@ -1,20 +1,12 @@
 //! Nodes that lose, damage or truncate their data: recovery from peers, snapshots, and repair.
 
 use super::{Writers, verify};
-use crate::support::{self, PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
+use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use std::os::unix::fs::FileExt;
 
 /// Waits until a node votes.
 fn wait_until_it_votes(cluster: &mut TestCluster, id: u16, generation: u64) {
-    let began = support::now();
-    let votes = |cluster: &synod_lab::cluster::LocalCluster| {
-        let status = cluster.status(id).unwrap_or_default();
-        status["voter"] == true && status["generation"] == generation
-    };
-    let voted = cluster.wait_until(PATIENCE, votes);
-    let status = cluster.status(id).unwrap_or_default();
-    assert!(voted, "n{id} does not vote again: {}", status["voter_reason"]);
-    eprintln!("n{id} votes again after {:?}", began.elapsed());
+    cluster.wait_for_status(id, |status| status["voter"] == true && status["generation"] == generation);
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use super::operator::{PATIENCE, load};
 use crate::support::TestCluster;
+use crate::support::background::Background;
 use crate::support::load::Load;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 use synod::client::Options;
 use synod::client::blocking::{Client, Lock, LockOptions, Watch};
@@ -19,72 +18,38 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// A checked history, a counter with a watch, a held lock, and perhaps a Redis client.
 pub(super) struct Clients {
-    load: Option<Load>,
-    /// Each thread, and the number of its steps.
-    threads: Vec<(JoinHandle<()>, Arc<AtomicU64>)>,
-    is_over: Arc<AtomicBool>,
+    load: Load,
+    threads: Vec<Background>,
     _directory: tempfile::TempDir,
 }
 
 impl Clients {
     pub(super) fn start(cluster: &TestCluster, has_redis: bool) -> Clients {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
-        let mut clients = Clients {
-            load: Some(load(cluster, directory.path())),
-            threads: Vec::new(),
-            is_over: Arc::default(),
-            _directory: directory,
-        };
+        let load = load(cluster, directory.path());
         let options = Options { timeout: PATIENCE, ..Options::random().expect("randomness") };
         let security = cluster.security().expect("the certificates are there");
         let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
         let watch = client.watch(Range::of_key(COUNTER), None).expect("a watch");
         let lock = client.lock("held", &LockOptions::default()).expect("writes are served");
-        clients.repeat(watcher(watch));
-        clients.repeat(holder(lock.expect("nobody else holds it")));
-        clients.repeat(counter(client));
-        if has_redis {
-            clients.repeat(redis(cluster.ids().into_iter().map(|id| cluster.sentinel_address(id)).collect()));
-        }
-        clients
-    }
-
-    /// Calls `step` on a thread until the end. It returns whether it has made progress.
-    fn repeat(&mut self, mut step: impl FnMut() -> bool + Send + 'static) {
-        let (is_over, steps) = (self.is_over.clone(), Arc::<AtomicU64>::default());
-        let count = steps.clone();
-        let thread = thread::spawn(move || {
-            while !is_over.load(Ordering::Relaxed) {
-                count.fetch_add(step().into(), Ordering::Relaxed);
-            }
-        });
-        self.threads.push((thread, steps));
+        let holder = holder(lock.expect("nobody else holds it"));
+        let mut threads =
+            vec![Background::start(watcher(watch)), Background::start(holder), Background::start(counter(client))];
+        let sentinels = cluster.ids().into_iter().map(|id| cluster.sentinel_address(id));
+        threads.extend(has_redis.then(|| Background::start(redis(sentinels.collect()))));
+        Clients { load, threads, _directory: directory }
     }
 
     /// Waits until every client is served again.
     pub(super) fn wait_for_progress(&self, cluster: &mut TestCluster) {
-        for (number, (thread, steps)) in self.threads.iter().enumerate() {
-            let goal = steps.load(Ordering::Relaxed) + 2;
-            let is_served = || steps.load(Ordering::Relaxed) >= goal;
-            cluster.wait_until(PATIENCE, |_| is_served() || thread.is_finished());
-            assert!(is_served(), "client {number} is not served");
-        }
+        self.threads.iter().for_each(|thread| thread.wait_for_more(cluster, 2));
     }
 
     /// No operation has failed, and every client has seen what it must.
-    pub(super) fn finish(mut self, cluster: &mut TestCluster) {
+    pub(super) fn finish(self, cluster: &mut TestCluster) {
         self.wait_for_progress(cluster);
-        self.is_over.store(true, Ordering::Relaxed);
-        for (thread, _) in self.threads.drain(..) {
-            thread.join().expect("the client ends well");
-        }
-        self.load.take().expect("it is finished once").finish();
-    }
-}
-
-impl Drop for Clients {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.threads.into_iter().for_each(|thread| _ = thread.finish());
+        self.load.finish();
     }
 }
 

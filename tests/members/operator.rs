@@ -137,10 +137,7 @@ impl Operator {
     pub(super) fn check_voters(&mut self, voters: &[u16]) {
         for id in voters {
             self.wait_until_ready(*id);
-            let has_switched = self.cluster.wait_until(PATIENCE, |nodes| {
-                nodes.status(*id).is_some_and(|status| status["voters"] == json!(voters))
-            });
-            assert!(has_switched, "node {id}: {:?}", self.cluster.status(*id));
+            self.cluster.wait_for_status(*id, |status| status["voters"] == json!(voters));
         }
         let endpoints = Vec::from_iter(voters.iter().map(|id| format!("db{id}:7001"))).join(",");
         self.run(&format!("synod --endpoints {endpoints} verify"));

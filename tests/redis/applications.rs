@@ -3,7 +3,6 @@
 //! A program in `tests/clients/apps` finds three nodes in `NODES`. It produces at the first, runs its workers at the
 //! second, checks the results itself, and exits with 0.
 
-use super::PATIENCE;
 use super::programs::program;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::{TestCluster, start_default_cluster};
@@ -117,9 +116,7 @@ fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
             cluster.kill_node(leader);
             cluster.wait_for_leader();
             cluster.start_node(leader).unwrap();
-            let is_back = cluster
-                .wait_until(PATIENCE, |nodes| nodes.status(leader).is_some_and(|status| status["has_quorum"] == true));
-            assert!(is_back, "node {leader} finds no leader");
+            cluster.wait_for_quorum(leader);
             kills += 1;
             input.write_all(b"\n").unwrap();
         }

@@ -6,6 +6,7 @@
 
 #![allow(dead_code, unreachable_pub, reason = "each file of tests uses its own part")]
 
+pub(crate) mod background;
 pub(crate) mod examples;
 pub(crate) mod hosts;
 pub(crate) mod load;
@@ -212,6 +213,19 @@ impl TestCluster {
             assert!(now() < until, "timed out: {what}");
             self.rest(Duration::from_millis(10));
         }
+    }
+
+    /// Waits until node `id` answers with such a status.
+    #[track_caller]
+    pub fn wait_for_status(&mut self, id: u16, is_so: impl Fn(&Value) -> bool) {
+        let came = self.wait_until(PATIENCE, |nodes| nodes.status(id).is_some_and(|status| is_so(&status)));
+        assert!(came, "timed out: node {id} stays at {:?}", self.status(id));
+    }
+
+    /// Waits until node `id` follows a leader with a quorum, or is one.
+    #[track_caller]
+    pub fn wait_for_quorum(&mut self, id: u16) {
+        self.wait_for_status(id, |status| status["has_quorum"] == true);
     }
 
     /// Waits for a log line with all these parts. A node writes its log on another thread, so lines come after replies.

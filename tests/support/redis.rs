@@ -1,6 +1,6 @@
 //! What the tests of all Redis clients share.
 
-use super::{PATIENCE, TestCluster};
+use super::TestCluster;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -33,9 +33,7 @@ impl Restarts {
             cluster.kill_node(id);
             cluster.rest(self.with_one_less);
             cluster.start_node(id).expect("it starts again");
-            let is_back = cluster
-                .wait_until(PATIENCE, |nodes| nodes.status(id).is_some_and(|status| status["has_quorum"] == true));
-            assert!(is_back, "node {id} finds no leader");
+            cluster.wait_for_quorum(id);
         }
     }
 }
