@@ -3,30 +3,24 @@
 use super::browser::Browser;
 use super::keys::{API, rows_are};
 use super::open;
+use crate::support::run::{Run, synod};
 use crate::support::{TLS, start_default_cluster};
 use serde_json::json;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
 
 #[test]
 fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let users = directory.path().join("users");
     let add = |words: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let output = command.args(["user", "add"]).args(words).arg("--users").arg(&users).output();
-        let output = output.expect("synod runs");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text").trim().to_owned()
+        synod(["user", "add"]).args(words).arg("--users").arg(&users).run().ok().stdout.trim().to_owned()
     };
     add(&["--no-secret", "admin", "admin"]);
     let (shop, ops) = (add(&["shop", "read=shop/"]), add(&["ops", "admin"]));
     let cluster = start_default_cluster(1, &[TLS, "--users", users.to_str().expect("a path in text"), API[0], API[1]]);
     for key in ["shop/chair", "wages/ann"] {
-        let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let output = synod.args(["put", key, "1"]).envs(cluster.variables()).output().expect("synod runs");
-        assert!(output.status.success(), "{output:?}");
+        cluster.synod(["put", key, "1"]).run().ok();
     }
     let mut browser = Browser::start(&[]);
     open(&mut browser, &cluster, 1);

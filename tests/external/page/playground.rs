@@ -1,9 +1,11 @@
 //! The playground, used as a learner would: by mouse and by keyboard.
 
 use super::browser::Browser;
+use crate::support::process::Process;
+use crate::support::run::synod;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use synod_lab::playground::catalog::{CHALLENGES, EXERCISES};
 use synod_lab::playground::script::Script;
 
@@ -12,7 +14,7 @@ const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .pr
 
 /// `synod playground`, and a browser that shows it.
 struct Playground {
-    process: Child,
+    process: Process,
     url: String,
     browser: Browser,
 }
@@ -20,12 +22,10 @@ struct Playground {
 impl Playground {
     fn start(arguments: &[&str]) -> Playground {
         let browser = Browser::start(&[]);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        command.args(["playground", "--port", "0"]).args(arguments);
-        let process = command.stdout(Stdio::piped()).spawn().expect("synod runs");
+        let process = Process::spawn(synod(["playground", "--port", "0"]).args(arguments).stdout(Stdio::piped()));
         let url = String::new();
         let mut playground = Playground { process, url, browser };
-        let (output, mut line) = (playground.process.stdout.take(), String::new());
+        let (output, mut line) = (playground.process.0.stdout.take(), String::new());
         let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
         read.expect("synod prints its address");
         playground.url = line.split(' ').nth(1).expect("an address").into();
@@ -109,13 +109,6 @@ impl Playground {
         self.browser.call("DOM.setFileInputFiles", files);
         let name = path.file_name().expect("a name");
         self.browser.wait_for(&format!("document.getElementById('guide').innerText.includes({name:?})"));
-    }
-}
-
-impl Drop for Playground {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
