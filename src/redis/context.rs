@@ -280,10 +280,11 @@ impl<'a> Context<'a> {
 
 /// Reading.
 impl Context<'_> {
-    /// The stored key for a client's key in the selected database.
+    /// The stored key for a client's key in the selected database. A name that is empty or too long becomes the empty key,
+    /// which is always absent and cannot be written.
     ///
     /// # Errors
-    /// The key is empty or too long, or the user may not read it.
+    /// The user may not read it.
     pub fn key(&self, name: &Bytes) -> Result<Key, Error> {
         self.key_in(self.db, name)
     }
@@ -291,7 +292,7 @@ impl Context<'_> {
     /// The same in any database.
     pub fn key_in(&self, db: u8, name: &Bytes) -> Result<Key, Error> {
         if name.is_empty() || database::prefix(db).len() + name.len() > KEY_BYTES_MAX {
-            return Err(error::KEY_LENGTH);
+            return Ok(Key(Bytes::new()));
         }
         let stored = database::stored_key(db, name);
         self.program.user.as_ref().map_or(Ok(()), |user| user.may_read(&stored))?;
@@ -301,6 +302,9 @@ impl Context<'_> {
     /// Reads a key of any type.
     pub fn get(&mut self, key: &Key) -> Result<Option<Found<'_>>, Error> {
         self.check()?;
+        if key.is_empty() {
+            return Ok(None);
+        }
         self.view.get(key).map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
@@ -354,6 +358,9 @@ impl Context<'_> {
     /// Applies an effect on stored keys, if the user may. Channels count as keys.
     pub fn emit(&mut self, effect: Effect<'_>) -> Result<(), Error> {
         self.check()?;
+        if effect.changed_key().is_some_and(<[u8]>::is_empty) {
+            return Err(error::KEY_LENGTH);
+        }
         if let Some(user) = &self.program.user {
             match effect {
                 Effect::Publish { channel, .. } => user.may_publish(channel)?,

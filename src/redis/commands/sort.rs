@@ -163,10 +163,7 @@ fn resolve(cx: &mut Context<'_>, pattern: &[u8], item: &[u8]) -> Result<Option<B
         Some(arrow) if arrow + 2 < rest.len() => (&rest[..arrow], Some(&rest[arrow + 2..])),
         _ => (rest, None),
     };
-    let key = match cx.key(&[&pattern[..star], item, suffix].concat().into()) {
-        Err(error) if error == error::KEY_LENGTH => return Ok(None),
-        key => key?,
-    };
+    let key = cx.key(&[&pattern[..star], item, suffix].concat().into())?;
     let value = match (cx.get(&key)?.map(|found| found.value), field) {
         (Some(Value::String(value)), None) => Some(value),
         (Some(Value::Collection { kind, elements }), Some(field)) if kind == Kind::Hash as u8 => elements.get(field),

@@ -206,11 +206,10 @@ impl Session {
     fn watch(&mut self, names: &[Bytes], context: &Context<'_>) -> Result<Option<Ask>, Error> {
         let by_revision = self.watches_by_revision(context);
         let prefix = database::prefix(self.db);
-        if names.iter().any(|name| name.is_empty() || prefix.len() + name.len() > KEY_BYTES_MAX) {
-            return Err(error::KEY_LENGTH);
-        }
+        // A key that cannot exist never changes.
+        let names = names.iter().filter(|name| !name.is_empty() && prefix.len() + name.len() <= KEY_BYTES_MAX);
         // These are copies, which do not keep the input in memory.
-        let mut keys: Vec<Bytes> = names.iter().map(|name| [prefix, name].concat().into()).collect();
+        let mut keys: Vec<Bytes> = names.map(|name| [prefix, name].concat().into()).collect();
         keys.retain(|key| self.watched.binary_search_by(|watched| watched.key.cmp(key)).is_err());
         keys.sort_unstable();
         keys.dedup();

@@ -161,7 +161,7 @@ fn wrong_arguments_have_the_errors_of_redis() {
         ("INCRBYFLOAT a inf", "-ERR increment would produce NaN or Infinity"),
         ("SETRANGE a -1 b", "-ERR offset is out of range"),
         ("COPY a a", "-ERR source and destination objects are the same"),
-        ("GET ''", "-ERR a key must have 1 to 1024 bytes"),
+        ("SET '' v", "-ERR a key must have 1 to 1024 bytes"),
         ("HELLO 4", "-NOPROTO unsupported protocol version"),
         ("CONFIG SET hash-max-listpack-entries 1 list-max-ziplist-size -2", "+OK"),
     ]);
@@ -262,4 +262,12 @@ fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
         store.requests - before
     });
     assert_eq!(requests, [2, 1, 1]);
+}
+
+#[test]
+fn a_key_that_cannot_exist_is_absent() {
+    for (mut store, name) in [(Store::new(), "''".into()), (Store::version2(), "k".repeat(2_000))] {
+        let lines = format!("SET a 1 | GET {name} | EXISTS {name} a | MGET a {name} | TTL {name} | DEL {name} | WATCH {name}");
+        assert_eq!(Client::new().talk(&mut store, &lines), "+OK $-1 :1 *2 $1 1 $-1 :-2 :0 +OK");
+    }
 }
