@@ -111,7 +111,7 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     let table = [
         ("an empty key", SessionRef::default(), 0, get(Vec::new()), Code::BadRequest),
         ("a key too long", SessionRef::default(), 0, get(vec![b'k'; 1025]), Code::TooLarge),
-        ("a value too long", session, 1, put(vec![b'k'], (1 << 20) + 1), Code::TooLarge),
+        ("a value too long", session, 1, put(vec![b'k'], (16 << 20) + 1), Code::TooLarge),
         ("a write without a session", SessionRef::default(), 1, put(vec![b'k'], 1), Code::BadRequest),
         ("a write without a number", session, 0, put(vec![b'k'], 1), Code::BadRequest),
         ("a session that was never opened", session, 1, put(vec![b'k'], 1), Code::SessionExpired),

@@ -377,7 +377,7 @@ fn lines_may_end_in_crlf_and_invalid_ones_get_an_error() {
     nc.err(&format!("put {} v", "k".repeat(1025)), "too_large");
     nc.send(b"\xff\xfe\x00\n");
     assert!(nc.reply()[0].starts_with("ERR unknown_command "));
-    nc.send(&vec![b'x'; 6 << 20]);
+    nc.send(&vec![b'x'; 66 << 20]);
     assert_eq!(nc.reply(), ["ERR too_large (the line)"]);
 }
 
@@ -385,7 +385,7 @@ fn lines_may_end_in_crlf_and_invalid_ones_get_an_error() {
 fn the_largest_value_can_be_written_and_read() {
     let cluster = start_cluster(1, &[]);
     let mut nc = Nc::connect(&cluster, 1);
-    let value = "v".repeat(1 << 20);
+    let value = "v".repeat(16 << 20);
     nc.ok(&format!("put large {value}"));
     assert_eq!(value_of(&nc.ok("get large"), "value").len(), value.len() + 2);
     nc.err(&format!("put large {value}v"), "too_large");

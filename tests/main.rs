@@ -21,6 +21,7 @@ mod fuzz;
 mod http;
 mod install;
 mod invariants;
+mod large_values;
 mod lease;
 mod liveness;
 mod lock;

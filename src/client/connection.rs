@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use synod_proto::wire::Frame;
-use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX};
+use synod_proto::wire::frame::{self, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX};
 
 /// Capacity of a large output buffer that is kept for later requests.
 const OUT_BYTES_KEPT: usize = 1 << 20;
@@ -251,7 +251,7 @@ impl Connection {
     /// The next whole frame from the input; a description if the bytes are no frame.
     pub(super) fn next_frame(&mut self) -> Result<Option<(u64, Frame)>, String> {
         // Before its HELLO, a node sends only that or an ERROR, and both are small.
-        let limit = if self.greeted { FRAME_BYTES_MAX } else { HELLO_BYTES_MAX };
+        let limit = if self.greeted { LONG_FRAME_BYTES_MAX } else { HELLO_BYTES_MAX };
         let next = frame::next_frame(&mut self.inbox, limit);
         let Some((header, body)) = next.map_err(|error| self.stranger().map_or(error.to_string(), String::from))?
         else {

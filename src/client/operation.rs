@@ -207,7 +207,7 @@ impl Operation {
     /// When an attempt that is sent at `now` times out. Each attempt waits for twice as long as the one before, and `first`
     /// is the wait of the first. But a write in doubt leaves time to settle it, perhaps at another node.
     pub(super) fn attempt_until(&self, now: Time, first: Duration) -> Time {
-        let until = now + first * (1 << self.slow_tries().min(ATTEMPT_DOUBLINGS_MAX));
+        let until = now + first * (1 << self.slow_tries().min(ATTEMPT_DOUBLINGS_MAX)) + self.op.transfer_time();
         let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
         match can_be_settled {
             true if now < self.settle_at => until.min(self.settle_at),

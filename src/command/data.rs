@@ -20,7 +20,7 @@ pub enum DataCommand {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// At most 1 MiB; on the command line `-` reads standard input and `@FILE` a file
+        /// At most 16 MiB; on the command line `-` reads standard input and `@FILE` a file
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         value: Bytes,
         /// Write only if the key is absent; otherwise exit with 1
@@ -107,7 +107,7 @@ pub enum DataCommand {
         /// Expected version: the revision of the key's last change, or 0 for an absent key
         #[arg(long, value_name = "N", value_parser = word())]
         version: Option<Bytes>,
-        /// At most 1 MiB; on the command line `-` reads standard input and `@FILE` a file
+        /// At most 16 MiB; on the command line `-` reads standard input and `@FILE` a file
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         new: Bytes,
         /// Print the previous value

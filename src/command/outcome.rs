@@ -105,7 +105,7 @@ impl AnswerKind {
                 Answer::Never => AnswerKind::Never,
                 Answer::Version(_) => AnswerKind::Version,
             },
-            Served::StaleDone { .. } | Served::ReplyPart { .. } => AnswerKind::Page,
+            Served::StaleDone { .. } | Served::ReplyPart { .. } | Served::NextPart { .. } => AnswerKind::Page,
             Served::Stale { found: Some(_), .. } => AnswerKind::Found,
             Served::Stale { found: None, .. } => AnswerKind::NotFound,
             Served::Status(_) => AnswerKind::Status,

@@ -117,8 +117,9 @@ impl Budget {
         }
     }
 
+    /// A value may be larger than the whole limit, so it never needs more than half of it to be free.
     pub(crate) fn has_room_for_answer(&self, bytes: usize) -> bool {
-        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes <= self.bytes_max / 4 * 3
+        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.bytes_max / 2) <= self.bytes_max / 4 * 3
     }
 
     /// Whether a reply of this size would leave most of the memory free.

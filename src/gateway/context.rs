@@ -71,7 +71,12 @@ impl Cost {
 
 impl Context<'_> {
     /// Passes a request to the machine, or refuses it. Either way the session gets a reply under this id.
-    pub(crate) fn admit(&mut self, request_id: u64, request: Request, cost: Cost) {
+    pub(crate) fn admit(&mut self, request_id: u64, request: Request, mut cost: Cost) {
+        // The machine's queues count only the beginning of a large request.
+        if request.op.is_large() {
+            let bytes = request.op.payload_bytes();
+            (cost.reply_bytes, cost.reserved_bytes) = (cost.reply_bytes + bytes, cost.reserved_bytes + bytes);
+        }
         if self.accept(request_id, &request.op, cost) {
             let id = self.request_id(request_id);
             if let Some(user) = self.writing_user(&request.op) {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use synod_engine::machine::{Input, Machine, busy_for};
 use synod_paxos::time::{Time, earliest};
 use synod_proto::kv::{Answer, Done};
+use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
@@ -288,9 +289,15 @@ impl Driver<'_> {
     }
 }
 
-/// Whether a reply carries the value that a read has found.
+/// Whether a reply carries the value that a read has found, or has a large value. Its request has changed nothing then.
 fn is_value(reply: &Reply) -> bool {
-    matches!(&reply.outcome, Outcome::Done(Served::Done(Done { answer: Answer::Found(_), .. }) | Served::Stale { .. }))
+    match &reply.outcome {
+        Outcome::Done(Served::Done(Done { answer: Answer::Found(_), .. }) | Served::Stale { .. }) => true,
+        Outcome::Done(Served::Done(Done { answer, .. }) | Served::StaleDone { done: Done { answer, .. }, .. }) => {
+            !matches!(answer, Answer::Program(_)) && answer.payload_bytes() > BODY_BYTES_MAX
+        }
+        _ => false,
+    }
 }
 
 /// The session of a connection whose last bytes are queued. Closing a socket with unread input would reset it, and the

@@ -32,7 +32,7 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         // Private parts of the status are left out for users who are no admins.
         RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { request_id: _ } => Ok(()),
         // A program carries its user's grants, and checks them at each access. No client's frame decodes to one.
-        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { offset: _ } => Ok(()),
+        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { offset: _ } | RequestOp::WritePart(_) => Ok(()),
         RequestOp::Members(_) if !op.has_effect() => Ok(()),
         RequestOp::FinishUpgrade | RequestOp::Members(_) | RequestOp::Init(_) => check(Right::Admin),
     }

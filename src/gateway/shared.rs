@@ -83,6 +83,7 @@ impl Shared {
         shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
         shared.redis.shared.runner.unit_steps = shared.config.redis_steps;
         shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;
+        shared.redis.shared.requests.buffer_bytes = Some(shared.config.buffer_bytes);
         shared.redis.facts.run_id = shared.random_id();
         shared
     }

@@ -201,6 +201,7 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::Elements { .. }
         | RequestOp::ReadProgram(_)
         | RequestOp::ReplyPart { .. }
+        | RequestOp::WritePart(_)
         | RequestOp::Unwatch { .. } => return None,
     };
     Some(Open { function, key, argument })

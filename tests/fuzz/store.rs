@@ -106,6 +106,7 @@ impl Store {
         match self.apply(&batch.seal()) {
             Applied::Done(done) => Outcome::Done(Served::Done(done)),
             Applied::Refused(Refusal::WrongType) => refusal(Code::WrongType, String::new()),
+            Applied::Refused(Refusal::TooLarge) => refusal(Code::TooLarge, String::new()),
             Applied::Refused(refused) => refusal(Code::BadRequest, format!("{refused:?}")),
         }
     }

@@ -5,13 +5,14 @@ use crate::support::examples::examples;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Bytes, BytesMut};
 use synod::kv::{Action, EntryContent, Op, Ttl};
-use synod::paxos::{Ballot, Entry, EntryKind, Incarnation, Message, NodeId, Slot, Start};
+use synod::paxos::{Ballot, Entry, EntryKind, Incarnation, LogTime, Message, NodeId, Slot, Start};
 use synod::wire::bytes::COUNT_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HEADER_BYTES, HELLO_BYTES_MAX, Header};
 use synod::wire::hello::Base;
 use synod::wire::record::{self, RecordKind};
-use synod::wire::{Code, Frame, Outcome, Record, Request, RosterEntry, Served, body};
+use synod::wire::{Code, Frame, Outcome, Record, Reply, Request, RosterEntry, Served, body};
 use synod_proto::kv::Part;
+use synod_proto::wire::request::WriteBody;
 
 /// Length and checksum.
 const PREFIX_BYTES: usize = 8;
@@ -116,6 +117,28 @@ fn is_same(decoded: &Frame, bytes: &[u8]) -> bool {
     let mut buffer = BytesMut::from(bytes);
     let next = frame::next_frame(&mut buffer, FRAME_BYTES_MAX);
     next.is_ok_and(|next| next.is_some_and(|(header, body)| frame::decode(header, body).as_ref() == Ok(decoded)))
+}
+
+#[test]
+fn fuzzed_bodies_of_writes_and_replies_in_parts_are_decoded_or_refused() {
+    // After the deadline and the fields of the writer, a REQUEST has the body of its write.
+    let skipped = |frame: &Vec<u8>| match FrameType::from_byte(frame[PREFIX_BYTES]) {
+        Ok(FrameType::Request) => Some(frame[HEADER_BYTES + 44..].to_vec()),
+        Ok(FrameType::Reply) => Some(frame[HEADER_BYTES..].to_vec()),
+        _ => None,
+    };
+    fuzz(&Target::new("parts", frames().iter().filter_map(skipped).collect(), 5_000), |input| {
+        let bytes = Bytes::copy_from_slice(input);
+        let named = WriteBody { valid_until: LogTime(1), is_program: false, length: 0, crc: 0 };
+        let write = named.decode(&bytes);
+        // Only a session opens and closes.
+        if let Some(write) = write.as_ref().ok().filter(|write| !matches!(write.write(), Some(Op::Open | Op::Close))) {
+            let (body, again) = WriteBody::of(write).expect("it is a write");
+            assert_eq!(body.decode(&again).as_ref(), Ok(write));
+        }
+        let reply = Reply::decode(&bytes).map(drop);
+        format!("{:?} {reply:?}", write.map(|write| write.name()))
+    });
 }
 
 #[test]

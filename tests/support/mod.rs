@@ -404,10 +404,15 @@ pub struct RawClient {
 impl RawClient {
     /// Connects to a node, and performs the handshake of a client.
     pub fn connect(address: &str) -> RawClient {
+        RawClient::greeting(address, hello())
+    }
+
+    /// The same with this HELLO.
+    pub fn greeting(address: &str, hello: Hello) -> RawClient {
         let stream = connect(address);
         stream.set_nodelay(true).expect("no delay");
         let mut client = RawClient { stream, input: bytes::BytesMut::new(), next_id: 0 };
-        client.send(0, &Frame::Hello(hello()));
+        client.send(0, &Frame::Hello(hello));
         let (_, answer) = client.receive().expect("the node's HELLO");
         assert!(matches!(answer, Frame::Hello(_)), "{answer:?}");
         client

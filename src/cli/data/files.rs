@@ -13,7 +13,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::TXN_BYTES_MAX;
 
 /// Longest file with a transaction. Escapes, comments and another encoding make it longer than the transaction.
-const TXN_FILE_BYTES_MAX: u64 = 8 * TXN_BYTES_MAX as u64;
+const TXN_FILE_BYTES_MAX: u64 = 4 * TXN_BYTES_MAX as u64;
 
 /// Replaces `-` and `@FILE` by the contents they refer to.
 pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {

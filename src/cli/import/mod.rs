@@ -45,7 +45,7 @@ pub struct ImportArgs {
     /// Do not overwrite existing keys
     #[arg(long)]
     if_absent: bool,
-    /// Leave out the keys of a Redis dump that Synod cannot store, such as values above 1 MiB, and name them
+    /// Leave out the keys of a Redis dump that Synod cannot store, such as values above 16 MiB, and name them
     #[arg(long)]
     skip_unsupported: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)

@@ -7,7 +7,7 @@ use synod_command::lexer::{Lexer, Origin, Token, WordError};
 use synod_command::text::stream::{Line, Lines};
 
 /// Size limit for a statement with its input; the same as for a transaction file.
-const BYTES_MAX: usize = 16 << 20;
+const BYTES_MAX: usize = 5 * synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Where the lines come from.
 pub(super) trait Source {

@@ -14,7 +14,7 @@ use synod_paxos::NodeId;
 /// By default, a node's debug port is its client port plus this number.
 pub const DEBUG_PORT_OFFSET: u16 = 100;
 /// Longest line of a reply: the reports of all nodes.
-const LINE_BYTES_MAX: usize = 64 << 20;
+const LINE_BYTES_MAX: usize = 8 * synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Why a node did not answer a debug command.
 #[derive(Debug)]

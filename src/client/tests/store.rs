@@ -74,6 +74,7 @@ fn apply(command: Command, state: &mut State, now: LogTime) -> Outcome {
         Applied::Refused(Refusal::NumberReused) => Code::NumberReused,
         Applied::Refused(Refusal::TooLate) => Code::TooLate,
         Applied::Refused(Refusal::WrongType) => Code::WrongType,
+        Applied::Refused(Refusal::TooLarge) => Code::TooLarge,
     };
     refuse(code)
 }

@@ -87,7 +87,7 @@ pub fn json(served: &Served) -> Value {
         Served::Compacted { after } => {
             object.insert("after".into(), (*after).into());
         }
-        Served::Unwatched | Served::ReplyPart { .. } => {}
+        Served::Unwatched | Served::ReplyPart { .. } | Served::NextPart { .. } => {}
         Served::Status(text) => return serde_json::from_str(text).unwrap_or_else(|_| json!({ "text": text })),
     }
     Value::Object(object)

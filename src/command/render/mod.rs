@@ -73,7 +73,7 @@ pub fn lines(served: &Served) -> Vec<String> {
         Served::Members(view) => vec![format!("config {}", view.config)],
         Served::Changes(changes) => changes.changes.iter().map(change_line).collect(),
         Served::Compacted { after } => vec![format!("after {after}")],
-        Served::Unwatched | Served::ReplyPart { .. } => Vec::new(),
+        Served::Unwatched | Served::ReplyPart { .. } | Served::NextPart { .. } => Vec::new(),
     }
 }
 

@@ -6,7 +6,7 @@ use super::{TextFault, utf16};
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 /// Longest line. With every character escaped, the longest value takes six times its length.
-pub const LINE_BYTES_MAX: usize = 8 << 20;
+pub const LINE_BYTES_MAX: usize = 8 * synod_proto::kv::command::VALUE_BYTES_MAX;
 /// Bytes that are read at once.
 const BUFFER_BYTES: usize = 256 << 10;
 

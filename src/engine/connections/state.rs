@@ -78,10 +78,16 @@ impl Role {
     /// The code and the reason to refuse the connection: the bytes are no frame, or this role does not permit it.
     #[inline]
     pub fn next_frame(self, input: &mut BytesMut) -> Result<Option<(Header, Bytes)>, (ErrorCode, String)> {
-        let bytes_max = match self {
-            Role::Fresh => HELLO_BYTES_MAX,
-            _ => FRAME_BYTES_MAX,
-        };
+        self.next_frame_within(input, if self == Role::Fresh { HELLO_BYTES_MAX } else { FRAME_BYTES_MAX })
+    }
+
+    /// As [`Role::next_frame`], with another limit for the length.
+    #[inline]
+    pub fn next_frame_within(
+        self,
+        input: &mut BytesMut,
+        bytes_max: usize,
+    ) -> Result<Option<(Header, Bytes)>, (ErrorCode, String)> {
         match frame::next_frame(input, bytes_max) {
             Ok(Some((header, _))) if !self.may_send(header.frame_type) => {
                 let detail = format!("{:?} may not be sent here now", header.frame_type);

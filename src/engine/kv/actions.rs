@@ -15,6 +15,8 @@ use bytes::Bytes;
 use std::borrow::Cow;
 use std::collections::btree_map::{BTreeMap, Entry};
 use synod_paxos::ids::LogTime;
+use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
+use synod_proto::kv::txn::TXN_BYTES_MAX;
 
 /// Upper bound on the encoded size of an action's answer without the value of a `get`.
 const ANSWER_HEAD_BYTES: usize = 64;
@@ -31,6 +33,8 @@ pub(super) struct Clock {
     pub stamp: LogTime,
     /// Unix time in milliseconds, as the entry states it.
     pub unix_ms: u64,
+    /// Whether an action may make a value large.
+    pub takes_large_values: bool,
 }
 
 /// The changes of a transaction.
@@ -68,6 +72,10 @@ struct Run<'s, 'a> {
     index: usize,
     /// Bytes that are left for values in the answer.
     bytes_left: usize,
+    /// Whether all actions are `get`, so that the map keeps the values that they find.
+    only_reads: bool,
+    /// Bytes of large values that appends and overwrites may still build. A short transaction could otherwise copy gigabytes.
+    rewritable_bytes: usize,
 }
 
 impl Store {
@@ -99,6 +107,8 @@ impl Store {
             changes: Changes::default(),
             index: 0,
             bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
+            only_reads: actions.iter().all(|action| matches!(action, Action::Get { .. })),
+            rewritable_bytes: if clock.takes_large_values { TXN_BYTES_MAX } else { 0 },
         };
         if let Some(now) = absent_by {
             let keys = actions.iter().map(|action| action.key().as_ref());
@@ -175,12 +185,12 @@ impl<'a> Run<'_, 'a> {
             Action::AddDecimal { by, .. } => {
                 let sum = decimal::add(self.value_or(key, b"0"), by.as_ref())?;
                 let answer = ActionAnswer::Decimal(Bytes::copy_from_slice(sum.as_bytes()));
-                self.rewrite(key, sum.into_bytes())?;
+                self.rewrite(key, sum.into_bytes());
                 Ok(answer)
             }
             Action::Append { suffix, .. } => {
-                let value = [self.value_or(key, b""), suffix.as_ref()].concat();
-                self.rewrite(key, value)
+                self.reserve(self.value_or(key, b"").len() + suffix.as_ref().len())?;
+                Ok(self.rewrite(key, [self.value_or(key, b""), suffix.as_ref()].concat()))
             }
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
             Action::Grant { ttl_ms, .. } => {
@@ -238,10 +248,13 @@ impl<'a> Run<'_, 'a> {
         let now = self.clock.log_time.0;
         let deadline = |expiry: Expiry| self.changes.leases.deadline(self.store.leases(), expiry.lifetime());
         let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
-        let left = self.bytes_left.checked_sub(current.value.len());
-        let bytes_left = left.ok_or(ActionError::TooLarge)?;
+        let bytes = current.value.len();
+        let fits = if bytes > SMALL_VALUE_BYTES_MAX { self.only_reads } else { bytes <= self.bytes_left };
+        if !fits {
+            return Err(ActionError::TooLarge);
+        }
         let value = self.versioned(key).ok_or(ActionError::TooLarge)?;
-        self.bytes_left = bytes_left;
+        self.bytes_left = self.bytes_left.checked_sub(value.value.len()).ok_or(ActionError::TooLarge)?;
         Ok(ActionAnswer::Found { value, ttl_ms })
     }
 
@@ -249,7 +262,7 @@ impl<'a> Run<'_, 'a> {
     fn versioned(&self, key: &[u8]) -> Option<Versioned> {
         let stored = self.store.get(key);
         let Some(changed) = self.changes.keys.get(key) else {
-            return stored.map(Stored::to_versioned);
+            return stored.map(Stored::to_kept);
         };
         let changed = changed.as_ref()?;
         let version = self.store.revision() + 1;
@@ -283,7 +296,7 @@ impl<'a> Run<'_, 'a> {
     fn add(&mut self, key: &'a [u8], by: i64) -> Result<ActionAnswer, ActionError> {
         let number = whole_number(self.value_or(key, b"0")).ok_or(ActionError::NotANumber)?;
         let sum = number.checked_add(by).ok_or(ActionError::Overflow)?;
-        self.rewrite(key, sum.to_string().into_bytes())?;
+        self.rewrite(key, sum.to_string().into_bytes());
         Ok(ActionAnswer::Number(sum))
     }
 
@@ -293,23 +306,27 @@ impl<'a> Run<'_, 'a> {
             return Ok(ActionAnswer::Length(before.len() as u64));
         }
         let end = offset + part.len();
-        if end > VALUE_BYTES_MAX {
-            return Err(ActionError::TooLarge);
-        }
-        let mut value = before.to_vec();
+        self.reserve(end.max(before.len()))?;
+        let mut value = self.value_or(key, b"").to_vec();
         value.resize(value.len().max(end), 0);
         value[offset..end].copy_from_slice(part);
-        self.rewrite(key, value)
+        Ok(self.rewrite(key, value))
+    }
+
+    /// Checks that a value of this length may be built.
+    fn reserve(&mut self, bytes: usize) -> Result<(), ActionError> {
+        if bytes > SMALL_VALUE_BYTES_MAX {
+            let left = self.rewritable_bytes.checked_sub(bytes).filter(|_| bytes <= VALUE_BYTES_MAX);
+            self.rewritable_bytes = left.ok_or(ActionError::TooLarge)?;
+        }
+        Ok(())
     }
 
     /// Sets the value of a key that may exist, whose time to live stays. Answers with the new length.
-    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) -> Result<ActionAnswer, ActionError> {
-        if value.len() > VALUE_BYTES_MAX {
-            return Err(ActionError::TooLarge);
-        }
+    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) -> ActionAnswer {
         let length = value.len() as u64;
         self.set(key, Cow::Owned(value), None, self.kept(key));
-        Ok(ActionAnswer::Length(length))
+        ActionAnswer::Length(length)
     }
 
     /// The key as the actions so far have left it.
@@ -536,7 +553,7 @@ mod tests {
             add("most", 1),
             add_decimal("word", "1"),
             add_decimal("most", "x"),
-            set_range("word", VALUE_BYTES_MAX as u32, "d"),
+            set_range("word", SMALL_VALUE_BYTES_MAX as u32, "d"),
             add("new", -2),
             add_decimal("new", "0.5"),
         ]);
@@ -571,7 +588,7 @@ mod tests {
     #[test]
     fn an_answer_has_a_bound_and_a_value_beyond_it_is_left_out() {
         let mut log = ClientLog::new();
-        let large = "v".repeat(VALUE_BYTES_MAX - 1_000);
+        let large = "v".repeat(SMALL_VALUE_BYTES_MAX - 1_000);
         log.write(put("a", &large));
         let answers = log.run(vec![get("a"), get("a"), get("a"), get("none")]);
         let is_found = |answer: &ActionAnswer| matches!(answer, ActionAnswer::Found { .. });

@@ -163,6 +163,7 @@ impl Digest {
             Applied::Refused(Refusal::NumberReused) => return self.word(4),
             Applied::Refused(Refusal::TooLate) => return self.word(5),
             Applied::Refused(Refusal::WrongType) => return self.word(6),
+            Applied::Refused(Refusal::TooLarge) => return self.word(7),
         };
         self.done(done);
     }

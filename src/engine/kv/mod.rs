@@ -40,6 +40,7 @@ mod headroom;
 pub mod item;
 mod journal;
 mod key;
+mod large_values;
 mod lease_actions;
 mod leases;
 mod map;

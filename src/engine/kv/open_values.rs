@@ -2,7 +2,7 @@
 //!
 //! A reply can repeat a value that an earlier write has yet to store, so the applied length is no bound for it.
 
-use super::command::{Op, VALUE_BYTES_MAX};
+use super::command::{Op, SMALL_VALUE_BYTES_MAX};
 use super::txn::{Operation, Written};
 use super::usage::written_bytes_max;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ impl OpenValues {
             Op::Effects(effects) => effects.iter().for_each(|effect| match effect {
                 Effect::Put { key, value, .. } => self.add(key, value.len(), 0),
                 Effect::Write { key, offset, part } => self.add(key, offset as usize + part.len(), 0),
-                Effect::Copy { to, .. } => self.add(to, VALUE_BYTES_MAX, 0),
+                Effect::Copy { to, .. } => self.add(to, SMALL_VALUE_BYTES_MAX, 0),
                 _ => {}
             }),
             Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Load(_) | Op::Program(_) => {}
@@ -78,13 +78,13 @@ impl OpenLength {
     fn and(self, other: OpenLength) -> OpenLength {
         OpenLength {
             longest: self.longest.max(other.longest),
-            appended: (self.appended + other.appended).min(VALUE_BYTES_MAX),
+            appended: (self.appended + other.appended).min(SMALL_VALUE_BYTES_MAX),
         }
     }
 
-    /// The longest that a value of `applied_bytes` can become.
+    /// The longest that a value of `applied_bytes` can become in a kept reply, which holds no large one.
     pub(super) fn bytes_max(self, applied_bytes: usize) -> usize {
-        (applied_bytes.max(self.longest) + self.appended).min(VALUE_BYTES_MAX)
+        (applied_bytes.max(self.longest) + self.appended).min(SMALL_VALUE_BYTES_MAX)
     }
 }
 

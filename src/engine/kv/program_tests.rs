@@ -503,7 +503,7 @@ fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
 
 #[test]
 fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
-    let (mut log, large) = (Programs::new(), vec![0; command::VALUE_BYTES_MAX]);
+    let (mut log, large) = (Programs::new(), vec![0; command::SMALL_VALUE_BYTES_MAX]);
     log.run(|view| {
         set(view, b"a", &large).and_then(|()| set(view, b"b", &large)).unwrap();
         assert_eq!(set(view, b"c", &large), Err(Stop::EffectBytes));

@@ -5,7 +5,9 @@
 //!
 //! Not here: the tables of sessions ([`super::session`]) and clients ([`super::clients`]).
 
-use super::command::{Answer, Done, Expect, IN_FLIGHT_MAX, KEY_BYTES_MAX, Op, Refusal, VALUE_BYTES_MAX, Versioned};
+use super::command::{
+    Answer, Done, Expect, IN_FLIGHT_MAX, KEY_BYTES_MAX, Op, Refusal, SMALL_VALUE_BYTES_MAX, Versioned,
+};
 use super::digest;
 use super::txn::{ACTIONS_MAX, ANSWER_BYTES_MAX, ActionAnswer};
 use bytes::Bytes;
@@ -32,7 +34,7 @@ struct Limits {
 
 /// The largest reply has one value.
 const SESSION_LIMITS: Limits =
-    Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
+    Limits { kept_bytes: KEPT_BYTES_MAX, lowest_reserve: SMALL_VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES };
 /// The largest reply is that of a transaction.
 pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
     REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;

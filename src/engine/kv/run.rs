@@ -18,6 +18,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::EffectError;
 use synod_proto::wire::effect::EffectWriter;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
@@ -385,6 +386,9 @@ impl View for Run<'_> {
             return Err(Stop::ReadOnly);
         }
         effect.check().map_err(Stop::Invalid)?;
+        if effect.is_large() && !self.keys.state.takes_large_values() {
+            return Err(Stop::Invalid(EffectError::NeedsUpgrade));
+        }
         if let Effect::Copy { from, .. } = effect {
             self.touch(from, 0)?;
         }

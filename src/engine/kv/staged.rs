@@ -8,7 +8,7 @@
 
 use super::actions::Clock;
 use super::collection::Collection;
-use super::command::VALUE_BYTES_MAX;
+use super::command::SMALL_VALUE_BYTES_MAX;
 use super::command::{Answer, Previous, Versioned};
 use super::draft::{self, Content, Draft, Drafts, Staging};
 use super::effect::Effect;
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use synod_paxos::{LogTime, Slot};
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
-const REVISION_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
 
 /// Up to this many keys are searched one by one.
 const UNINDEXED_KEYS_MAX: usize = 16;

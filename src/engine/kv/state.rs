@@ -217,7 +217,12 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
-        let clock = Clock { log_time: self.log_time, stamp: stamp.time, unix_ms };
+        let clock = Clock {
+            log_time: self.log_time,
+            stamp: stamp.time,
+            unix_ms,
+            takes_large_values: self.takes_large_values(),
+        };
         let mut index = 0;
         for together in commands.chunks(PREFETCHED_COMMANDS) {
             self.prefetch(together);
@@ -293,6 +298,11 @@ impl State {
     /// Whether version 3 of the protocol is in force.
     pub(crate) fn has_timeline(&self) -> bool {
         self.version >= TIMELINE_VERSION
+    }
+
+    /// Whether the version in force allows values above 1 MiB.
+    pub(crate) fn takes_large_values(&self) -> bool {
+        self.version() >= synod_proto::wire::hello::VERSION_WITH_CHAINS
     }
 
     /// The current and the pending configuration.

@@ -230,22 +230,22 @@ impl Store {
         Ok(match op {
             // A plain put ignores the present value, so only the commit searches for the key.
             Op::Put { key, value, if_absent: false, want_previous: false } => {
-                (written(None, false), Change::set(key, value))
+                (written(None, false)?, Change::set(key, value))
             }
             Op::Put { key, value, if_absent, want_previous } => match self.get_string(key.as_ref())? {
-                Some(current) if *if_absent => (Answer::Exists { current: current.to_versioned() }, Change::Nothing),
-                current => (written(current, *want_previous), Change::set(key, value)),
+                Some(current) if *if_absent => (Answer::Exists { current: current.to_kept() }, Change::Nothing),
+                current => (written(current, *want_previous)?, Change::set(key, value)),
             },
             Op::Del { key, want_previous } => match self.get(key.as_ref()) {
                 Some(current) if *want_previous && current.collection().is_some() => return Err(Refusal::WrongType),
                 None => (Answer::NotFound, Change::Nothing),
-                current => (written(current, *want_previous), Change::Remove { key: key.as_ref() }),
+                current => (written(current, *want_previous)?, Change::Remove { key: key.as_ref() }),
             },
             Op::Cas { key, expect, value, want_previous } => match self.get_string(key.as_ref())? {
                 Some(current) if is_met(expect, current) => {
-                    (written(Some(current), *want_previous), Change::set(key, value))
+                    (written(Some(current), *want_previous)?, Change::set(key, value))
                 }
-                current => (Answer::CasFailed { current: current.map(Stored::to_versioned) }, Change::Nothing),
+                current => (Answer::CasFailed { current: current.map(Stored::to_kept) }, Change::Nothing),
             },
             Op::Open | Op::Close | Op::Settle | Op::Txn(_) | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {
                 unreachable!("{} is not a single change of the store", op.name())
@@ -629,13 +629,16 @@ fn is_met(expect: &Expect<impl AsRef<[u8]>>, current: &Stored) -> bool {
     }
 }
 
-fn written(current: Option<&Stored>, want_previous: bool) -> Answer {
+fn written(current: Option<&Stored>, want_previous: bool) -> Result<Answer, Refusal> {
+    if want_previous && current.is_some_and(Stored::is_large) {
+        return Err(Refusal::TooLarge);
+    }
     let previous = match current {
         _ if !want_previous => Previous::NotAsked,
         None => Previous::Absent,
         Some(current) => Previous::Was(current.to_versioned()),
     };
-    Answer::Written { previous }
+    Ok(Answer::Written { previous })
 }
 
 #[cfg(test)]

@@ -335,7 +335,7 @@ fn more_numbers_in_flight_than_the_bound_are_busy_until_the_lowest_is_settled() 
 fn kept_replies_are_bounded_in_bytes_and_the_lowest_number_always_fits() {
     let mut log = Log::new();
     let alice = log.open(1);
-    let large = "v".repeat(command::VALUE_BYTES_MAX);
+    let large = "v".repeat(command::SMALL_VALUE_BYTES_MAX);
     log.one(&write(alice, 1, put("k", &large)));
     let swap = |number, low| write_low(alice, number, low, with_previous(put("k", &large)));
     // The client awaits number 2 and sends later ones first.
@@ -360,7 +360,7 @@ fn kept_replies_are_bounded_in_bytes_and_the_lowest_number_always_fits() {
 fn a_failed_cas_counts_the_value_that_its_reply_carries() {
     let mut log = Log::new();
     let alice = log.open(1);
-    let large = "v".repeat(command::VALUE_BYTES_MAX);
+    let large = "v".repeat(command::SMALL_VALUE_BYTES_MAX);
     log.one(&write(alice, 1, put("k", &large)));
     log.one(&write(alice, 2, cas("k", "no", "never")));
     assert!(log.state.session_views().next().unwrap().kept_bytes > large.len());

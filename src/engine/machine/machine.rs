@@ -200,6 +200,7 @@ impl Machine {
         if self.is_halted {
             return;
         }
+        let earlier = directives.len();
         match input {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
@@ -208,11 +209,11 @@ impl Machine {
             Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
             Input::Forward { from, relay, request, heartbeat } => {
                 self.on_frame(from, true, directives);
-                self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, directives);
+                self.on_forward(now, (from, relay), request, heartbeat, directives);
             }
             Input::ForwardReply { from, relay, reply } => {
                 self.on_frame(from, true, directives);
-                self.clients.on_forward_reply(from, relay, reply, directives);
+                self.clients.on_forward_reply((now, self.time.last_heartbeat()), (from, relay), reply, directives);
             }
             Input::Paxos { from, message } => self.on_message(now, from, true, message, directives),
             Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
@@ -267,6 +268,7 @@ impl Machine {
             }
         }
         self.after_step(now, directives);
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
     /// When [`Input::Deadline`] is due, if nothing comes before.

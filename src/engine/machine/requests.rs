@@ -17,18 +17,23 @@ use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Machine {
-    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up.
+    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up. A write
+    /// in parts is as old as its last part.
     pub(super) fn on_forward(
         &mut self,
         now: Time,
-        requester: Requester,
+        (node, relay): (NodeId, u64),
         request: Request,
         heartbeat: Option<HeartbeatId>,
         directives: &mut Vec<Directive>,
     ) {
+        let (requester, agreement) = (Requester::Peer { node, relay }, Agreement::of(&self.replica, &self.identity));
+        let request = match self.clients.assemble(now, node, request) {
+            Ok(request) => request,
+            Err(outcome) => return reply(requester, outcome, &agreement, directives),
+        };
         let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
         if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
-            let agreement = Agreement::of(&self.replica, &self.identity);
             return reply(requester, delayed_forward(), &agreement, directives);
         }
         self.on_request(now, requester, request, directives);

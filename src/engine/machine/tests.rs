@@ -15,6 +15,7 @@ mod slow_units;
 mod undecodable;
 mod under_load;
 mod upgrade;
+mod uploads;
 
 use super::*;
 use crate::kv::session::SESSIONS_MAX;

@@ -13,7 +13,7 @@
 //! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
 
 use super::agreement::Agreement;
-use super::clients::{Requester, not_done, not_supported, reply};
+use super::clients::{Requester, explain_large, not_done, not_supported, reply};
 use super::io::Directive;
 use super::machine::Machine;
 use crate::kv::{Answer, Done};
@@ -44,9 +44,12 @@ impl Machine {
             return Some(not_done(Code::Busy));
         }
         let version = self.state.version();
-        Some(not_supported(format!(
-            "the cluster uses version {version} of the protocol, and this needs {needs}: run `{UPGRADE_DETAIL}` once \
+        Some(not_supported(explain_large(
+            request,
+            format!(
+                "the cluster uses version {version} of the protocol, and this needs {needs}: run `{UPGRADE_DETAIL}` once \
              all nodes run the new build"
+            ),
         )))
     }
 

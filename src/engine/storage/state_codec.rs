@@ -14,7 +14,6 @@ use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, LeaseNumber, SessionRef};
 use synod_paxos::{Configuration, LogTime, Slot};
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
-use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 
 const KIND_SESSION: u8 = 1;
@@ -28,18 +27,16 @@ const KIND_COLLECTION: u8 = 8;
 const KIND_ELEMENT: u8 = 9;
 const KIND_LEASE: u8 = 10;
 
-/// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
-pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
+/// Upper bound on the bytes of an item: an element, and its other fields.
+pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
 
 const _: () =
     assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "a key and a value of maximum length fit");
 
-const _: () = assert!(ELEMENT_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "an element fits");
+const _: () = assert!(ANSWER_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "the reply to a transaction fits");
 
 /// Bytes of the shortest item with a key. It bounds the number of keys in a given number of bytes.
 pub(crate) const KEY_ITEM_BYTES_MIN: usize = 23;
-
-const _: () = assert!(ITEM_BYTES_MAX < BODY_BYTES_MAX, "an item came in an entry, and is no larger");
 
 /// Appends an item; returns its length in bytes.
 pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {

@@ -106,6 +106,7 @@ impl RequestKind {
             | RequestOp::Nodes
             | RequestOp::Init(_)
             | RequestOp::ReplyPart { .. }
+            | RequestOp::WritePart(_)
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => None,
         }

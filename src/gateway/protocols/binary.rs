@@ -3,6 +3,7 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
+use super::version_3::Version3;
 use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
@@ -22,7 +23,8 @@ use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
-use synod_proto::wire::frame::FrameType;
+use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, LONG_FRAME_BYTES_MAX};
+use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -31,6 +33,8 @@ use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, 
 struct BinarySession {
     /// Version 1 of the protocol has no code `forbidden`.
     is_version_1: bool,
+    /// `None`: the client knows large values.
+    version_3: Option<Version3>,
     /// Replies that wait for room in the output, with their request ids. Unencoded, they share their values with the store.
     backlog: VecDeque<(u64, Reply)>,
     backlog_bytes: usize,
@@ -47,6 +51,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
     client.buffers.keep_input();
     Box::new(BinarySession {
         is_version_1: hello.version_max == 1,
+        version_3: (hello.version_max < VERSION_WITH_CHAINS).then(Version3::default),
         backlog: VecDeque::new(),
         backlog_bytes: 0,
         has_transfer: false,
@@ -65,7 +70,8 @@ impl Session for BinarySession {
         if context.client.buffers.input.is_empty() {
             return await_rest(context);
         }
-        let (header, body) = match Role::Client.next_frame(&mut context.client.buffers.input) {
+        let bytes_max = self.frame_bytes_max(context);
+        let (header, body) = match Role::Client.next_frame_within(&mut context.client.buffers.input, bytes_max) {
             Ok(Some(next)) => next,
             Ok(None) => return await_rest(context),
             Err((code, detail)) => return Step::Refuse(code, detail),
@@ -136,6 +142,7 @@ impl Session for BinarySession {
             let cost = Cost::reserving(answer_size(&settle.op).bytes_max());
             return context.admit(request, settle, cost);
         }
+        self.version_3.iter_mut().for_each(|client| client.on_reply(request, &mut reply.outcome));
         if self.is_version_1
             && let Outcome::NotDone { code: code @ (Code::Forbidden | Code::WrongType), .. } = &mut reply.outcome
         {
@@ -148,7 +155,8 @@ impl Session for BinarySession {
         self.backlog.push_back((request, reply));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
+        self.version_3.iter_mut().for_each(|client| client.on_reply(request, &mut reply.outcome));
         match reply.outcome {
             // A refusal counts towards the limits of the client, which may send any number of such watches.
             Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),
@@ -175,6 +183,13 @@ impl Session for BinarySession {
 }
 
 impl BinarySession {
+    /// The limit for the frame that the input begins with. Strangers may not make the node hold a long one.
+    fn frame_bytes_max(&self, context: &Context<'_>) -> usize {
+        let length = context.client.buffers.input.first_chunk().map_or(0, |field| u32::from_be_bytes(*field) as usize);
+        let is_long = length > FRAME_BYTES_MAX && self.version_3.is_none() && context.authorize(Right::User).is_ok();
+        if is_long { LONG_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
+    }
+
     /// The connection keeps its user, and its place among the clients: remote tools cannot fill up the debug port.
     fn open_debug_session(&self, context: &mut Context<'_>, request_id: u64, line: &[u8]) -> Step {
         if !line.is_empty() || self.is_waiting(context.client) || context.client.has_watched || self.has_transfer {
@@ -221,6 +236,7 @@ impl BinarySession {
             return Step::Taken;
         }
         self.version_zero.on_request(id, &mut request);
+        self.version_3.iter_mut().for_each(|client| client.on_request(id, &request.op));
         let bytes = match answer_size(&request.op) {
             AnswerSize::Bytes(bytes) => bytes,
             // A lone request may reserve the largest reply, which saves a lookup.

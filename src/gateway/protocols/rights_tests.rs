@@ -108,7 +108,9 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
         Some(RequestOp::Watch { .. }) => RequestOp::Unwatch { request_id: 1 },
         Some(RequestOp::Unwatch { .. }) => RequestOp::Elements { key, version: 0, rank: 0 },
         Some(RequestOp::Elements { .. }) => RequestOp::Status,
-        Some(RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. }) => unreachable!("only nodes send it"),
+        Some(RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } | RequestOp::WritePart(_)) => {
+            unreachable!("only nodes send it")
+        }
         Some(RequestOp::Status) => RequestOp::Nodes,
         Some(RequestOp::Nodes) => RequestOp::FinishUpgrade,
         Some(RequestOp::FinishUpgrade) => members(MembersOp::List),

@@ -18,6 +18,7 @@ pub mod keyspace;
 pub mod notifications;
 pub(crate) mod port;
 pub mod questions;
+mod request_memory;
 pub mod resp;
 pub mod run;
 pub mod scripts;

@@ -3,6 +3,7 @@
 use super::error::Error;
 use super::keyspace::Cursors;
 use super::questions::Question;
+use super::request_memory::RequestMemory;
 use super::run::Runner;
 use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
@@ -43,6 +44,7 @@ pub struct Shared {
     pub denial: Option<String>,
     /// Connections that the owner must close now, and take out of here.
     pub killed: Vec<u64>,
+    pub(crate) requests: RequestMemory,
     pub(super) subscribers: Subscribers,
     pub(super) waiters: Waiters,
     /// For INFO, as of the last command.

@@ -15,7 +15,9 @@ pub const TIMELINE_VERSION: u16 = 3;
 /// Longest key, bytes. The shortest is one byte.
 pub const KEY_BYTES_MAX: usize = 1024;
 /// Longest value, bytes. The empty value is a value.
-pub const VALUE_BYTES_MAX: usize = 1 << 20;
+pub const VALUE_BYTES_MAX: usize = 16 << 20;
+/// Longest value before version 4. A longer one is *large*.
+pub const SMALL_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Most numbers of one client between its lowest outstanding and its newest. Beyond it: [`Refusal::Busy`].
 pub const IN_FLIGHT_MAX: u64 = 256;
 /// A session expires after this time without a command, in milliseconds of log time.
@@ -297,6 +299,8 @@ pub enum Refusal {
     TooLate,
     /// The command would read the value of a collection.
     WrongType,
+    /// The command would replace or remove a large value, and return it. No kept reply can hold one.
+    TooLarge,
 }
 
 /// The result of one command.

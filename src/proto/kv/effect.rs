@@ -5,14 +5,16 @@
 //!
 //! Not here: their layout (`wire::effect`), and what they do to the map (`synod_engine::kv`).
 
-use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use super::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use super::txn::ANSWER_BYTES_MAX;
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::{LogTime, Slot};
 
-/// Longest program, bytes. It must fit the frame that forwards it.
+/// Longest program before version 4, bytes. It must fit the frame that forwards it.
 pub const PROGRAM_BYTES_MAX: usize = 7 << 19;
+/// The same from version 4 on: the highest `--redis-bytes`, with space for scripts, watched keys and rights.
+pub const LARGE_PROGRAM_BYTES_MAX: usize = (1 << 30) + (64 << 20);
 /// Maximum bytes of the encoded effects of one program, before version 4.
 pub const EFFECTS_BYTES_MAX: usize = 5 << 19;
 /// Longest reply of a program, bytes. A client's record keeps it only up to [`ANSWER_BYTES_MAX`].
@@ -86,6 +88,8 @@ pub enum EffectError {
     ElementTooLong,
     /// A deadline is after [`DEADLINE_MAX`].
     DeadlineTooLate,
+    /// The effect [is large](Effect::is_large), and version 4 is not in force.
+    NeedsUpgrade,
 }
 
 impl<B: AsRef<[u8]>> Effects<B> {
@@ -108,6 +112,17 @@ impl<'a> Effect<'a> {
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
             Effect::Publish { .. } | Effect::Event { .. } => None,
+        }
+    }
+
+    /// Whether it exceeds a size limit of version 3.
+    pub fn is_large(&self) -> bool {
+        match *self {
+            Effect::Put { value, .. } => value.len() > SMALL_VALUE_BYTES_MAX,
+            Effect::Publish { channel, message } => channel.len().max(message.len()) > SMALL_VALUE_BYTES_MAX,
+            Effect::Write { offset, part, .. } => offset as usize + part.len() > SMALL_VALUE_BYTES_MAX,
+            Effect::Insert { subkey, value, .. } => subkey.len() + value.len() > 2 * SMALL_VALUE_BYTES_MAX,
+            _ => false,
         }
     }
 
@@ -168,6 +183,7 @@ impl fmt::Display for EffectError {
             EffectError::ElementTooLong => {
                 write!(f, "an element is longer than the limit of {ELEMENT_BYTES_MAX} bytes")
             }
+            EffectError::NeedsUpgrade => write!(f, "a value has at most 1 MiB until synod finish-upgrade has run"),
             EffectError::DeadlineTooLate => write!(f, "the expiry is more than 70,000 years away"),
         }
     }

@@ -11,6 +11,8 @@ pub const ELEMENTS_MAX: usize = 10_000;
 /// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits, and so does a member
 /// of a sorted set together with its index.
 pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX + 128;
+/// The same before version 4.
+pub const SMALL_ELEMENTS_BYTES_MAX: usize = (2 << 20) + 128;
 
 /// A write that adds elements to a collection. `B`: as in [`Command`](super::Command).
 #[derive(Clone, Debug, PartialEq, Eq)]

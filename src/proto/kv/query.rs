@@ -2,7 +2,7 @@
 //!
 //! Not here: how a node answers them (`pages`).
 
-use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
+use super::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
 use super::lease::LeaseQuery;
 use bytes::Bytes;
 
@@ -15,8 +15,8 @@ pub const PAGE_KEYS_MAX: usize = 10_000;
 /// Upper bound on the bytes of an encoded entry beside its key and value.
 pub const ENTRY_HEAD_BYTES: usize = 32;
 
-/// Upper bound on the bytes of an encoded page. Its last entry may be the largest one.
-pub const PAGE_BYTES_MAX: usize = PAGE_BYTES + ENTRY_HEAD_BYTES + 2 * KEY_BYTES_MAX + VALUE_BYTES_MAX + 64;
+/// Upper bound on the bytes of an encoded page, unless its last entry has a large value.
+pub const PAGE_BYTES_MAX: usize = PAGE_BYTES + ENTRY_HEAD_BYTES + 2 * KEY_BYTES_MAX + SMALL_VALUE_BYTES_MAX + 64;
 
 /// What a read asks for. One query is one read: all of its entries are from the same slot.
 #[derive(Clone, Debug, PartialEq, Eq)]

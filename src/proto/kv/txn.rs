@@ -5,15 +5,18 @@
 //!
 //! Not here: what an action does to the map (`synod_engine::kv::actions`).
 
-use super::command::Versioned;
+use super::command::{VALUE_BYTES_MAX, Versioned};
 use bytes::Bytes;
 use std::fmt;
 
 /// Most actions of a transaction, and most conditions.
 pub const ACTIONS_MAX: usize = 1024;
 /// Longest transaction, encoded.
-pub const TXN_BYTES_MAX: usize = 2 << 20;
-/// Longest answer to a transaction, encoded. A `get` whose value exceeds it answers [`ActionError::TooLarge`].
+pub const TXN_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// The same before version 4.
+pub const SMALL_TXN_BYTES_MAX: usize = 2 << 20;
+/// Longest answer to a transaction, encoded, without large values. Those may add [`VALUE_BYTES_MAX`]. A `get` whose value
+/// exceeds this answers [`ActionError::TooLarge`].
 pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 /// Longest time to live, in milliseconds: ten years.
 pub const TTL_MS_MAX: u64 = 3652 * 24 * 60 * 60 * 1000;

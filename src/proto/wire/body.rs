@@ -13,7 +13,8 @@
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
 use crate::kv::{
-    Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX,
+    Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
+    txn::SMALL_TXN_BYTES_MAX,
 };
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
@@ -28,8 +29,9 @@ pub const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
 const UNIX_TIME_BYTES: usize = 8;
 /// Bytes of the ballot and the two dates in an entry of format 3.
 const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
-/// Bytes of the largest command of a client: a `cas` with a key and two values of maximum length.
-pub const COMMAND_BYTES_MAX: usize = command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + VALUE_BYTES_MAX) + 2;
+/// Bytes of the largest command of a client before version 4: a `cas` with a key and two values of maximum length.
+pub const COMMAND_BYTES_MAX: usize =
+    command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + SMALL_VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
 pub const BODY_BYTES_MAX: usize = 3 << 20;
 /// Longest body of a batch that is cut into a chain: the highest `--redis-bytes`, and the rest of its batch.
@@ -38,7 +40,7 @@ pub const CHAIN_BYTES_MAX: usize = (1 << 30) + BODY_BYTES_MAX;
 const PART_HEAD_BYTES: usize = BODY_HEAD_BYTES + ORIGIN_BYTES + 2 * 8;
 
 const _: () = assert!(
-    command::COMMAND_BYTES_MIN + TXN_BYTES_MAX <= COMMAND_BYTES_MAX,
+    command::COMMAND_BYTES_MIN + SMALL_TXN_BYTES_MAX <= COMMAND_BYTES_MAX,
     "a transaction is no larger than the largest cas"
 );
 const _: () =
@@ -417,7 +419,7 @@ mod tests {
 
     #[test]
     fn the_largest_legal_command_has_the_length_of_the_constant() {
-        let value = Bytes::from(vec![b'v'; VALUE_BYTES_MAX]);
+        let value = Bytes::from(vec![b'v'; SMALL_VALUE_BYTES_MAX]);
         let largest = command(Op::Cas {
             key: Bytes::from(vec![b'k'; KEY_BYTES_MAX]),
             expect: Expect::Value(value.clone()),

@@ -9,6 +9,7 @@ use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
 use super::effect::{put_effects, take_effects};
 use super::elements::{load_bytes, put_load, take_load};
 use super::key_value::{put_key, put_value, take_key, take_value};
+use super::request::{WriteBody, WritePart};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
 use crate::kv::{Command, Expect, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
@@ -49,6 +50,7 @@ const OP_INIT: u8 = 27;
 const OP_PROGRAM: u8 = 32;
 const OP_READ_PROGRAM: u8 = 33;
 const OP_REPLY_PART: u8 = 34;
+const OP_WRITE_PART: u8 = 35;
 
 const QUERY_KEYS: u8 = 1;
 const QUERY_RANGE: u8 = 2;
@@ -231,6 +233,35 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
     }
 }
 
+/// The body of a write that is forwarded in parts.
+pub(super) fn put_op_alone(op: &Op, is_of_client: bool, out: &mut Writer<'_>) {
+    put_op(op, if is_of_client { OP_OF_CLIENT } else { 0 }, out);
+}
+
+pub(super) fn take_op_alone(mut from: Reader<'_>) -> Result<Op, DecodeError> {
+    let op = take_op(from.u8("op")?, &mut from)?;
+    from.finish().map(|()| op)
+}
+
+fn put_write_part(part: &WritePart, out: &mut Writer<'_>) {
+    part.body.valid_until.put(out);
+    out.flag(part.body.is_program);
+    out.u32(part.body.length);
+    out.u32(part.body.crc);
+    out.u32(part.offset);
+    put_value(&part.bytes, out);
+}
+
+fn take_write_part(from: &mut Reader<'_>) -> Result<WritePart, DecodeError> {
+    let body = WriteBody {
+        valid_until: LogTime::take(from, "valid_until")?,
+        is_program: from.flag("is program")?,
+        length: from.u32("body length")?,
+        crc: from.u32("body crc")?,
+    };
+    Ok(WritePart { body, offset: from.u32("offset")?, bytes: take_value(from, "part")? })
+}
+
 /// The fields of a write, which follow the byte of its op.
 #[inline]
 fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<B>, DecodeError> {
@@ -328,6 +359,10 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
             out.u8(OP_REPLY_PART);
             out.u32(*offset);
         }
+        RequestOp::WritePart(part) => {
+            out.u8(OP_WRITE_PART);
+            put_write_part(part, out);
+        }
         RequestOp::Status => out.u8(OP_STATUS),
         RequestOp::Query(query) => {
             out.u8(OP_QUERY);
@@ -382,6 +417,7 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         }
         OP_READ_PROGRAM if is_forwarded => RequestOp::ReadProgram(take_value(from, "program")?),
         OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart { offset: from.u32("offset")? },
+        OP_WRITE_PART if is_forwarded => RequestOp::WritePart(Box::new(take_write_part(from)?)),
         byte if byte & OP_OF_CLIENT != 0 => {
             session.opened = Slot::ZERO;
             RequestOp::WriteOnce {

@@ -25,7 +25,7 @@ pub use super::error::FrameError;
 pub use super::frame_type::FrameType;
 pub use super::limits::{
     ACCEPTED_SLOTS_MAX, CHOSEN_CHUNK_BYTES, DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX, FRAME_BYTES_MAX,
-    FRAME_BYTES_MIN, HELLO_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES, STATUS_BYTES_MAX,
+    FRAME_BYTES_MIN, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES, STATUS_BYTES_MAX,
 };
 
 /// Length and crc.
@@ -99,7 +99,7 @@ pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool)
 /// Appends `frame`, including its header, to `out`.
 ///
 /// # Panics
-/// If it is longer than [`FRAME_BYTES_MAX`]. Sizes are checked where a value enters the process
+/// If it is longer than its type allows. Sizes are checked where a value enters the process
 /// ([`Request::check`](super::Request::check)), and the limits leave room for everything legal.
 pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     let start = out.len();
@@ -109,7 +109,9 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&header);
     put_body(frame, &mut Writer::new(out));
     let length = out.len() - start - PREFIX_BYTES;
-    assert!(length <= FRAME_BYTES_MAX, "{} of {length} bytes, at most {FRAME_BYTES_MAX} can be sent", frame.name());
+    let limit =
+        if matches!(frame, Frame::Request(_) | Frame::Reply(_)) { LONG_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
+    assert!(length <= limit, "{} of {length} bytes, at most {limit} can be sent", frame.name());
     let bytes = &mut out[start..];
     BigEndian::write_u32(bytes, length as u32);
     let crc = checksum(bytes);

@@ -26,6 +26,7 @@ mod frame_type;
 pub mod hello;
 pub mod init;
 mod key_value;
+mod large;
 mod limits;
 pub mod members;
 pub mod message;

@@ -6,7 +6,7 @@ use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::kv::effect::PROGRAM_BYTES_MAX;
+use crate::kv::effect::LARGE_PROGRAM_BYTES_MAX;
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
 use crate::kv::txn::{ACTIONS_MAX, Description, Operation, TTL_MS_MAX, TXN_BYTES_MAX};
@@ -21,6 +21,9 @@ use synod_paxos::{LogTime, NodeId, Slot};
 pub const QUOTA_DETAIL: &str = "memory quota";
 /// The detail of [`Code::NotSupported`] contains this command if it is the remedy.
 pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
+/// It begins with this if the request [is large](RequestOp::is_large).
+pub const LARGE_DETAIL: &str =
+    "before version 4 of the protocol, a value has at most 1 MiB, a transaction 2 MiB and a Redis request 3.5 MiB";
 /// The detail of [`Code::Busy`] begins with this if the client's own kept replies leave no space for another.
 pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
 
@@ -126,6 +129,33 @@ pub enum RequestOp {
     ReplyPart { offset: u32 },
     /// Founds a cluster, at a node with [`FEATURE_JOIN`](super::hello::FEATURE_JOIN). Never forwarded.
     Init(Box<InitRequest>),
+    /// Version 4: a part of a long write, under the write's client and number. The last part is answered like the write,
+    /// and any other with [`Served::NextPart`]. Only nodes send one.
+    WritePart(Box<WritePart>),
+}
+
+/// Describes the *body* of a write that is forwarded in parts: its program, or else its op with all fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteBody {
+    /// As in [`RequestOp::WriteOnce`]; 0: it is a write in a session.
+    pub valid_until: LogTime,
+    /// Whether the body is a program.
+    pub is_program: bool,
+    /// Its bytes.
+    pub length: u32,
+    /// Its CRC-32, which tells it from another write with the same number.
+    pub crc: u32,
+}
+
+/// Some bytes of a write's body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WritePart {
+    /// The body.
+    pub body: WriteBody,
+    /// Where the part begins in it.
+    pub offset: u32,
+    /// May be empty.
+    pub bytes: Bytes,
 }
 
 /// The outcome of a request, and the location of the leader.
@@ -194,11 +224,17 @@ pub enum Served {
     /// The members after a [`RequestOp::Members`].
     Members(Box<MembersView>),
     /// To a node that forwarded a program: a part of a large reply. [`Served::Done`] with an empty reply follows the last.
+    /// Version 4: if an empty part follows instead, the parts are an encoded [`Reply`], to any request.
     ReplyPart {
         /// Where the part begins in the reply.
         offset: u32,
         /// Its bytes.
         part: Bytes,
+    },
+    /// Version 4: the answer to a [`RequestOp::WritePart`] that has not started its write.
+    NextPart {
+        /// The leader has the body up to here.
+        offset: u32,
     },
 }
 
@@ -276,6 +312,7 @@ impl RequestOp {
             RequestOp::Elements { .. } => "elements",
             RequestOp::ReadProgram(_) => "read_program",
             RequestOp::ReplyPart { .. } => "reply_part",
+            RequestOp::WritePart(_) => "write_part",
         }
     }
 
@@ -303,6 +340,8 @@ impl RequestOp {
     /// The lowest version of the protocol that has this operation.
     pub fn version(&self) -> u16 {
         match self {
+            RequestOp::WritePart(_) => 4,
+            _ if self.is_large() => 4,
             _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
             RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
             RequestOp::Query(Query::Leases(_)) | RequestOp::QueryStale { query: Query::Leases(_), .. } => 3,
@@ -335,6 +374,7 @@ impl RequestOp {
         match self {
             RequestOp::Members(request) => request.op != super::MembersOp::List,
             RequestOp::Init(request) => !request.is_trial,
+            RequestOp::WritePart(part) => part.offset as usize + part.bytes.len() == part.body.length as usize,
             other => other.write().is_some() || *other == RequestOp::FinishUpgrade,
         }
     }
@@ -458,7 +498,8 @@ impl Request {
     }
 
     /// Checks the request by itself: sizes, and whether the op has the session and number that it needs. Clients check
-    /// before sending, nodes before proposing. A request that passes fits every frame, batch, part and chunk.
+    /// before sending, nodes before proposing. Unless it [is large](RequestOp::is_large), a request that passes fits one
+    /// frame and one entry.
     ///
     /// # Errors
     /// [`Code::TooLarge`] or [`Code::BadRequest`], with an explanation for a person.
@@ -515,6 +556,7 @@ impl RequestOp {
             | RequestOp::Nodes
             | RequestOp::Unwatch { .. }
             | RequestOp::ReplyPart { .. } => Ok(()),
+            RequestOp::WritePart(part) => check_count("bytes", part.body.length as usize, LARGE_PROGRAM_BYTES_MAX),
             RequestOp::ReadProgram(program) => check_program(program),
             RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Init(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
@@ -635,7 +677,7 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
 }
 
 fn check_program(program: &[u8]) -> Result<(), (Code, String)> {
-    check_count("bytes of commands", program.len(), PROGRAM_BYTES_MAX)
+    check_count("bytes of commands", program.len(), LARGE_PROGRAM_BYTES_MAX)
 }
 
 fn check_key(key: &Bytes) -> Result<(), (Code, String)> {

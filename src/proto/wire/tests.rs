@@ -11,7 +11,7 @@ use super::hello::{self, Base, HelloKind, NodeHello};
 use super::message::ErrorCode;
 use super::record::{self, RecordKind};
 use super::{Code, Frame, Hello, Outcome, Record, Reply, Request, RequestOp, RosterEntry, Served, body};
-use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::kv::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::kv::{Answer, Command, Done, EntryContent, Expect, Op, Previous, SessionRef, Versioned};
 use bytes::{Bytes, BytesMut};
 use proptest::collection::vec;
@@ -162,7 +162,7 @@ proptest! {
 }
 
 fn largest_cas() -> Op {
-    let value = Bytes::from(vec![b'v'; VALUE_BYTES_MAX]);
+    let value = Bytes::from(vec![b'v'; SMALL_VALUE_BYTES_MAX]);
     Op::Cas {
         key: Bytes::from(vec![b'k'; KEY_BYTES_MAX]),
         expect: Expect::Value(value.clone()),
@@ -185,7 +185,7 @@ fn the_largest_legal_command_fits_every_message() {
     assert_eq!(request.check(), Ok(()));
     let entry = body::batch(LogTime(1), &[Command { writer: session.into(), number: 1, low: 1, op: largest_cas() }]);
     let ballot = Ballot { round: 1, node: NodeId(1) };
-    let value = Bytes::from(vec![b'v'; VALUE_BYTES_MAX]);
+    let value = Bytes::from(vec![b'v'; SMALL_VALUE_BYTES_MAX]);
     let previous = Versioned { value, created: 1, version: 1 };
     let frames = [
         Frame::Request(request.clone()),

@@ -26,7 +26,7 @@ impl Server {
     pub fn start(directory: &Path) -> Server {
         let program = std::env::var("REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
         let path = directory.join("socket");
-        let options = "--port 0 --save  --appendonly no --proto-max-bulk-len 1048576 --unixsocket";
+        let options = "--port 0 --save  --appendonly no --proto-max-bulk-len 16777216 --unixsocket";
         let process = Command::new(program)
             .args(options.split(' '))
             .arg(&path)

@@ -93,7 +93,7 @@ fn what_is_wrong_is_named_with_line_and_column() {
         ("keys k round 3", "line 1, column 8: write it as: keys NAME"),
         ("keys k zipf 0", "line 1, column 13: `0` is not a whole number from 1"),
         ("keys k zipf 9 theta 1", "line 1, column 21: write it as: theta"),
-        ("values v unique 2MiB", "line 1, column 17: the value has 2097152 bytes"),
+        ("values v unique 17MiB", "line 1, column 17: the value has 17825792 bytes"),
         ("values v unique 2MB", "line 1, column 17: `2MB` is not a size"),
         ("sleep 5", "line 1, column 7: `5` is not a duration"),
         ("repeat 3\nget a", "line 1, column 1: this `repeat` has no `end`"),

@@ -159,13 +159,13 @@ fn a_cut_or_a_changed_byte_is_noticed() {
 
 #[test]
 fn keys_that_synod_cannot_store_are_refused_or_skipped() {
-    let long = [&b"\x80\0\x10\0\x01"[..], &vec![b'x'; (1 << 20) + 1]].concat();
+    let long = [&b"\x80\x01\0\0\x01"[..], &vec![b'x'; (16 << 20) + 1]].concat();
     for (key, expected) in [
         (&b"\xfe\x10\x00\x01k\x01v"[..], "database 16"),
         (b"\x00\x00\x01v", "the key is empty"),
         (b"\xfe\x01\x00\x00\x01v", "the key is empty"),
-        (&[b"\x00\x01k", &long[..]].concat(), "the value has 1048577 bytes"),
-        (&[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(), "an element has 1048577 bytes"),
+        (&[b"\x00\x01k", &long[..]].concat(), "the value has 16777217 bytes"),
+        (&[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(), "an element has 16777217 bytes"),
         (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),

@@ -313,6 +313,9 @@ pub(super) fn request(of: &Request) -> Value {
             put_bytes(&mut fields, "program", program);
             fields
         }
+        RequestOp::WritePart(part) => as_object(
+            json!({ "op": "write_part", "length": part.body.length, "offset": part.offset, "bytes": part.bytes.len() }),
+        ),
         RequestOp::ReplyPart { offset } => as_object(json!({ "op": "reply_part", "offset": offset })),
         RequestOp::Members(request) => {
             as_object(json!({ "op": "members", "config": request.config, "request": request.op.to_string() }))

@@ -3,7 +3,7 @@
 //! All pages show one version. The node keeps a clone of the collection while a client reads it, which costs memory only
 //! for what changes meanwhile. A client whose version is gone gets `not_found`, and begins again.
 
-use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, ElementPage};
+use crate::kv::elements::{ELEMENTS_MAX, ElementPage, SMALL_ELEMENTS_BYTES_MAX};
 use crate::kv::{Answer, Collection, Garbage, State};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -89,7 +89,7 @@ impl Export {
         let (mut elements, mut bytes) = (Vec::new(), 0);
         for (subkey, value) in all.ranks(rank..rank.saturating_add(ELEMENTS_MAX)) {
             let size = subkey.len() + value.len();
-            if bytes >= bytes_max || bytes + size > ELEMENTS_BYTES_MAX {
+            if bytes >= bytes_max || bytes + size > SMALL_ELEMENTS_BYTES_MAX && !elements.is_empty() {
                 break;
             }
             bytes += size;

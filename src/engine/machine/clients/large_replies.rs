@@ -4,13 +4,15 @@
 //! answer a repeat. Any other is held only by the leader, until its program is applied.
 //!
 //! A frame cannot hold one either, so a node that forwarded the program fetches the reply part by part. It asks for each
-//! part after the last has arrived, which keeps heartbeats on the same connection from waiting for long.
+//! part after the last has arrived, which keeps heartbeats on the same connection from waiting for long. Any other
+//! reply that is too long for a frame is encoded, and fetched in the same way.
 
 use super::reply::Requester;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Answer, Applied, Command, Done, Op, State};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::{Code, Outcome, Served};
@@ -19,6 +21,9 @@ use synod_proto::wire::{Code, Outcome, Served};
 const PART_BYTES: usize = 1 << 20;
 /// No further program runs while the replies in memory take this many bytes.
 pub(super) const HELD_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX;
+
+/// Time for a peer to fetch an encoded reply.
+const FETCH_TIME: Duration = Duration::from_secs(10);
 
 /// The large replies of applied programs.
 #[derive(Debug, Default)]
@@ -41,7 +46,7 @@ struct Logged {
 struct Fetched {
     reply: Bytes,
     /// The last answer, which follows the parts.
-    done: Done,
+    end: Served,
     deadline: Time,
 }
 
@@ -100,8 +105,18 @@ impl LargeReplies {
             return Outcome::Done(Served::Done(done));
         };
         done.answer = Answer::Program(Bytes::new());
-        self.fetched.insert((node, relay), Fetched { reply, done, deadline });
+        self.fetched.insert((node, relay), Fetched { reply, end: Served::Done(done), deadline });
         self.part(requester, 0)
+    }
+
+    /// The first outcome for a peer whose reply is `encoded`. If there is no memory for it, the peer repeats its request.
+    pub(super) fn begin_encoded(&mut self, now: Time, (node, relay): (NodeId, u64), encoded: Bytes) -> Outcome {
+        if self.bytes() >= HELD_BYTES_MAX {
+            return Outcome::Unknown { code: Code::DeadlinePassed };
+        }
+        let end = Served::ReplyPart { offset: encoded.len() as u32, part: Bytes::new() };
+        self.fetched.insert((node, relay), Fetched { reply: encoded, end, deadline: now + FETCH_TIME });
+        self.part(Requester::Peer { node, relay }, 0)
     }
 
     /// The part from `offset` on, or the answer that ends the parts.
@@ -116,7 +131,7 @@ impl LargeReplies {
                 let part = reply.slice(start..reply.len().min(start + PART_BYTES));
                 Outcome::Done(Served::ReplyPart { offset, part })
             }
-            _ => self.fetched.remove(&key).map_or(lost, |fetched| Outcome::Done(Served::Done(fetched.done))),
+            _ => self.fetched.remove(&key).map_or(lost, |fetched| Outcome::Done(fetched.end)),
         }
     }
 

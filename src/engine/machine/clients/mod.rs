@@ -24,6 +24,7 @@ mod runner;
 mod slow_queue;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod write_queue;
 mod writes;
 
@@ -32,7 +33,7 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, check, delayed_forward, not_done, not_founded, not_member, not_supported, refuse, reply,
+    Requester, check, delayed_forward, explain_large, not_done, not_founded, not_member, not_supported, refuse, reply,
 };
 
 use super::agreement::Agreement;
@@ -46,11 +47,12 @@ use relays::{Relay, Relays};
 use runner::Runner;
 use slow_queue::{Kind, no_turn};
 use std::time::Duration;
-use synod_paxos::message::Confirmation;
+use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
-use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
+use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS, VERSION_WITH_CHAINS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+use uploads::Uploads;
 use write_queue::{QueuedWrite, request_bytes};
 pub(super) use writes::ProposedBatch;
 use writes::Writes;
@@ -70,6 +72,7 @@ pub(super) struct Clients {
     pub(super) runner: Runner,
     pub(super) shares: ReplyShares,
     relays: Relays,
+    uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
     sweep_at: Option<Time>,
     /// Role and leader when [`Clients::on_agreement`] last saw them.
@@ -103,7 +106,8 @@ impl Clients {
             reads: Reads::new(settings),
             runner: Runner::new(settings),
             shares: ReplyShares::new(settings.seed),
-            relays: Relays::new(settings.start),
+            relays: Relays::new(settings.start, settings.part_bytes),
+            uploads: Uploads::new(settings.queue_bytes),
             sweep_at: None,
             role: Role::Follower,
             leader: None,
@@ -215,7 +219,7 @@ impl Clients {
             true => self.disk_reserve,
             false => self.disk_reserve / RESERVE_FOR_VOTES,
         };
-        Some(reserve + (self.writes.queue().bytes() + request_bytes(request)) as u64)
+        Some(reserve + (self.writes.queue().bytes() + request_bytes(request).max(request.op.payload_bytes())) as u64)
     }
 
     /// The same for a unit of a program that adds data.
@@ -282,6 +286,7 @@ impl Clients {
             | RequestOp::Nodes
             | RequestOp::Init(_)
             | RequestOp::ReplyPart { .. }
+            | RequestOp::WritePart(_)
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => {}
         }
@@ -321,21 +326,61 @@ impl Clients {
             }
         }
         // The leader would close the connection, and all requests on it would be lost.
-        if agreement.identity.links.version_of(to).unwrap_or(1) < request.version() {
+        let version = agreement.identity.links.version_of(to).unwrap_or(1);
+        if version < request.version() {
             let words = format!("the leader, {to}, runs an older build, which does not know this request");
-            return Err(not_supported(words));
+            return Err(not_supported(explain_large(&request, words)));
         }
-        let left = u32::try_from(deadline.since(now).as_millis()).unwrap_or(u32::MAX);
-        request.deadline_ms = left.max(1);
-        let relay = self.relays.add(id, to, deadline, &request);
+        if request.op.write().is_none() && request.op.is_large() {
+            return Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()));
+        }
+        let (relay, request) = self.relays.add((id, to), (now, deadline), request, version >= VERSION_WITH_CHAINS);
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
         directives.push(Directive::Forward { id, to, relay, request, heartbeat });
         Ok(())
     }
 
-    /// The leader's reply to a forwarded request.
-    pub(super) fn on_forward_reply(&mut self, from: NodeId, relay: u64, reply: Reply, directives: &mut Vec<Directive>) {
-        if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome {
+    /// Returns the write that a peer forwards, once all its parts are here.
+    ///
+    /// # Errors
+    /// The answer to a part that does not end its write.
+    pub(super) fn assemble(&mut self, now: Time, peer: NodeId, request: Request) -> Result<Request, Outcome> {
+        let RequestOp::WritePart(part) = &request.op else { return Ok(request) };
+        check(&request)?;
+        if !self.role.keeps_clients() {
+            return Err(not_done(Code::NotLeader));
+        }
+        self.sweep_soon(now);
+        let op = self.uploads.add((now, now + self.time_for(&request)), (peer, &request), part)?;
+        Ok(Request { op, ..request })
+    }
+
+    /// Replaces each reply to a peer that is too long for a frame by its first part.
+    pub(super) fn split_long_replies(&mut self, now: Time, directives: &mut [Directive]) {
+        for directive in directives {
+            if let Directive::ForwardReply { to, relay, reply } = directive
+                && let Some(encoded) = reply.encode_if_long()
+            {
+                reply.outcome = self.writes.large_replies.begin_encoded(now, (*to, *relay), encoded);
+                self.sweep_soon(now);
+            }
+        }
+    }
+
+    /// The leader's reply to a forwarded request. `heartbeat`: the last one that this node has received.
+    pub(super) fn on_forward_reply(
+        &mut self,
+        (now, heartbeat): (Time, HeartbeatId),
+        (from, relay): (NodeId, u64),
+        reply: Reply,
+        directives: &mut Vec<Directive>,
+    ) {
+        if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
+            let (next, heartbeat) = (self.relays.next_part(now, (from, relay), offset), Some(heartbeat));
+            directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
+        } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
+            && !part.is_empty()
+        {
             let next = self.relays.add_part(from, relay, *offset, part);
             directives.extend(next.map(|(id, offset)| Directive::Forward {
                 id,
@@ -498,7 +543,8 @@ impl Clients {
         for requester in self.writes.take_expired_proposed(now) {
             reply(requester, Outcome::Unknown { code }, agreement, directives);
         }
-        self.sweep_at = (!self.is_idle()).then(|| now + SWEEP);
+        self.uploads.drop_expired(now);
+        self.sweep_at = (!self.is_idle() || !self.uploads.is_empty()).then(|| now + SWEEP);
     }
 
     /// Whether no request waits.

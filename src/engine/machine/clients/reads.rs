@@ -14,7 +14,7 @@ use super::runner::{Call, End, Runner};
 use super::slow_queue::{Job, Kind};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
-use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms, TxnAnswer};
+use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use bytes::Bytes;
@@ -326,11 +326,14 @@ impl Reads {
                 if clock.is_some_and(|clock| state.names_due_by(txn, clock)) {
                     return None;
                 }
-                let answer = state.read_txn(txn, log_time());
-                let bytes = txn.memory_bytes() + answer.as_ref().map_or(0, TxnAnswer::memory_bytes);
+                let mut answer = state.read_txn(txn, log_time()).map(Answer::Txn);
+                if let (Some(op), Ok(answer)) = (request.op.write(), &mut answer) {
+                    state.restore_large_values(op, answer);
+                }
+                let bytes = txn.memory_bytes() + answer.as_ref().map_or(0, Answer::payload_bytes);
                 let work = work_in(txn.conditions.len() + txn.actions().count(), bytes);
                 self.work_left = self.work_left.saturating_sub(work);
-                let done = answer.map(|answer| state.done(Answer::Txn(answer)));
+                let done = answer.map(|answer| state.done(answer));
                 Some(done.map_err(|_| refuse(Code::WrongType, WRONG_TYPE.into())))
             }
             // Only the empty program comes here.

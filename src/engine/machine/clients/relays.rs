@@ -1,14 +1,21 @@
 //! Requests of this node's clients that it forwarded to the leader.
+//!
+//! Not here: how the leader takes a write that is sent in parts (`uploads`).
 
 use super::reply::not_done;
 use super::write_queue::request_bytes;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Answer, Done};
 use crate::machine::io::RequestId;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
-use synod_proto::wire::{Code, Outcome, Reply, Request, Served};
+use synod_proto::wire::request::{WriteBody, WritePart};
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+
+/// Longest encoded reply: that of a program, with its other fields.
+const REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX + 1024;
 
 /// A request that this node forwarded.
 #[derive(Debug)]
@@ -16,10 +23,22 @@ pub(super) struct Relay {
     pub(super) id: RequestId,
     pub(super) to: NodeId,
     pub(super) deadline: Time,
-    is_write: bool,
+    /// Whether the last frame that was sent for it may have an effect.
+    has_effect: bool,
     bytes: usize,
     /// The parts of a large reply so far.
     parts: Vec<u8>,
+    upload: Option<Box<Upload>>,
+}
+
+/// A write that is sent in parts.
+#[derive(Debug)]
+struct Upload {
+    request: Request,
+    body: WriteBody,
+    bytes: Bytes,
+    /// The offset that the leader has last asked for.
+    asked: Option<u32>,
 }
 
 /// All relays in flight, by this node's own numbers.
@@ -28,17 +47,20 @@ pub(super) struct Relays {
     last: u64,
     bytes: usize,
     in_flight: BTreeMap<u64, Relay>,
+    /// A write of more than twice this size is sent in parts of this size.
+    part_bytes: usize,
 }
 
 impl Relays {
     /// The leader may still owe an answer to a relay of this node's last process, which must not pass for the answer to
     /// one of this process. So numbers begin at a random place: the start's token. They do not go on from a counter on
     /// the disk, because an emptied data directory counts its starts from 1 again.
-    pub(super) fn new(start: Start) -> Relays {
+    pub(super) fn new(start: Start, part_bytes: usize) -> Relays {
         Relays {
             last: start.token >> 1, // half of all numbers are left to count on
             bytes: 0,
             in_flight: BTreeMap::new(),
+            part_bytes,
         }
     }
 
@@ -50,20 +72,46 @@ impl Relays {
         self.bytes
     }
 
-    /// Adds a relay; its number.
-    pub(super) fn add(&mut self, id: RequestId, to: NodeId, deadline: Time, request: &Request) -> u64 {
+    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether `to` knows them.
+    pub(super) fn add(
+        &mut self,
+        (id, to): (RequestId, NodeId),
+        (now, deadline): (Time, Time),
+        mut request: Request,
+        takes_parts: bool,
+    ) -> (u64, Request) {
+        let (has_effect, bytes) = (request.op.has_effect(), request_bytes(&request));
+        let mut upload = None;
+        if takes_parts
+            && request.op.payload_bytes() > 2 * self.part_bytes
+            && let Some((body, bytes)) = WriteBody::of(&request.op)
+        {
+            // The leader may have the body from an earlier attempt.
+            request.op = RequestOp::WritePart(Box::new(WritePart { body, offset: body.length, bytes: Bytes::new() }));
+            upload = Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None }));
+        }
         self.last += 1;
-        let relay = Relay {
-            id,
-            to,
-            deadline,
-            is_write: request.op.has_effect(),
-            bytes: request_bytes(request),
-            parts: Vec::new(),
-        };
-        self.bytes += relay.bytes;
-        self.in_flight.insert(self.last, relay);
-        self.last
+        self.bytes += bytes;
+        self.in_flight.insert(self.last, Relay { id, to, deadline, has_effect, bytes, parts: Vec::new(), upload });
+        (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
+    }
+
+    /// The part of a write that the leader asks for, and the client's request. `None`: there is no such part, or it was
+    /// sent. If the last part were sent twice, one copy could be refused while the other runs.
+    pub(super) fn next_part(
+        &mut self,
+        now: Time,
+        (from, number): (NodeId, u64),
+        offset: u32,
+    ) -> Option<(RequestId, Request)> {
+        let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
+        let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
+        let Upload { request, body, bytes, asked } = relay.upload.as_deref_mut().filter(is_next)?;
+        *asked = Some(offset);
+        let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
+        let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));
+        relay.has_effect = op.has_effect();
+        Some((relay.id, Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request }))
     }
 
     /// Takes the relay that `from` answers; `None` if it is settled already or was never sent there.
@@ -85,7 +133,7 @@ impl Relays {
     /// expected one.
     pub(super) fn add_part(&mut self, from: NodeId, number: u64, offset: u32, part: &[u8]) -> Option<(RequestId, u32)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
-        if offset as usize != relay.parts.len() || relay.parts.len() + part.len() > PROGRAM_REPLY_BYTES_MAX {
+        if offset as usize != relay.parts.len() || relay.parts.len() + part.len() > REPLY_BYTES_MAX {
             return None;
         }
         relay.parts.extend_from_slice(part);
@@ -102,13 +150,23 @@ impl Relays {
     }
 }
 
+/// The deadline of a request that is sent at `now`. Zero would mean the leader's default.
+fn ms_until(deadline: Time, now: Time) -> u32 {
+    u32::try_from(deadline.since(now).as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
 impl Relay {
     /// The leader's last reply, with the parts that came before it.
     pub(super) fn complete(self, mut reply: Reply) -> Reply {
-        if let Outcome::Done(Served::Done(Done { answer: Answer::Program(bytes), .. })) = &mut reply.outcome
-            && bytes.is_empty()
-        {
-            *bytes = self.parts.into();
+        match &mut reply.outcome {
+            Outcome::Done(Served::Done(Done { answer: Answer::Program(bytes), .. })) if bytes.is_empty() => {
+                *bytes = self.parts.into();
+            }
+            Outcome::Done(Served::ReplyPart { .. }) => {
+                let lost = self.lost(Code::LeaderLost);
+                reply.outcome = Reply::decode(&self.parts.into()).map_or(lost, |whole| whole.outcome);
+            }
+            _ => {}
         }
         reply
     }
@@ -116,7 +174,7 @@ impl Relay {
     /// The outcome of a relay whose answer will not come. It was sent: a write is unknown, a read had no effect.
     pub(super) fn lost(&self, code: Code) -> Outcome {
         match code {
-            _ if self.is_write => Outcome::Unknown { code },
+            _ if self.has_effect => Outcome::Unknown { code },
             Code::DeadlinePassed => not_done(Code::Expired),
             _ => not_done(Code::NoLeader),
         }
@@ -127,8 +185,6 @@ impl Relay {
 mod tests {
     use super::*;
     use crate::kv::{Op, SessionRef};
-    use bytes::Bytes;
-    use synod_proto::wire::RequestOp;
 
     fn request(op: RequestOp) -> Request {
         Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op }
@@ -136,10 +192,10 @@ mod tests {
 
     #[test]
     fn an_answer_settles_a_relay_once_and_only_from_the_node_it_was_sent_to() {
-        let mut relays = Relays::new(Start { counter: 1, token: 80 });
+        let mut relays = Relays::new(Start { counter: 1, token: 80 }, 100);
         let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);
-        let number = relays.add(id, leader, Time::ZERO, &request(RequestOp::Write(Op::Open)));
+        let (number, _) = relays.add((id, leader), (Time::ZERO, Time::ZERO), request(RequestOp::Write(Op::Open)), true);
         assert_eq!(number, 41, "numbers begin at half of the start's token");
         assert!(relays.take(NodeId(3), number).is_none(), "another node");
         assert!(relays.take(leader, number - 1).is_none(), "a number of an earlier process");
@@ -150,11 +206,11 @@ mod tests {
 
     #[test]
     fn a_lost_write_is_unknown_and_a_lost_read_is_not_done() {
-        let mut relays = Relays::new(Start::default());
+        let mut relays = Relays::new(Start::default(), 100);
         let id = RequestId { connection: 1, request: 1 };
         let get = RequestOp::Get { key: Bytes::from_static(b"k") };
         for op in [RequestOp::Write(Op::Open), get] {
-            relays.add(id, NodeId(2), Time::from_millis(5), &request(op));
+            relays.add((id, NodeId(2)), (Time::ZERO, Time::from_millis(5)), request(op), true);
         }
         let lost = relays.take_if(|relay| relay.deadline <= Time::from_millis(5));
         let outcomes: Vec<Outcome> = lost.iter().map(|relay| relay.lost(Code::DeadlinePassed)).collect();

@@ -12,7 +12,7 @@ use crate::machine::identity::Identity;
 use crate::machine::io::{Directive, RequestId};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
-use synod_proto::wire::request::REPLIES_DETAIL;
+use synod_proto::wire::request::{LARGE_DETAIL, REPLIES_DETAIL};
 use synod_proto::wire::{Code, Outcome, Reply, Request};
 
 /// A write that would wait longer than this to be proposed is refused as `busy`, so that an overloaded node serves what
@@ -26,6 +26,9 @@ pub const QUEUE_WAIT_MAX: Duration = Duration::from_millis(200);
 
 pub(super) const WRONG_TYPE: &str =
     "a key holds a collection, such as a list or a hash: read it through the Redis port";
+
+const LARGE_PREVIOUS: &str =
+    "a write cannot return a previous value above 1 MiB: read the key, then write with its version";
 
 /// The sender of a request, which gets the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +120,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
         ),
         Refusal::TooLate => (Code::TooLate, String::new()),
         Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
+        Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
         Refusal::NumberForgotten => (
             Code::NumberForgotten,
             format!("number {number} is settled, or its time has passed for too long to know whether it ran"),
@@ -137,6 +141,7 @@ fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView
     let low = session.map_or(0, |session| session.low);
     let (code, detail) = match refusal {
         Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
+        Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
         Refusal::SessionExpired if session.is_some() => (
             Code::SessionExpired,
             format!("number {number} was used for another write: does a forked process use its parent's session?"),
@@ -165,6 +170,14 @@ fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView
 /// Refuses a request of a version of the protocol that is not in force, or a change to it, with the reason.
 pub(in crate::machine) fn not_supported(detail: String) -> Outcome {
     refuse(Code::NotSupported, detail)
+}
+
+/// Adds the limits of version 3 to the reason why a request is not supported, if it exceeds them.
+pub(in crate::machine) fn explain_large(request: &Request, reason: String) -> String {
+    match request.op.is_large() {
+        true => format!("{LARGE_DETAIL}; {reason}"),
+        false => reason,
+    }
 }
 
 /// Whether a request is valid as far as that does not depend on the replicated state.

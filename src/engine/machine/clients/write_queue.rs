@@ -2,6 +2,7 @@
 
 use super::attempt::{Attempt, Connection};
 use super::reply::Requester;
+use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::elements_bytes;
 use crate::kv::{Command, Expect, LeaseQuery, Op, Query};
 use bytes::Bytes;
@@ -129,7 +130,8 @@ impl WriteQueue {
     }
 }
 
-/// About how much memory a request takes, bytes.
+/// About how much memory a request takes, bytes. The rest of a large one is reserved where it came from: in the gateway, or
+/// in `uploads`. So it neither fails to fit into a queue, nor keeps other requests out.
 #[inline]
 pub(super) fn request_bytes(request: &Request) -> usize {
     let payload = match &request.op {
@@ -143,10 +145,11 @@ pub(super) fn request_bytes(request: &Request) -> usize {
         | RequestOp::Nodes
         | RequestOp::Init(_)
         | RequestOp::ReplyPart { .. }
+        | RequestOp::WritePart(_)
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => 0, // replied to at once
     };
-    payload + size_of::<QueuedWrite>()
+    payload.min(PROGRAM_BYTES_MAX) + size_of::<QueuedWrite>()
 }
 
 fn query_bytes(query: &Query) -> usize {

@@ -322,7 +322,10 @@ impl Writes {
                 (Applied::Done(done), _) if done.answer == Answer::ReplyLost => {
                     self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline)
                 }
-                (Applied::Done(done), _) => Outcome::Done(Served::Done(done)),
+                (Applied::Done(mut done), _) => {
+                    state.restore_large_values(&commands[index].op, &mut done.answer);
+                    Outcome::Done(Served::Done(done))
+                }
                 (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),
             };
             reply(requester, outcome, agreement, directives);

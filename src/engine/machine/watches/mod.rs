@@ -42,6 +42,8 @@ const WATCHES_BYTES_MAX: usize = 64 << 20;
 const WATCH_BYTES: usize = 512;
 /// Most bytes of the changes of one revision. A watch cannot report more at once.
 const REVISION_BYTES_MAX: usize = 5 << 19;
+/// The same once values can be large.
+const LARGE_REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
 /// A turn reports no further changes after this many bytes.
 const TURN_BYTES_MAX: usize = 8 << 20;
 /// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
@@ -461,7 +463,7 @@ impl Watch {
             }
             let change_bytes = change_bytes(change, self.range.content);
             (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
-            if revision_bytes > REVISION_BYTES_MAX {
+            if revision_bytes > if state.takes_large_values() { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX } {
                 if whole == 0 {
                     return Next::Compacted { after: revision };
                 }

@@ -33,11 +33,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::wire::Reply;
 use synod_proto::wire::message::ErrorCode;
 
-/// Longest command line, in bytes: a cas with the largest values and every byte escaped.
-pub(super) const LINE_BYTES_MAX: usize = 5 << 20;
+/// Longest command line, in bytes: a put of the largest value with every byte escaped.
+pub(super) const LINE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX + (1 << 20);
 /// A follower receives no events while it has this many unsent bytes. Events that it misses are counted.
 const FOLLOW_OUTPUT_MAX_BYTES: usize = 64 * 1024;
 

@@ -11,7 +11,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Longest line: a request as text, or a length.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
-/// Most memory for the words of one request.
+/// Memory for the words of one request that is always available. A larger one needs [`Reader::set_limit`].
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Most words of a request, and the length of a word, beyond which clients err: the limits of Redis.
 const WORDS_MAX: i64 = i32::MAX as i64;
@@ -53,8 +53,13 @@ pub enum ProtocolError {
 pub struct Reader {
     state: State,
     words: Vec<Bytes>,
-    /// Memory of `words`.
+    /// Memory of `words` with the word that is being read. If the request is too large: what it would have taken.
     held: usize,
+    /// The limit of `held`, if it is above [`REQUEST_BYTES_MAX`].
+    bytes_max: usize,
+    /// `held` of the last request, unless that had a word that is too long.
+    last_bytes: Option<usize>,
+    has_long_word: bool,
     is_too_large: bool,
     /// Whether the client has yet to show who it is.
     pub is_stranger: bool,
@@ -126,6 +131,21 @@ impl Reader {
         }
     }
 
+    /// Lets the current request and later ones take this much memory.
+    pub fn set_limit(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+    }
+
+    /// Memory of the unfinished request, with all of the word that is arriving.
+    pub(crate) fn held_bytes(&self) -> usize {
+        if self.is_too_large { 0 } else { self.held }
+    }
+
+    /// After [`Request::TooLarge`]: the memory that it needed. `None`: one of its words is longer than any value.
+    pub(crate) fn dropped_bytes(&self) -> Option<usize> {
+        self.last_bytes
+    }
+
     /// Whether a part of a request has been taken from the input.
     pub fn is_within_request(&self) -> bool {
         !matches!(self.state, State::Start)
@@ -142,7 +162,8 @@ impl Reader {
     fn finish(&mut self) -> Request {
         let words = std::mem::take(&mut self.words);
         let is_too_large = self.is_too_large;
-        *self = Reader { is_stranger: self.is_stranger, ..Reader::default() };
+        let last_bytes = (!self.has_long_word).then_some(self.held);
+        *self = Reader { is_stranger: self.is_stranger, bytes_max: self.bytes_max, last_bytes, ..Reader::default() };
         match is_too_large {
             true => Request::TooLarge,
             false => Request::Words(words),
@@ -152,7 +173,8 @@ impl Reader {
     /// How the next word is read: kept, or dropped with the rest of its request.
     fn word_of(&mut self, missing: i64, length: usize) -> State {
         self.held += size_of::<Bytes>() + length;
-        self.is_too_large |= length > VALUE_BYTES_MAX || self.held > REQUEST_BYTES_MAX;
+        self.has_long_word |= length > VALUE_BYTES_MAX;
+        self.is_too_large |= self.has_long_word || self.held > self.bytes_max.max(REQUEST_BYTES_MAX);
         if self.is_too_large {
             self.words = Vec::new();
             let left = length as u64 + 2;

@@ -10,9 +10,8 @@ use super::native::Native;
 use super::runner::Runner;
 use super::version2;
 use bytes::Bytes;
-use synod_proto::kv::effect::PROGRAM_BYTES_MAX;
 use synod_proto::kv::{Answer, Done, Op};
-use synod_proto::wire::request::Detail;
+use synod_proto::wire::request::{Detail, LARGE_DETAIL};
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::error::{self, Error};
 use synod_redis::program::{self, Body, Program, RedisUnit};
@@ -128,6 +127,7 @@ impl Failure {
                 Error::new(format!("OOM nothing was done: {detail}"))
             }
             Code::NoSpace => Error::new("MISCONF no space left on the disks, nothing was done"),
+            Code::NotSupported if detail.starts_with(LARGE_DETAIL) => Error::new(format!("ERR {detail}")),
             Code::NotSupported => Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
             Code::WrongType => error::WRONG_TYPE,
             Code::Forbidden => Error::new(format!("NOPERM {detail}")),
@@ -247,17 +247,14 @@ impl Batch {
             return Next::Ask(op);
         }
         if let Some(state) = &mut self.version2 {
-            self.request = Request::Version2;
             let Some((part, op)) = state.begin(&self.program.units[..self.part], unix_ms) else {
                 return self.end(vec![Ended::Reply(version2::TOO_MUCH.into())]);
             };
-            self.part = part;
-            return Next::Ask(op);
+            return self.ask_version2(part, op, unix_ms);
         }
         self.request = Request::Program;
         let program = self.encode();
         match self.writes[..self.part].contains(&true) {
-            _ if program.len() > PROGRAM_BYTES_MAX => self.on_too_large(unix_ms),
             true => Next::Ask(RequestOp::Write(Op::Program(program))),
             false => Next::Ask(RequestOp::ReadProgram(program)),
         }
@@ -339,13 +336,15 @@ impl Batch {
         }
     }
 
+    fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> Next {
+        (self.part, self.request) = (part, Request::Version2);
+        if op.is_large() { self.on_too_large(unix_ms) } else { Next::Ask(op) }
+    }
+
     fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> Next {
         let state = self.version2.as_mut().expect("it has made the request");
         match state.receive(answer, (&self.program, self.part), runner) {
-            version2::Step::Ask(part, op) => {
-                (self.part, self.request) = (part, Request::Version2);
-                Next::Ask(op)
-            }
+            version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
             version2::Step::Ended(ended) => self.end(ended),
             version2::Step::Conflict => {
                 self.shrink(); // fewer commands at once meet fewer other writes
@@ -363,9 +362,7 @@ impl Batch {
         }
         let error = match self.version2 {
             Some(_) => version2::TOO_MUCH,
-            None => {
-                Error::new(format!("ERR nothing was done: the request exceeds the limit of {PROGRAM_BYTES_MAX} bytes"))
-            }
+            None => Error::new("ERR nothing was done: the request or its reply is too large"),
         };
         self.end(vec![Ended::Reply(error.into())])
     }

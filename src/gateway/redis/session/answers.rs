@@ -20,7 +20,7 @@ const SETTINGS: [(&str, &str); 9] = [
     ("appendonly", "yes"),
     ("databases", "16"),
     ("maxmemory-policy", "noeviction"),
-    ("proto-max-bulk-len", "1048576"),
+    ("proto-max-bulk-len", "16777216"),
     ("replica-read-only", "no"),
     ("save", ""),
     ("slave-read-only", "no"),

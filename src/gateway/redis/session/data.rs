@@ -1,7 +1,7 @@
 //! Data commands: how they form batches, and how their replies are written in order.
 
 use super::transaction::Slot;
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, blocking, overload, scripts};
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
@@ -109,6 +109,8 @@ impl Session {
             match next {
                 Next::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
                 Next::Ask(op) => {
+                    let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
+                    self.deadline = context.now + timeout;
                     self.work = Work::Batch;
                     return Some(Ask::Cluster { op, timeout });
                 }

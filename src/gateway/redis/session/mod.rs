@@ -36,6 +36,8 @@ use super::command::{Command, ConnectionCommand, ReplyMode};
 use super::error::{self, Error};
 use super::keyspace::Task;
 use super::questions::Question;
+use super::request_memory::Reservation;
+use super::resp::reader::REQUEST_BYTES_MAX;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
 use super::run::{Batch, Failure, RedisCommand, Watched};
 use super::shared::Signal;
@@ -49,7 +51,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use subscriptions::Subscriptions;
 use synod_paxos::time::Time;
-use synod_proto::kv::command::VALID_MS_MAX;
+use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALID_MS_MAX};
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use transaction::{Transaction, Watching};
@@ -106,6 +108,7 @@ pub struct Session {
     has_met_collection: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
+    reservation: Reservation,
     /// A request that was read, and waits for the end of the ones before it or for its preparation.
     ahead: Option<Item>,
     prepared: Prepared,
@@ -176,6 +179,7 @@ impl Session {
             has_failed_watch: false,
             has_met_collection: false,
             request_bytes: 0,
+            reservation: Reservation::default(),
             ahead: None,
             prepared: Prepared::default(),
             batch: Batch::default(),
@@ -220,11 +224,29 @@ impl Session {
             _ => 0,
         };
         of_task
+            + self.command_bytes()
+            + self.pending.front().map_or(0, Pending::held_bytes)
+            + self.subscriptions.bytes()
+    }
+
+    /// Bytes of the commands that wait for EXEC or are in progress, and of a large one that is arriving.
+    fn command_bytes(&self) -> usize {
+        let arriving = if self.ahead.is_some() { self.request_bytes } else { self.reader.held_bytes() };
+        (if arriving > REQUEST_BYTES_MAX { arriving } else { 0 })
             + self.transaction.as_ref().map_or(0, Transaction::bytes)
             + self.batch.held_bytes()
-            + self.pending.front().map_or(0, Pending::held_bytes)
             + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
-            + self.subscriptions.bytes()
+    }
+
+    /// Ends every step that may change [`Session::command_bytes`].
+    fn count_commands(&mut self, shared: &mut Shared) {
+        let bytes = self.command_bytes();
+        shared.requests.update(&mut self.reservation, bytes);
+    }
+
+    /// The size to which a command, or all commands since MULTI, may grow now.
+    fn available_bytes(&self, shared: &Shared) -> usize {
+        shared.requests.available(&self.reservation, shared.unit_bytes())
     }
 
     /// How many bytes of a long word are missing, if the input has `held` bytes; 0: unknown.
@@ -246,28 +268,29 @@ impl Session {
     /// Runs commands from the input until one must wait, or the input has no whole one.
     pub fn receive(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Ask> {
         self.reader.is_stranger = context.needs_login();
-        while !self.has_ended && !self.is_waiting() {
-            let ask = match self.ahead.take().or_else(|| self.next_item(input, context)) {
+        let mut ask = None;
+        while ask.is_none() && !self.has_ended && !self.is_waiting() {
+            // A full batch runs first, so that a connection holds only one large request.
+            let may_read = self.batch.has_room(0);
+            ask = match self.ahead.take().or_else(|| may_read.then(|| self.next_item(input, context))?) {
                 Some(item) if self.batch.is_empty() || self.joins_batch(&item, context) => {
                     self.prepare_and_run(item, context)
                 }
-                None if self.batch.is_empty() => return None,
+                None if self.batch.is_empty() => break,
                 next => {
                     self.ahead = next;
                     self.begin_batch(context)
                 }
             };
-            if ask.is_some() {
-                return ask;
-            }
         }
-        None
+        self.count_commands(context.shared);
+        ask
     }
 
     /// Handles the outcome of the last request. Returns the next one, if it follows from that. If not, the session goes on
     /// with [`Session::receive`].
     pub fn on_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
-        match std::mem::take(&mut self.work) {
+        let ask = match std::mem::take(&mut self.work) {
             Work::Batch => self.on_batch(outcome, context),
             Work::Watch(watching) => self.on_watched(watching, outcome, context),
             Work::Keyspace(task) => self.on_keyspace(task, outcome, context),
@@ -279,7 +302,9 @@ impl Session {
                 self.work = other;
                 None
             }
-        }
+        };
+        self.count_commands(context.shared);
+        ask
     }
 
     /// Handles the answers of the peers that could be reached. `None`: the node has too many open questions.
@@ -313,6 +338,7 @@ impl Session {
             }
         }
         self.deliver(context);
+        self.count_commands(context.shared);
         ask
     }
 
@@ -320,12 +346,19 @@ impl Session {
     pub fn close(&mut self, shared: &mut Shared) {
         self.subscriptions.clear(self.id, shared);
         self.end_block(shared);
+        shared.requests.update(&mut self.reservation, 0);
     }
 
     fn next_item(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Item> {
+        let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
+        self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
         let words = match self.reader.next(input).transpose()? {
             Ok(Request::Words(words)) => words,
-            Ok(Request::TooLarge) => return Some(Item::Refused(error::TOO_LONG)),
+            Ok(Request::TooLarge) => {
+                let refusal =
+                    |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
+                return Some(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)));
+            }
             Err(error) => return Some(Item::Broken(error)),
         };
         context.shared.counts.commands += 1;
@@ -490,7 +523,10 @@ impl Session {
 
 impl Item {
     fn of(words: Vec<Bytes>) -> Item {
+        let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
         match table::parse(words) {
+            // The connection or the node may keep these words, such as a client's name, without counting them.
+            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::TOO_LONG),
             Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
             Ok(table::Request::Data(command)) => Item::Data(command),
             Err(error) => Item::Refused(error),

@@ -4,6 +4,7 @@ mod against_redis;
 mod blocking;
 mod databases;
 mod harness;
+mod large;
 mod newer;
 mod programs;
 mod pubsub;
@@ -75,7 +76,7 @@ fn parts_and_numbers() {
         ("GETRANGE k 0 -100", "$1 H"),
         ("SETRANGE none 5 ''", ":0"),
         ("EXISTS none", ":0"),
-        ("SETRANGE k 1048576 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
+        ("SETRANGE k 16777216 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
         ("INCR k", "-ERR value is not an integer or out of range"),
         ("INCR n", ":1"),
         ("DECRBY n 3", ":-2"),

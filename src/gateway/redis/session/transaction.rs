@@ -13,8 +13,6 @@ use synod_proto::kv::{Answer, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use synod_redis::database;
 
-/// Most memory of the commands that wait for EXEC.
-const BYTES_MAX: usize = 4 << 20;
 /// Maximum bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
 
@@ -58,11 +56,8 @@ pub(super) struct Watching {
 impl Transaction {
     /// Keeps a command of `bytes` for EXEC. Returns the reply to it.
     fn queue(&mut self, slot: Slot, command: Option<RedisCommand>, bytes: usize) -> Reply {
-        self.bytes += bytes;
-        if self.bytes > BYTES_MAX {
-            return self.refuse(Error::new("ERR a transaction has at most 4 MiB"));
-        }
         if !self.is_broken {
+            self.bytes += bytes;
             self.has_local_commands |= matches!(slot, Slot::Both(_) | Slot::Local(_));
             self.slots.push(slot);
             self.commands.extend(command);
@@ -105,8 +100,21 @@ impl Session {
         }
     }
 
+    /// Whether the last request fits into the transaction's memory. If not, it is refused.
+    fn reserve_in_transaction(&mut self, context: &mut Context<'_>) -> bool {
+        let bytes = self.transaction.as_ref().map_or(0, Transaction::bytes) + self.request_bytes;
+        let fits = bytes <= self.available_bytes(context.shared);
+        if !fits {
+            self.break_transaction();
+            self.reply(&context.shared.requests.refusal(bytes, context.shared.unit_bytes()).into(), context);
+        }
+        fits
+    }
+
     pub(super) fn queue_data(&mut self, command: RedisCommand, context: &mut Context<'_>) {
-        if let Some(transaction) = &mut self.transaction {
+        if self.reserve_in_transaction(context)
+            && let Some(transaction) = &mut self.transaction
+        {
             let slot = data::published(&command).map_or(Slot::Data, Slot::Publish);
             let reply = transaction.queue(slot, Some(command), self.request_bytes);
             self.reply(&reply, context);
@@ -114,7 +122,7 @@ impl Session {
     }
 
     pub(super) fn queue_local(&mut self, command: ConnectionCommand, context: &mut Context<'_>) {
-        let Some(transaction) = &mut self.transaction else {
+        let (true, Some(transaction)) = (self.reserve_in_transaction(context), &mut self.transaction) else {
             return;
         };
         let reply = match command {

@@ -248,6 +248,7 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         | RequestOp::Nodes
         | RequestOp::Init(_)
         | RequestOp::ReplyPart { .. }
+        | RequestOp::WritePart(_)
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => None,
     }

@@ -3,6 +3,7 @@
 use super::read;
 use crate::kv::{Answer, Command, Done, Effects, ElementPage, Op, Writer};
 use crate::wire::body::Batch;
+use crate::wire::request::{WriteBody, WritePart};
 use crate::wire::{Frame, Outcome, Reply, Request, RequestOp, Served, frame};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
@@ -22,10 +23,12 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         reply: Some("reply".into()),
     });
     let write = |op: &Op| RequestOp::WriteOnce { valid_until, op: op.clone() };
+    let (body, bytes) = WriteBody::of(&write(&program)).expect("it is a write");
     for (op, is_of_nodes) in [
         (write(&program), true),
         (RequestOp::ReadProgram("program".into()), true),
         (RequestOp::ReplyPart { offset: 7 }, true),
+        (RequestOp::WritePart(Box::new(WritePart { body, offset: 7, bytes })), true),
         (write(&effects), false),
     ] {
         let request = Request::without_session(op);
@@ -49,7 +52,9 @@ fn replies_of_programs_and_pages_of_elements_decode_as_they_were_encoded() {
     };
     let answers = [Answer::Program("reply".into()), Answer::ReplyLost, Answer::Elements(page.into())];
     let done = answers.map(|answer| Served::Done(Done { slot: Slot(1), revision: 2, answer }));
-    for served in done.into_iter().chain([Served::ReplyPart { offset: 7, part: "part".into() }]) {
+    for served in
+        done.into_iter().chain([Served::ReplyPart { offset: 7, part: "part".into() }, Served::NextPart { offset: 7 }])
+    {
         let (outcome, leader) = (Outcome::Done(served), None);
         assert!(survives(&Frame::ForwardReply(Reply { outcome, leader })));
     }

@@ -237,7 +237,7 @@ impl Client {
             store.held_most = store.held_most.max(self.session.held_bytes());
             match asked {
                 Ask::Cluster { op, timeout } => {
-                    assert_eq!(timeout, store.shared.timeout(), "no time passes during a request");
+                    assert_eq!(timeout, store.shared.timeout() + op.transfer_time(), "no time passes during a request");
                     let outcome = store.serve(op);
                     self.node.is_starting = false;
                     ask = self.step(store, |session, _, context| session.on_outcome(outcome, context));

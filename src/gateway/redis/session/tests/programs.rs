@@ -267,7 +267,8 @@ fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
 #[test]
 fn a_key_that_cannot_exist_is_absent() {
     for (mut store, name) in [(Store::new(), "''".into()), (Store::version2(), "k".repeat(2_000))] {
-        let lines = format!("SET a 1 | GET {name} | EXISTS {name} a | MGET a {name} | TTL {name} | DEL {name} | WATCH {name}");
+        let lines =
+            format!("SET a 1 | GET {name} | EXISTS {name} a | MGET a {name} | TTL {name} | DEL {name} | WATCH {name}");
         assert_eq!(Client::new().talk(&mut store, &lines), "+OK $-1 :1 *2 $1 1 $-1 :-2 :0 +OK");
     }
 }

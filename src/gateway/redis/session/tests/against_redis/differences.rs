@@ -43,7 +43,6 @@ pub(super) const DIFFERENCES: &[Difference] = &[
     ),
     row("*EXPIRE* [GLgl][Tt]*", ":?", ":?", "the same time to live again is later by some milliseconds"),
     row("INCRBYFLOAT *", "$*", "-ERR value is not a valid float", "the store has 17 digits after the point"),
-    row("*", "*$1048576*", "*$1048576*", "Redis drops the rest of a long reply when the input ends"),
     read("CONFIG GET *", "*", "*", "Redis has no fixed order"),
     row("LPUSH *", "*", "-ERR unknown command *", "there are only strings"),
     row("HGETALL *", "*", "-ERR unknown command *", "there are only strings"),

@@ -114,7 +114,7 @@ const WORDS: [(char, &[&str]); 14] = [
     ),
     ('l', &["LEN", "IDX", "WITHMATCHLEN", "MINMATCHLEN 2", "MINMATCHLEN x", "junk"]),
     // Positions of bits, units of ranges, and steps of BITFIELD.
-    ('o', &["0", "1", "7", "8", "9", "23", "-1", "x", "8388607", "8388608", "99999999999"]),
+    ('o', &["0", "1", "7", "8", "9", "23", "-1", "x", "4095", "134217728", "99999999999"]),
     ('u', &["BYTE", "bit", "BIT", "junk"]),
     (
         'f',
@@ -148,7 +148,7 @@ const WORDS: [(char, &[&str]); 14] = [
 const COMMANDS: &str = "\
 GET k|GET k|SET k v|SET k v|SET k v s|SET k v s *|SET k v GET s|SETNX k v|SETEX k n v|SETEX k 100 v|PSETEX k t v|GETSET k v|GETDEL k|\
 GETEX k|GETEX k s|GETEX k s *|MGET k *|MSET k v|MSET k v k v|MSET k v k|MSETNX k v k v|APPEND k v|STRLEN k|GETRANGE k n n|\
-SUBSTR k n n|SETRANGE k n v|SETRANGE k 1048575 v|INCR k|DECR k|INCRBY k n|DECRBY k n|INCRBYFLOAT k v|INCRBYFLOAT k n|\
+SUBSTR k n n|SETRANGE k n v|SETRANGE k 16777216 v|INCR k|DECR k|INCRBY k n|DECRBY k n|INCRBYFLOAT k v|INCRBYFLOAT k n|\
 DEL k *|UNLINK k *|EXISTS k *|TOUCH k k|TYPE k|RENAME k k|RENAMENX k k|COPY k k|COPY k k REPLACE|COPY k k DB z|\
 EXPIRE k n|EXPIRE k n e|EXPIRE k n e *|EXPIRE k 2|PEXPIRE k 50000 e|EXPIREAT k 9999999999 e|PEXPIREAT k 1|PEXPIREAT k n|\
 TTL k|PTTL k|EXPIRETIME k|PEXPIRETIME k|PERSIST k|OBJECT ENCODING k|\

@@ -1,0 +1,166 @@
+//! Writes that a follower forwards in parts, and large values.
+
+use super::cluster::Cluster;
+use super::programs::{answer, program, reply};
+use super::upgrade::others;
+use crate::kv::command::SMALL_VALUE_BYTES_MAX;
+use crate::kv::testing::put;
+use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
+use crate::machine::Input;
+use bytes::Bytes;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use synod_paxos::{LogTime, NodeId};
+use synod_proto::wire::{Code, Request, RequestOp};
+
+const PART_BYTES: usize = 100;
+const SOON: Duration = Duration::from_millis(200);
+
+/// A cluster with its leader and a follower.
+fn started(versions: &[u16]) -> (Cluster, NodeId, NodeId) {
+    let mut cluster = Cluster::start(versions);
+    cluster.adjust = |settings| settings.part_bytes = PART_BYTES;
+    let leader = cluster.leader();
+    let [follower, _] = others(leader);
+    cluster.stop_node(follower);
+    cluster.start_node(follower, 4);
+    cluster.run(SOON);
+    (cluster, leader, follower)
+}
+
+/// The bytes of the body that `input` brings, if it is a part.
+fn part_bytes(input: &Input) -> Option<usize> {
+    match input {
+        Input::Forward { request: Request { op: RequestOp::WritePart(part), .. }, .. } => Some(part.bytes.len()),
+        _ => None,
+    }
+}
+
+/// Counts the bytes of all parts from now on.
+fn count_parts(cluster: &mut Cluster) -> Rc<Cell<usize>> {
+    let sum = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&sum);
+    cluster.holds = Some(Box::new(move |_, input| {
+        counted.set(counted.get() + part_bytes(input).unwrap_or(0));
+        false
+    }));
+    sum
+}
+
+fn long_put() -> Op {
+    put("k", &"v".repeat(10 * PART_BYTES))
+}
+
+#[test]
+fn a_repeat_runs_once_and_sends_no_part_again() {
+    let (mut cluster, leader, follower) = started(&[4; 3]);
+    let (sent, text) = (count_parts(&mut cluster), format!("append k {}", "x".repeat(1_000)));
+    let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 5_000);
+    let op = RequestOp::WriteOnce { valid_until, op: program(&text) };
+    let session = SessionRef { id: 7, ..SessionRef::default() };
+    for _ in 0..2 {
+        let attempt =
+            cluster.submit(follower, None, Request { deadline_ms: 1_000, session, number: 1, low: 1, op: op.clone() });
+        cluster.run(SOON);
+        assert_eq!((reply(&cluster, attempt), sent.get()), (";".into(), text.len()));
+    }
+    assert_eq!(cluster.machine(leader).state().value_bytes(b"k"), 1_000);
+}
+
+#[test]
+fn other_writes_pass_a_slow_upload_whose_age_counts_from_its_last_part() {
+    for (pause_ms, code) in [(300, None), (1_100, Some(Code::Busy))] {
+        let (mut cluster, _, follower) = started(&[4; 3]);
+        cluster.deadline_ms = 60_000;
+        cluster.holds = Some(Box::new(|_, input| part_bytes(input).is_some()));
+        let (long, short) =
+            (cluster.write(follower, put("k", &"v".repeat(250))), cluster.write(follower, put("a", "b")));
+        cluster.run(SOON);
+        assert!(answer(&cluster, short).is_ok());
+        // The empty part, and three with bytes.
+        for pause_ms in [900, 900, 900, pause_ms] {
+            assert!(cluster.reply(long).is_none());
+            cluster.run(Duration::from_millis(pause_ms));
+            cluster.release_oldest();
+        }
+        cluster.run(SOON);
+        assert_eq!(answer(&cluster, long).err(), code);
+    }
+}
+
+#[test]
+fn a_write_whose_last_part_was_not_sent_is_not_done() {
+    for (held_bytes, code) in [(PART_BYTES, Code::Expired), (9, Code::DeadlinePassed)] {
+        let (mut cluster, _, follower) = started(&[4; 3]);
+        cluster.holds = Some(Box::new(move |_, input| part_bytes(input) == Some(held_bytes)));
+        let write = cluster.write(follower, long_put());
+        cluster.run(Duration::from_millis(1_200));
+        assert_eq!(answer(&cluster, write).err(), Some(code));
+    }
+}
+
+#[test]
+fn an_older_leader_gets_the_write_whole() {
+    let (mut cluster, _, follower) = started(&[3; 3]);
+    let (sent, write) = (count_parts(&mut cluster), cluster.write(follower, long_put()));
+    cluster.run(SOON);
+    assert!(answer(&cluster, write).is_ok() && sent.get() == 0);
+}
+
+fn txn(then: impl IntoIterator<Item = Action>) -> Op {
+    Op::Txn(Box::new(Txn { then: then.into_iter().collect(), ..Txn::default() }))
+}
+
+/// Writes at a follower, with parts of the usual size.
+fn writer(version: u16) -> impl FnMut(Op) -> Result<Answer, Code> {
+    let mut cluster = Cluster::start(&[version; 3]);
+    let [follower, _] = others(cluster.leader());
+    cluster.run(SOON);
+    move |op| {
+        let write = cluster.write(follower, op);
+        cluster.run(SOON);
+        answer(&cluster, write).map(|(answer, _)| answer)
+    }
+}
+
+/// The length of each value that a transaction has read or built; `None`: that action has failed.
+fn lengths(answer: Result<Answer, Code>) -> Vec<Option<usize>> {
+    let Ok(Answer::Txn(txn)) = answer else { panic!("the transaction has not run") };
+    let length = |answer: &ActionAnswer| match answer {
+        ActionAnswer::Length(length) => Some(*length as usize),
+        ActionAnswer::Failed(_) => None,
+        other => Some(other.carried().map_or(0, |found| found.value.len())),
+    };
+    txn.answers.iter().map(length).collect()
+}
+
+fn grow(bytes: usize) -> Action {
+    Action::SetRange { key: "k".into(), offset: bytes as u32 - 1, part: "x".into() }
+}
+
+#[test]
+fn no_write_makes_a_value_large_before_version_4() {
+    let (mut write, bytes) = (writer(3), SMALL_VALUE_BYTES_MAX + 1);
+    assert_eq!(write(put("k", &"v".repeat(bytes))), Err(Code::NotSupported));
+    assert_eq!(lengths(write(txn([grow(bytes), grow(bytes - 1)]))), [None, Some(bytes - 1)]);
+    let Ok(Answer::Program(reply)) = write(program(&format!("fill k {bytes}"))) else { panic!("it has not run") };
+    assert_eq!(reply, "a value has at most 1 MiB until synod finish-upgrade has run;");
+}
+
+#[test]
+fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
+    const BYTES: usize = 9 << 20;
+    let (mut write, key) = (writer(4), || Bytes::from("k"));
+    let get = || Action::Get { key: key() };
+    assert_eq!(lengths(write(txn(vec![grow(BYTES); 4]))), [Some(BYTES), Some(BYTES), Some(BYTES), None]);
+
+    let failed = write(Op::Cas { key: key(), expect: Expect::Version(99), value: key(), want_previous: true });
+    assert_eq!(failed.ok().and_then(|answer| Some(answer.carried()?.value.len())), Some(BYTES));
+    assert_eq!(lengths(write(txn([get(), get()]))), [Some(BYTES), None]);
+    let guarded = Txn::when([Condition { key: key(), test: Test::Absent }]).then([grow(1)]).otherwise([get()]);
+    assert_eq!(lengths(write(Op::Txn(Box::new(guarded)))), [Some(BYTES)]);
+
+    assert_eq!(write(Op::Del { key: key(), want_previous: true }), Err(Code::TooLarge));
+    assert_eq!(lengths(write(txn([get(), Action::Del { key: key() }]))), [None, Some(0)]);
+}

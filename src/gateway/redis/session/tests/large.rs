@@ -1,0 +1,53 @@
+//! The memory of large requests.
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+
+/// A read with this many keys of half a MiB.
+fn request(halves: usize) -> Vec<u8> {
+    let word = format!("${}\r\n{}\r\n", MIB / 2, "k".repeat(MIB / 2));
+    format!("*{}\r\n$6\r\nEXISTS\r\n{}", halves + 1, word.repeat(halves)).into_bytes()
+}
+
+fn send(client: &mut Client, store: &mut Store, bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&client.send(store, bytes)).trim_end().into()
+}
+
+#[test]
+fn a_request_past_a_limit_names_its_flag_and_the_next_one_runs() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    store.shared.unit_bytes = Some(6 * MIB);
+    assert_eq!(send(&mut client, &mut store, &request(11).repeat(2)), ":0\r\n:0", "each has the whole limit");
+    assert!(send(&mut client, &mut store, &request(12)).ends_with("limit of 6291456 bytes (--redis-bytes)"));
+
+    client.talk(&mut store, "MULTI");
+    assert_eq!(send(&mut client, &mut store, &request(7)), "+QUEUED");
+    assert!(send(&mut client, &mut store, &request(7)).ends_with("(--redis-bytes)"));
+    assert!(client.talk(&mut store, "EXEC").starts_with("-EXECABORT"));
+
+    store.shared.requests.buffer_bytes = Some(15 * MIB);
+    assert!(
+        send(&mut client, &mut store, &request(11)).ends_with("limit of 5242880 bytes (a third of --buffer-bytes)")
+    );
+    assert_eq!(send(&mut client, &mut store, &request(9)), ":0");
+}
+
+#[test]
+fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
+    let (mut store, mut first, mut second) = (Store::new(), Client::new(), Client::numbered(2));
+    store.shared.requests.buffer_bytes = Some(16 * MIB);
+    let large = request(10);
+    let (most, end) = large.split_at(large.len() - 10);
+    for closes in [false, true] {
+        assert_eq!(send(&mut first, &mut store, most), "");
+        assert!(first.session.held_bytes() > 5 * MIB);
+        assert!(send(&mut second, &mut store, &large).starts_with("-OOM nothing was done: other large requests"));
+        assert_eq!(send(&mut second, &mut store, &request(7)), ":0");
+        match closes {
+            true => first.session.close(&mut store.shared),
+            false => assert_eq!(send(&mut first, &mut store, end), ":0"),
+        }
+        assert_eq!(send(&mut second, &mut store, &large), ":0");
+    }
+}

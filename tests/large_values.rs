@@ -1,0 +1,155 @@
+//! Large values and large requests at real nodes, through a follower and on every port.
+
+#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
+
+use crate::support::run::Run;
+use crate::support::{PATIENCE, RawClient, TestCluster, client, connect, hello, read_some, start_cluster};
+use bytes::Bytes;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use synod::kv::command::VALUE_BYTES_MAX;
+use synod::kv::{Answer, Done, Expect, Query, Range, SessionRef};
+use synod::wire::{Code, Hello, Outcome, RequestOp, Served};
+use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+
+/// More than a frame between nodes or an entry can hold.
+const LARGE_BYTES: usize = 5 << 20;
+/// The timeouts do not depend on the machine's speed.
+const FLAGS: [&str; 8] = [
+    "--redis-listen",
+    REDIS_ADDRESS,
+    "--api-listen",
+    API_ADDRESS,
+    "--redis-timeout",
+    "40s",
+    "--request-timeout",
+    "40s",
+];
+
+/// A cluster, and one of its followers.
+fn started() -> (TestCluster, u16) {
+    let mut cluster = start_cluster(3, &FLAGS);
+    let follower = cluster.wait_for_leader() % 3 + 1;
+    (cluster, follower)
+}
+
+/// Text in which no two parts are the same.
+fn text(bytes: usize) -> String {
+    let mut text: String = (0..bytes.div_ceil(1_000)).map(|number| format!("{number:x>1000}")).collect();
+    text.truncate(bytes);
+    text
+}
+
+fn resp(words: &[&str]) -> String {
+    words.iter().fold(format!("*{}\r\n", words.len()), |request, word| request + &bulk(word))
+}
+
+fn bulk(word: &str) -> String {
+    format!("${}\r\n{word}\r\n", word.len())
+}
+
+/// Sends `request`, and compares what arrives with `expected`.
+#[track_caller]
+fn expect(stream: &mut TcpStream, request: &str, expected: &str) {
+    stream.write_all(request.as_bytes()).unwrap();
+    let (mut rest, mut buffer) = (expected.as_bytes(), vec![0; 1 << 16]);
+    while !rest.is_empty() {
+        let count = read_some(stream, &mut buffer[..rest.len().min(1 << 16)]).unwrap();
+        assert!(count > 0 && rest.starts_with(&buffer[..count]), "{}", buffer[..count.min(300)].escape_ascii());
+        rest = &rest[count..];
+    }
+}
+
+/// Sends `request`, and returns everything until the node closes the connection.
+fn exchange(address: SocketAddr, request: &str) -> String {
+    let (mut stream, mut response) = (connect(address), String::new());
+    stream.write_all(request.as_bytes()).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+fn synod(cluster: &TestCluster, words: &[&str]) -> String {
+    cluster.synod(["--timeout", "40s"]).args(words).run().ok().stdout
+}
+
+#[test]
+fn the_longest_value_is_written_watched_listed_and_kept_in_a_snapshot() {
+    let (mut cluster, follower) = started();
+    let (mut client, value) = (client(&cluster.addresses(), 2 * PATIENCE), Bytes::from(text(VALUE_BYTES_MAX)));
+    let mut watch = client.watch(Range::of_prefix("k"), None).unwrap();
+    cluster.nodes.kill_node(follower);
+    client.put("k1", value.clone()).unwrap();
+    assert!(watch.next_within(PATIENCE).unwrap().unwrap().value == Some(value.clone()));
+    client.put("k2", "small").unwrap();
+    assert!(!client.put_if_absent("k1", "other").unwrap());
+    let lengths: Vec<usize> =
+        client.entries(Range::of_prefix("k")).map(|entry| entry.unwrap().value.value.len()).collect();
+    assert_eq!(lengths, [VALUE_BYTES_MAX, 5]);
+    let error = client.put("k1", text(VALUE_BYTES_MAX + 1)).unwrap_err().to_string();
+    assert!(error.contains("at most 16777216"), "{error}");
+
+    cluster.wait_for_line(&["snapshot taken"]);
+    cluster.nodes.start_node(follower).unwrap();
+    let revision = client.revision().unwrap();
+    cluster.wait_for("the follower has caught up", |cluster| {
+        cluster.nodes.status(follower).is_some_and(|status| status["revision"] == revision)
+    });
+    let mut redis = connect(cluster.nodes.redis_address(follower));
+    expect(&mut redis, "GET k1\r\n", &bulk(std::str::from_utf8(&value).unwrap()));
+    client.cas("k1", Expect::Value(value), "replaced").unwrap();
+    assert_eq!(client.get("k1").unwrap().unwrap().value, "replaced");
+}
+
+#[test]
+fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
+    let ((cluster, follower), value) = (started(), text(LARGE_BYTES));
+    let [mut redis, mut subscriber] = [(); 2].map(|()| connect(cluster.nodes.redis_address(follower)));
+    expect(&mut subscriber, "SUBSCRIBE c\r\n", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
+    expect(&mut redis, &resp(&["PUBLISH", "c", &value]), ":1\r\n");
+    expect(&mut subscriber, "", &resp(&["message", "c", &value]));
+    expect(&mut redis, &resp(&["RPUSH", "list", &value, &value]), ":2\r\n");
+    expect(&mut redis, "LPOP list\r\n", &bulk(&value));
+
+    let http = |line: &str, more: &str, body: &str| {
+        let head =
+            format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{more}Content-Length: {}", body.len());
+        exchange(cluster.nodes.api_address(follower), &format!("{head}\r\n\r\n{body}"))
+    };
+    assert!(http("PUT /v1/keys/http", "", &value).starts_with("HTTP/1.1 20"));
+    assert!(http("GET /v1/keys/http", "", "").contains(&value));
+    assert!(http("PUT /v1/keys/http", "If-None-Match: *\r\n", "other").starts_with("HTTP/1.1 412"));
+    // The reply to the second command has the value, and comes from the leader.
+    let lines = format!("put debug {value}\ncas debug old new\nquit\n");
+    assert!(exchange(cluster.nodes.debug_address(follower), &lines).contains(&value));
+
+    let folder = tempfile::tempdir().unwrap();
+    let (exported, file) = (synod(&cluster, &["export"]), folder.path().join("export"));
+    std::fs::write(&file, exported).unwrap();
+    expect(&mut redis, "DEL list http debug\r\n", ":3\r\n");
+    synod(&cluster, &["import", file.to_str().unwrap()]);
+    expect(&mut redis, "LINDEX list 0\r\n", &bulk(&value));
+    assert!(synod(&cluster, &["get", "debug"]).starts_with(&value));
+    let backup = folder.path().join("backup");
+    synod(&cluster, &["backup", backup.to_str().unwrap()]);
+    assert!(backup.metadata().unwrap().len() > 3 * LARGE_BYTES as u64);
+
+    let mut old =
+        RawClient::greeting(&cluster.nodes.address(follower).to_string(), Hello { version_max: 3, ..hello() });
+    let mut ask = |op| old.request(SessionRef::default(), 0, op).unwrap();
+    let refusal = ask(RequestOp::Get { key: "http".into() });
+    assert!(matches!(&refusal, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
+    let listed = ask(RequestOp::Query(Query::Range(Range::of_prefix("http"))));
+    assert!(matches!(listed, Outcome::Done(Served::Done(Done { answer: Answer::Page(page), .. })) if page.count == 1));
+}
+
+#[test]
+fn a_follower_takes_a_transaction_and_a_pipeline_that_exceed_a_frame() {
+    const COMMANDS: usize = 600;
+    let ((cluster, follower), value) = (started(), text(10_000));
+    let mut redis = connect(cluster.nodes.redis_address(follower));
+    let pushes = resp(&["RPUSH", "list", &value]).repeat(COMMANDS);
+    let lengths = |from: usize| (1..=COMMANDS).map(|length| format!(":{}\r\n", from + length)).collect::<String>();
+    let queued = "+QUEUED\r\n".repeat(COMMANDS);
+    expect(&mut redis, &format!("MULTI\r\n{pushes}EXEC\r\n"), &format!("+OK\r\n{queued}*{COMMANDS}\r\n{}", lengths(0)));
+    expect(&mut redis, &pushes, &lengths(COMMANDS));
+}
