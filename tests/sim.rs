@@ -21,6 +21,7 @@ const EVENTS: &[&str] = &[
     "transactions",
     "programs",
     "keys expired",
+    "forwards a write in parts",
     "leases renewed",
     "leases revoked with keys",
     "leases expired with keys",

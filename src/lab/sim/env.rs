@@ -533,6 +533,11 @@ impl Environment<SimFile> for SimEnvironment {
             _ => Ok(()),
         };
         self.report(checked);
+        if let Frame::Forward { request, .. } = &frame
+            && matches!(&request.op, RequestOp::WritePart(part) if part.offset > 0 && !part.bytes.is_empty())
+        {
+            self.shared.counts.borrow_mut().mark("forwards a write in parts");
+        }
         if let Frame::Paxos(Message::ReadPositionAnswer { .. }) = &frame {
             self.shared.counts.borrow_mut().mark("tells a read position");
         }
