@@ -14,7 +14,10 @@ use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::LogTime;
 
-/// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns.
+pub use crate::timer::{Clocks, TimeLimit, Timer};
+
+/// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns. In an announced
+/// pause, a unit gets ten times that time instead.
 pub const UNIT_STEPS: u64 = 10_000_000;
 /// Default limit of a unit's changes, and of its request: `--redis-bytes`.
 pub const UNIT_BYTES: usize = 64 << 20;
@@ -36,6 +39,11 @@ pub trait Executor: fmt::Debug {
 
     /// Whose turn it is when the first unit of `program` runs from the slow queue.
     fn origin(&self, program: &Bytes) -> Origin;
+
+    /// The clocks by which slow units are timed. Without them, steps stand for time.
+    fn clocks(&self) -> Option<Clocks> {
+        None
+    }
 }
 
 /// The groups between which slow units alternate, each as a hash of its name.
@@ -45,6 +53,8 @@ pub struct Origin {
     pub user: u64,
     /// The script or command.
     pub script: u64,
+    /// The user, the script or command, and its keys.
+    pub call: u64,
 }
 
 /// The keys as a program sees them. A key whose deadline has passed is absent.
@@ -106,7 +116,12 @@ pub trait View {
         false
     }
 
-    /// The steps that are left of the unit's budget.
+    /// The timer that limits this unit in place of a budget.
+    fn timer(&self) -> Option<Timer> {
+        None
+    }
+
+    /// The steps that are left of the unit's budget. With a timer: the most that one piece of work may take.
     fn steps_left(&self) -> u64;
 
     /// The bytes that a script may allocate.
@@ -186,6 +201,8 @@ pub enum Stop {
     Later,
     /// It has spent its budget of this many steps.
     Steps(u64),
+    /// It has used up its time.
+    Time(TimeLimit),
     /// Before version 4 of the protocol: its effects exceed [`EFFECTS_BYTES_MAX`].
     EffectBytes,
     /// Before version 4: it removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
@@ -211,6 +228,7 @@ impl fmt::Display for Stop {
         match self {
             Stop::Later => write!(f, "it must wait for other writes"),
             Stop::Steps(budget) => write!(f, "it exceeds the limit of {budget} steps (--redis-steps)"),
+            Stop::Time(limit) => write!(f, "it exceeds {limit}"),
             Stop::EffectBytes => {
                 write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")
             }

@@ -31,7 +31,7 @@ pub(crate) struct Client {
     pub(crate) buffers: Buffers,
     pub(crate) in_flight: InFlight,
     pub(crate) limits: Limits,
-    /// Since when the socket may have had unread input. An overloaded node leaves clients unread for several turns.
+    /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
     pub(crate) unread_since: Option<Time>,
     /// No input is processed for now.
     pub(crate) is_paused: bool,
@@ -120,9 +120,9 @@ impl Client {
         }
     }
 
-    /// Upper bound on how long the input that is now being read has waited in the socket.
-    pub(crate) fn waited(&self, now: Time) -> Duration {
-        self.unread_since.map_or(Duration::ZERO, |since| now.since(since))
+    /// Upper bound on how long the input that is now being read has waited in the socket, without announced pauses.
+    pub(crate) fn waited(&self, service_time: Time) -> Duration {
+        self.unread_since.map_or(Duration::ZERO, |since| service_time.since(since))
     }
 
     pub(crate) fn unsent_bytes(&self) -> usize {

@@ -107,6 +107,11 @@ impl Context<'_> {
         }
     }
 
+    /// The reading of the clock by which requests time out (`pause-is-no-overload`).
+    pub(crate) fn service_time(&self) -> Time {
+        self.shared.service_clock.read(self.now)
+    }
+
     /// Records a request, and decides whether it may begin. If not, it is answered.
     fn accept(&mut self, request_id: u64, op: &RequestOp, cost: Cost) -> bool {
         let (id, at) = (self.request_id(request_id), self.now - cost.waited);

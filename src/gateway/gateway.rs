@@ -236,7 +236,7 @@ impl Gateway {
     /// The socket has unread input.
     pub fn on_readable(&mut self, id: u64, now: Time) {
         if let Some(connection) = self.table.get_mut(id) {
-            connection.client.unread_since.get_or_insert(now);
+            connection.client.unread_since.get_or_insert(self.shared.service_clock.read(now));
         }
     }
 
@@ -276,7 +276,7 @@ impl Gateway {
     pub fn on_read(&mut self, id: u64, is_left: bool, now: Time) {
         if let Some(Connection { client, session }) = self.table.get_mut(id) {
             // A client that is read in every turn is not late, however much it sends.
-            client.unread_since = is_left.then_some(now);
+            client.unread_since = is_left.then(|| self.shared.service_clock.read(now));
             if client.is_silent() && !client.is_paused {
                 session.on_idle();
             }
@@ -327,6 +327,7 @@ impl Gateway {
     /// Does what is due, once in each turn, after connections were read.
     pub fn on_turn(&mut self, node: &Node<'_>, now: Time) {
         self.watch_waits_at = None;
+        self.shared.service_clock = node.machine.service_clock();
         self.shared.queries.commands_in_turn = 0;
         for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);

@@ -16,6 +16,7 @@ use crate::timers::Timers;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
+use synod_engine::machine::ServiceClock;
 use synod_paxos::Health;
 use synod_paxos::time::Time;
 
@@ -49,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) started_unix_ms: u64,
     /// A reading of the monotonic clock, and the Unix time of that moment in microseconds.
     pub(crate) clock: (Time, u64),
+    /// The machine's clock for timeouts, as of the last turn.
+    pub(crate) service_clock: ServiceClock,
     /// The connections of each port. The lowest id is the oldest.
     by_port: [BTreeSet<u64>; Port::ALL.len()],
     seed: [u8; 32],
@@ -74,6 +77,7 @@ impl Shared {
             is_ending: false,
             started_unix_ms: unix_us / 1000,
             clock: (Time::ZERO, unix_us),
+            service_clock: ServiceClock::default(),
             by_port: Default::default(),
             seed,
             ids: 0,

@@ -182,8 +182,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_SENTINEL_LISTEN", value_name = "HOST:PORT")]
     pub sentinel_listen: Option<String>,
 
-    /// Budget of one Redis command, transaction or script, in steps of about 10 ns. The node does nothing else meanwhile,
-    /// so keep it well below --election-timeout
+    /// Time limit of one Redis command, transaction or script: 10,000,000 steps allow one second. The node does nothing else
+    /// meanwhile
     #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", default_value_t = UNIT_STEPS, value_parser = clap::value_parser!(u64).range(100_000..=100_000_000_000))]
     pub redis_steps: u64,
 

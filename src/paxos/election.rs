@@ -91,7 +91,7 @@ impl Election {
         self.following
     }
 
-    /// When the last message of that leader arrived.
+    /// When the last message of that leader arrived, or when its announced pause ends.
     pub fn heard_at(&self) -> Time {
         self.heard_at
     }
@@ -116,10 +116,18 @@ impl Election {
     pub fn follow(&mut self, ballot: Ballot, now: Time) -> bool {
         let is_news = self.following != Some(ballot);
         self.following = Some(ballot);
-        self.heard_at = now;
+        self.heard_at = if is_news { now } else { self.heard_at.max(now) };
         (self.tries, self.ballot_sync) = (0, Duration::ZERO);
-        self.wait_for_leader(now);
+        self.wait_for_leader(self.heard_at);
         is_news
+    }
+
+    /// If `node` is the leader, the next `length` does not count as its silence. This replaces what was allowed before.
+    pub(crate) fn allow_silence(&mut self, node: NodeId, now: Time, length: Duration) {
+        if self.following.is_some_and(|ballot| ballot.node == node) {
+            self.heard_at = self.heard_at.min(now) + length;
+            self.wait_for_leader(self.heard_at);
+        }
     }
 
     /// This node leads at `ballot`. A leader has deadlines of its own.

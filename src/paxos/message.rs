@@ -79,6 +79,8 @@ pub enum Message {
     },
     /// A leader has left its ballot and no longer reads by its leases. Sent before the sync.
     Release { ballot: Ballot },
+    /// The sender may be silent for up to `ms` from now on; 0: its pause has ended. Sent before the sync.
+    Pause { ms: u32 },
     /// A node that does not lead asks for the leader's watermark: its waiting reads are answered once that is applied
     /// (`ask-for-position`). Sent before the sync.
     ReadPosition {
@@ -258,6 +260,7 @@ impl Message {
             Message::Chosen { .. } => "CHOSEN",
             Message::HandOver { .. } => "HAND_OVER",
             Message::Release { .. } => "RELEASE",
+            Message::Pause { .. } => "PAUSE",
             Message::ReadPosition { .. } => "READ_POSITION",
             Message::ReadPositionAnswer { .. } => "READ_POSITION_ANSWER",
             Message::Recover { .. } => "RECOVER",
@@ -282,9 +285,11 @@ impl Message {
             Message::Heartbeat(heartbeat) => Some(heartbeat.ballot),
             Message::HeartbeatAck(ack) => Some(ack.ballot),
             Message::PreVote { highest, .. } | Message::PreVoteAnswer { highest, .. } => Some(*highest),
-            Message::Fetch { .. } | Message::Chosen { .. } | Message::Recover { .. } | Message::ReadPosition { .. } => {
-                None
-            }
+            Message::Fetch { .. }
+            | Message::Chosen { .. }
+            | Message::Recover { .. }
+            | Message::ReadPosition { .. }
+            | Message::Pause { .. } => None,
         }
     }
 
@@ -315,6 +320,7 @@ impl Message {
             | Message::PreVoteAnswer { .. }
             | Message::HandOver { .. }
             | Message::Release { .. }
+            | Message::Pause { .. }
             | Message::ReadPosition { .. } => None,
         }
     }
@@ -360,6 +366,7 @@ impl fmt::Display for Message {
                 write!(f, " first={first} entries={} chosen_upto={chosen_upto}", entries.len())
             }
             Message::HandOver { ballot } | Message::Release { ballot } => write!(f, " ballot={ballot}"),
+            Message::Pause { ms } => write!(f, " ms={ms}"),
             Message::ReadPosition { ask, .. } => write!(f, " ask={}", ask.number),
             Message::ReadPositionAnswer { ask, ballot, chosen_upto, .. } => {
                 write!(f, " ask={} ballot={ballot} chosen_upto={chosen_upto}", ask.number)

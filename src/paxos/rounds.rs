@@ -146,7 +146,16 @@ impl LastHeard {
 
     /// `from` confirmed the leader. A refusal does not count.
     pub(crate) fn hear(&mut self, from: NodeId, now: Time) {
-        self.0.insert(from, now);
+        let at = self.0.entry(from).or_default();
+        *at = now.max(*at);
+    }
+
+    /// If `node` was heard within `timeout`, the next `length` does not count as its silence. This replaces what was allowed
+    /// before.
+    pub(crate) fn allow_silence(&mut self, node: NodeId, now: Time, length: Duration, timeout: Duration) {
+        if let Some(at) = self.0.get_mut(&node).filter(|at| now.since(**at) < timeout) {
+            *at = now.min(*at) + length;
+        }
     }
 
     /// When the quorum is lost if no node is heard again.

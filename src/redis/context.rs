@@ -16,7 +16,7 @@ use crate::spec::Spec;
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
 use synod_engine::kv::Tree;
-use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
+use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Timer, Value, View, Visitor};
 use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
@@ -93,6 +93,7 @@ impl From<Stop> for Halt {
             Stop::Steps(_)
             | Stop::UnitBytes(_)
             | Stop::HeapBytes(_)
+            | Stop::Time(_)
             | Stop::EffectBytes
             | Stop::ReplyBytes
             | Stop::Invalid(_)
@@ -199,7 +200,12 @@ impl<'a> Context<'a> {
         self.view.is_short_attempt()
     }
 
-    /// What remains of the unit's budget.
+    /// See [`View::timer`].
+    pub(crate) fn timer(&self) -> Option<Timer> {
+        self.view.timer()
+    }
+
+    /// See [`View::steps_left`].
     pub fn steps_left(&self) -> u64 {
         self.view.steps_left()
     }

@@ -9,7 +9,7 @@ use crate::table;
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use synod_engine::program::{self, BYTES_PER_STEP, Origin, View};
+use synod_engine::program::{self, BYTES_PER_STEP, Clocks, Origin, View};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 
@@ -52,16 +52,23 @@ impl program::Executor for Executor {
             Some(Body::Transaction { commands, .. }) => commands,
             None => &[],
         };
-        let mut script = crc32fast::Hasher::new();
+        let (mut script, mut keys) = (crc32fast::Hasher::new(), crc32fast::Hasher::new());
+        keys.update(first.as_ref().map(|unit| unit.db).as_slice());
         for words in commands {
-            let is_call = table::find(words).is_ok_and(|spec| spec.name.starts_with("eval"));
+            let spec = table::find(words).ok();
+            spec.iter().flat_map(|spec| spec.keys(words)).for_each(|named| keys.update(named.key));
+            let is_call = spec.is_some_and(|spec| spec.name.starts_with("eval"));
             let name = words.iter().take(1 + usize::from(is_call));
             name.for_each(|word| script.update(word));
         }
-        Origin {
-            user: program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes())).into(),
-            script: script.finalize().into(),
-        }
+        let user = program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes()));
+        keys.update(&user.to_be_bytes());
+        let script = u64::from(script.finalize());
+        Origin { user: user.into(), script, call: script << 32 | u64::from(keys.finalize()) }
+    }
+
+    fn clocks(&self) -> Option<Clocks> {
+        self.options.clocks
     }
 }
 

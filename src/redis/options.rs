@@ -1,7 +1,7 @@
 //! The settings of a node that commands and scripts depend on.
 
-use crate::lua::meter::Clocks;
 use crate::subscribers::SubscriberCounts;
+use synod_engine::program::Clocks;
 
 /// What an executor knows of its node.
 #[derive(Clone, Debug, Default)]

@@ -133,6 +133,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("chosen", Message::Chosen { first: Slot(8), entries: vec![batch(), noop()], chosen_upto: Slot(20) }),
         ("hand-over", Message::HandOver { ballot: ballot(1, 1) }),
         ("release", Message::Release { ballot: ballot(1, 1) }),
+        ("pause", Message::Pause { ms: 2_000 }),
         ("read-position", Message::ReadPosition { ask: read_index_request(), confirmation: None }),
         (
             "read-position-answer",

@@ -13,6 +13,7 @@ use super::room::{EntryRoom, Progress, UnitLimits};
 use super::state::State;
 use super::unit_keys::UnitKeys;
 use crate::program::{Allowance, BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
+use crate::timer::{Clocks, TimeLimit, Timer, steps_in};
 use bytes::Bytes;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -119,6 +120,12 @@ struct Meter {
     /// The part of `unit_steps` that a unit gets in this attempt, and whether one has needed more.
     attempt_steps: u64,
     is_cut_short: bool,
+    /// The limit of a slow unit, and the one that it has reached.
+    time_limit: Option<TimeLimit>,
+    reached: Option<TimeLimit>,
+    /// With it, steps only decide when the clock is read: once `spent` has reached `check_at`.
+    timer: Option<Timer>,
+    check_at: u64,
     /// Steps of the program, and their number when this unit began.
     spent: u64,
     spent_before: u64,
@@ -170,6 +177,10 @@ impl<'a> Run<'a> {
                 unit_steps: terms.unit_steps,
                 attempt_steps: terms.unit_steps,
                 is_cut_short: false,
+                time_limit: None,
+                reached: None,
+                timer: None,
+                check_at: 0,
                 spent: 0,
                 spent_before: 0,
                 waits_by: clock.map(|clock| (clock, state.applied().next())),
@@ -207,6 +218,18 @@ impl<'a> Run<'a> {
         self.meter.is_cut_short
     }
 
+    /// Limits the program by time instead of steps.
+    pub(crate) fn limit_time(&mut self, limit: TimeLimit, clocks: Option<Clocks>) {
+        let meter = &mut self.meter;
+        (meter.unit_steps, meter.attempt_steps) = (limit.steps(), limit.steps());
+        (meter.time_limit, meter.timer) = (Some(limit), clocks.map(|clocks| Timer::start(limit, clocks)));
+    }
+
+    /// The time limit at which a unit has stopped.
+    pub(crate) fn reached_limit(&self) -> Option<TimeLimit> {
+        self.meter.reached
+    }
+
     /// Limits the program to the space that its leader has.
     pub(crate) fn set_room(&mut self, room: Option<EntryRoom<'a>>) {
         self.room = room;
@@ -231,7 +254,7 @@ impl<'a> Run<'a> {
             encoded: self.effects.finish(),
             is_conditional: self.is_conditional,
             growth: self.growth,
-            steps: self.meter.spent,
+            steps: self.meter.timer.map_or(0, |timer| steps_in(timer.elapsed())).max(self.meter.spent),
             waits_for: self.meter.waits_for,
         }
     }
@@ -440,6 +463,10 @@ impl View for Run<'_> {
         self.meter.attempt_steps < self.meter.unit_steps
     }
 
+    fn timer(&self) -> Option<Timer> {
+        self.meter.timer
+    }
+
     fn steps_left(&self) -> u64 {
         self.meter.left()
     }
@@ -516,7 +543,8 @@ impl View for Run<'_> {
 
 impl Meter {
     fn left(&self) -> u64 {
-        self.attempt_steps.saturating_sub(self.spent - self.spent_before)
+        let spent = if self.timer.is_some() { 0 } else { self.spent - self.spent_before };
+        self.attempt_steps.saturating_sub(spent)
     }
 
     fn expect(&mut self, steps: u64) -> Result<(), Stop> {
@@ -533,11 +561,23 @@ impl Meter {
     fn spend(&mut self, steps: u64) -> Result<(), Stop> {
         self.expect(steps)?;
         // Work is charged before it is done, so work that exceeds the budget takes no time from the turn.
+        if let Some(timer) = self.timer.as_ref().filter(|_| self.spent.saturating_add(steps) >= self.check_at) {
+            timer.check(steps).map_err(|limit| self.reach(limit))?;
+            self.check_at = self.spent + steps + Timer::CHECK_STEPS;
+        }
         if steps > self.left() {
-            return Err(self.stop(Stop::Steps(self.unit_steps)));
+            return Err(match self.time_limit {
+                Some(limit) => self.reach(limit),
+                None => self.stop(Stop::Steps(self.unit_steps)),
+            });
         }
         self.spent += steps;
         Ok(())
+    }
+
+    fn reach(&mut self, limit: TimeLimit) -> Stop {
+        self.reached = Some(limit);
+        self.stop(Stop::Time(limit))
     }
 
     fn stop(&mut self, stop: Stop) -> Stop {

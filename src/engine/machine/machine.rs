@@ -19,6 +19,7 @@ use super::leadership::Leadership;
 use super::log_time::{Demand, Timekeeper};
 use super::memory::RealMemory;
 use super::notices::Notices;
+use super::pauses::ServiceClock;
 use super::reports::Reports;
 use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
@@ -27,10 +28,11 @@ use super::{apply_guard, translate};
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Applied, EntryContent, State};
 use crate::program::Executor;
+use std::time::Duration;
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::hello::HelloKind;
+use synod_proto::wire::hello::{FEATURE_PAUSE, HelloKind};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Hello, InitRequest, Record};
 
@@ -316,6 +318,9 @@ impl Machine {
         if let Message::Accept { .. } | Message::ReadPosition { .. } = message {
             self.clients.on_peer_demand();
         }
+        if let Message::Pause { ms } = message {
+            self.on_pause(now, from, Duration::from_millis(ms.into()));
+        }
         match message {
             Message::ReadPosition { ask, confirmation } => self.on_read_index_request(from, ask, confirmation),
             Message::Recover { incarnation, nonce, attempt, from_slot, .. } => {
@@ -347,6 +352,16 @@ impl Machine {
                 }
                 self.replica.on_message(now, from, message, &mut self.out);
             }
+        }
+    }
+
+    /// `pause-is-no-overload`: the service clock stops if this node's clients must wait for the peer.
+    fn on_pause(&mut self, now: Time, from: NodeId, length: Duration) {
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        let is_needed =
+            self.replica.membership().contains(from) && self.identity.reachable_voters() == agreement.quorum;
+        if agreement.reachable_leader() == Some(from) || is_needed || length.is_zero() {
+            self.clients.runner.pauses.stop_clock(now, from, length);
         }
     }
 
@@ -389,6 +404,10 @@ impl Machine {
             self.time.on_suspend();
         }
         self.is_pausing = false;
+        if self.clients.runner.pauses.on_turn() {
+            self.announce_pause(now, Duration::ZERO);
+            self.drain(directives);
+        }
         self.reports.forget_lowered_quotas(now);
         self.clients.on_turn(now, unix_ms);
         self.state.on_turn(now);
@@ -414,10 +433,25 @@ impl Machine {
             let confirmation = || self.replica.confirmation();
             self.clients.request_read_index(now, &agreement, confirmation, &mut self.out, directives);
         }
-        if self.clients.announce_slow_unit() {
+        let (identity, members) = (&self.identity, self.replica.membership());
+        let understands = |peer: &NodeId| !members.contains(*peer) || identity.both_know(*peer, FEATURE_PAUSE);
+        let is_understood = || identity.links.connected().iter().all(understands);
+        if let Some(length) = self.clients.runner.pauses.on_gathered(is_understood) {
+            // For an older build, the heartbeat at least begins a whole election timeout.
             self.replica.begin_round(now, &mut self.out);
+            self.announce_pause(now, length);
         }
         self.replica.on_gathered(&mut self.out);
+    }
+
+    fn announce_pause(&mut self, now: Time, length: Duration) {
+        self.replica.announce_pause(now, length, &mut self.out);
+        self.clients.runner.pauses.stop_clock(now, self.settings.node, length);
+    }
+
+    /// The clock by which requests time out.
+    pub fn service_clock(&self) -> ServiceClock {
+        self.clients.runner.pauses.clock()
     }
 
     fn on_synced(&mut self, now: Time, up_to: u64, directives: &mut Vec<Directive>) {

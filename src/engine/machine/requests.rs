@@ -64,13 +64,13 @@ impl Machine {
             return reply(requester, refusal, &agreement, directives);
         }
         if matches!(request.op, RequestOp::FinishUpgrade) && agreement.role.keeps_clients() {
-            let deadline = now + self.clients.time_for(&request);
+            let deadline = self.clients.deadline_of(now, &request);
             return self.finish_upgrade(now, requester, deadline, directives);
         }
         if let RequestOp::Members(asked) = &request.op
             && self.answers_members(asked, &agreement)
         {
-            let deadline = now + self.clients.time_for(&request);
+            let deadline = self.clients.deadline_of(now, &request);
             self.on_members(now, requester, asked, deadline, directives);
             return self.after_step(now, directives);
         }

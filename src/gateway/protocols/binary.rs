@@ -247,7 +247,7 @@ impl BinarySession {
             }
             AnswerSize::Value(key) => ANSWER_HEAD_BYTES + node.machine.state().value_bytes(key),
         };
-        let cost = Cost { waited: context.client.waited(context.now), ..Cost::reserving(bytes) };
+        let cost = Cost { waited: context.client.waited(context.service_time()), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken

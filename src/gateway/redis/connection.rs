@@ -25,11 +25,17 @@ use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Reply, Request};
 
+/// During a pause, the timer of a request fires at most this often.
+const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
+
 /// A connection of the Redis port.
 #[derive(Debug)]
 pub(crate) struct RedisSession {
     commands: session::Session,
+    /// It runs on the service clock, so that announced pauses do not count towards `--redis-timeout`.
     cluster: LocalClient,
+    /// What turns its deadline into real time. If a pause follows, the timer fires early and is set again.
+    paused: Duration,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -42,7 +48,7 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession { commands, cluster: LocalClient::default() }
+        RedisSession { commands, cluster: LocalClient::default(), paused: Duration::ZERO }
     }
 
     /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
@@ -52,13 +58,15 @@ impl RedisSession {
                 crate::audit::deletion(context, &op);
             }
             self.cluster.set_cluster(context.shared.redis.cluster);
-            let next = self.cluster.begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
+            let next =
+                self.cluster.begin(context.service_time(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
     }
 
     /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
     fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
+        self.paused = context.shared.service_clock.paused(context.now + PAUSED_TIMER_EVERY);
         match next {
             Next::Ask(id, request) => admit(context, id, request),
             Next::Wait => {}
@@ -137,7 +145,7 @@ impl Session for RedisSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.cluster.on_reply(context.now, request, reply);
+        let next = self.cluster.on_reply(context.service_time(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
 
@@ -158,7 +166,7 @@ impl Session for RedisSession {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.cluster.deadline().or(self.commands.timeout())
+        self.cluster.deadline().map(|deadline| deadline + self.paused).or(self.commands.timeout())
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
@@ -168,7 +176,7 @@ impl Session for RedisSession {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
             session.cluster.set_cluster(context.shared.redis.cluster);
-            let next = session.cluster.on_deadline(context.now);
+            let next = session.cluster.on_deadline(context.service_time());
             session.follow(context, next)
         });
     }
@@ -268,6 +276,7 @@ fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'
 }
 
 pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
+    shared.service_clock = node.machine.service_clock();
     let clients = shared.redis_connections();
     shared.redis.observe(&shared.config, node.machine, clients, now);
 }
@@ -290,6 +299,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         node: &NodeView {
             now: *now,
             unix_us,
+            paused: shared.service_clock.paused(*now),
             facts: &port.facts,
             position: port.position,
             version: port.version,
@@ -316,6 +326,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
 struct NodeView<'a> {
     now: Time,
     unix_us: u64,
+    paused: Duration,
     facts: &'a Facts,
     position: Position,
     version: u16,
@@ -326,6 +337,10 @@ struct NodeView<'a> {
 impl session::Node for NodeView<'_> {
     fn unix_us(&self) -> u64 {
         self.unix_us
+    }
+
+    fn paused(&self) -> Duration {
+        self.paused
     }
 
     fn users(&self) -> Option<&Users> {

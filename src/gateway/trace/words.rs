@@ -111,6 +111,12 @@ pub const WORDS: &[Words] = &[
         invariants: &["lease-binds-acceptor"],
     },
     Words {
+        kind: "PAUSE",
+        means: "{from} begins or ends a long piece of work. Meanwhile {to} waits for it, instead of counting it as lost.",
+        safe: "It only delays an election. No promise, vote or read lease depends on it.",
+        invariants: &["pause-is-announced"],
+    },
+    Words {
         kind: "READ_POSITION",
         means: "Clients read at {from}. It asks {to}, the leader, how much of the log it must have applied to answer them.",
         safe: "The answer serves only reads that arrived before this question left.",

@@ -97,6 +97,7 @@ impl Disk {
             | Message::Chosen { .. }
             | Message::HandOver { .. }
             | Message::Release { .. }
+            | Message::Pause { .. }
             | Message::ReadPosition { .. }
             | Message::ReadPositionAnswer { .. }
             | Message::Recover { .. }

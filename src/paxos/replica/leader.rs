@@ -205,6 +205,7 @@ impl Replica {
             return;
         };
         let Config { membership, timing, .. } = &self.config;
+        leader.lag.excuse_until(self.paused_until.min(now));
         leader.lag.on_own_vote(now, membership, slot, timing.heartbeat);
         if self.votes() {
             self.add_votes(now, self.config.node, slot, slot, out);

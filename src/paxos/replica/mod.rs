@@ -11,7 +11,7 @@
 //! * [`mod@self`]: routing, durability, deadlines. `config`: the settings. `replay`: restoring the log's records.
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
 //! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
-//!   report. `step_down`: refusals, loss of the quorum, and hand-over.
+//!   report. `step_down`: refusals, loss of the quorum, and hand-over. `pauses`: announced silence.
 //! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost
 //!   durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
@@ -24,6 +24,7 @@ mod disk_space;
 mod followers;
 mod heartbeats;
 mod leader;
+mod pauses;
 mod read_leases;
 mod reconfiguration;
 mod replay;
@@ -37,6 +38,7 @@ mod votes;
 
 pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
 pub use followers::PeerProgress;
+pub use pauses::PAUSE_MAX;
 pub use replay::HardState;
 pub use slow_disk::SlowLeader;
 
@@ -158,6 +160,8 @@ pub struct Replica {
     health: Health,
     /// The next campaign of a duel, which is an injected fault.
     duel_at: Option<Time>,
+    /// The end of this node's last announced pause. Its disk is not to blame for the time before.
+    paused_until: Time,
 }
 
 impl Replica {
@@ -191,6 +195,7 @@ impl Replica {
             digests: Digests::default(),
             health: Health::Sound,
             duel_at: None,
+            paused_until: Time::ZERO,
             config,
         }
     }
@@ -284,6 +289,7 @@ impl Replica {
             Message::HandOver { ballot } => self.on_hand_over(now, from, ballot, out),
             Message::Release { ballot } if ballot.node == from => self.grants.release(ballot),
             Message::Release { .. } => {}
+            Message::Pause { ms } => self.allow_silence(now, from, Duration::from_millis(ms.into())),
             Message::RecoverAnswer(answer) => self.on_recover_answer(now, from, answer, out),
             // The machine answers the reads that wait for the position. Here the watermark is like that of a heartbeat.
             Message::ReadPositionAnswer { ballot, chosen_upto, .. } => {

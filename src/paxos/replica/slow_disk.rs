@@ -80,6 +80,11 @@ impl VoteLag {
         self.begin_probe(now, members);
     }
 
+    /// The lag before `time` does not count.
+    pub(super) fn excuse_until(&mut self, time: Time) {
+        self.probe = self.probe.map(|(slot, since)| (slot, since.max(time)));
+    }
+
     fn begin_probe(&mut self, now: Time, members: &Membership) {
         let next = self.synced.next();
         let ahead = self.votes.values().filter(|(slot, _)| *slot >= next);
@@ -125,7 +130,7 @@ impl Replica {
     /// Whether records have waited for an election timeout, and no sync has ended in that time.
     pub fn is_stalled(&self, now: Time) -> bool {
         let timeout = self.config.timing.election_timeout;
-        self.backlog.waiting.is_some_and(|(_, since)| now.since(since) >= timeout)
+        self.backlog.waiting.is_some_and(|(_, since)| now.since(since.max(self.paused_until)) >= timeout)
     }
 
     /// `slow-leader-hands-over`: `Some` if this node leads, and should not.
@@ -134,7 +139,7 @@ impl Replica {
             return None;
         };
         let VoteLag { votes, probe, trailed, .. } = &leader.lag;
-        let lag = now.since(probe.as_ref()?.1);
+        let lag = now.since(probe.as_ref()?.1.max(self.paused_until));
         if lag <= self.config.timing.heartbeat || *trailed + lag < TRAILING_MAX && !self.is_backlogged() {
             return None;
         }

@@ -71,6 +71,7 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             entries.iter().for_each(|entry| entry.put(out));
         }
         Message::HandOver { ballot } | Message::Release { ballot } => ballot.put(out),
+        Message::Pause { ms } => out.u32(*ms),
         Message::ReadPosition { ask, confirmation } => {
             ask.put(out);
             if let Some(Confirmation { ballot, voter }) = confirmation {
@@ -139,6 +140,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         FrameType::Chosen => take_chosen(from)?,
         FrameType::HandOver => Message::HandOver { ballot: Ballot::take(from, "ballot")? },
         FrameType::Release => Message::Release { ballot: Ballot::take(from, "ballot")? },
+        FrameType::Pause => Message::Pause { ms: from.u32("ms")? },
         FrameType::ReadPosition => Message::ReadPosition {
             ask: ReadPositionId::take(from, "ask")?,
             confirmation: take_optional(from, |from| {

@@ -307,6 +307,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         | FrameType::RecoverAnswer
         | FrameType::Forgotten
         | FrameType::Release
+        | FrameType::Pause
         | FrameType::ReadPosition
         | FrameType::ReadPositionAnswer => Frame::Paxos(agreement::take_message(frame_type, from)?),
     })

@@ -40,13 +40,14 @@ pub enum FrameType {
     Debug = 0x28,
     DebugReply = 0x29,
     Progress = 0x2a,
+    Pause = 0x2b,
     Request = 0x30,
     Reply = 0x31,
 }
 
 impl FrameType {
     /// Every type, ordered by byte.
-    pub const ALL: [FrameType; 33] = [
+    pub const ALL: [FrameType; 34] = [
         FrameType::Hello,
         FrameType::Ping,
         FrameType::Pong,
@@ -78,6 +79,7 @@ impl FrameType {
         FrameType::Debug,
         FrameType::DebugReply,
         FrameType::Progress,
+        FrameType::Pause,
         FrameType::Request,
         FrameType::Reply,
     ];
@@ -122,6 +124,7 @@ impl FrameType {
             Message::RecoverAnswer(_) => FrameType::RecoverAnswer,
             Message::Forgotten { .. } => FrameType::Forgotten,
             Message::Release { .. } => FrameType::Release,
+            Message::Pause { .. } => FrameType::Pause,
             Message::ReadPosition { .. } => FrameType::ReadPosition,
             Message::ReadPositionAnswer { .. } => FrameType::ReadPositionAnswer,
         }
@@ -158,6 +161,7 @@ impl FrameType {
             FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
             FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
             FrameType::Progress => hello::FEATURE_PROGRESS,
+            FrameType::Pause => hello::FEATURE_PAUSE,
             _ => 0,
         }
     }

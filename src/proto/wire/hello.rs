@@ -54,6 +54,8 @@ pub const FEATURE_SECURITY: u64 = 4096;
 pub const FEATURE_TLS_REQUIRED: u64 = 8192;
 /// Feature bit: the node has a users file.
 pub const FEATURE_USERS: u64 = 16384;
+/// Feature bit: the node reads PAUSE.
+pub const FEATURE_PAUSE: u64 = 1 << 16;
 /// Feature bit: the node was started with `--join`. It founds a cluster only on request, and knows that request.
 pub const FEATURE_JOIN: u64 = 2048;
 /// Feature bit of a client's HELLO: the sender is a node that only asks who is there. In the answer: the addresses of the
@@ -70,7 +72,8 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_DEBUG
     | FEATURE_CLOCKS
     | FEATURE_READ_CONFIRMATION
-    | FEATURE_PROGRESS;
+    | FEATURE_PROGRESS
+    | FEATURE_PAUSE;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.
 pub const LEASE_MS_MAX: u32 = 60_000;

@@ -1,9 +1,9 @@
 //! What a node keeps between scripts: the interpreter, the loaded scripts, and the rate limit of their log lines.
 
-use super::meter::Clocks;
 use super::vm::Vm;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use synod_engine::program::Clocks;
 
 /// Maximum bytes of bytecode that is kept, counting [`SCRIPT_OVERHEAD_BYTES`] for each script.
 const CACHE_BYTES_MAX: usize = 8 << 20;

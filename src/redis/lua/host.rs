@@ -57,7 +57,7 @@ impl Host<'_, '_> {
 
     /// The script and its commands draw on one budget.
     fn call(&mut self, meter: &Meter, words: &[Bytes], protocol: Protocol) -> Result<Reply, Halt> {
-        self.cx.spend(meter.counted() - self.charged).map_err(|_| Halt::Unit)?;
+        self.cx.charge(meter.counted() - self.charged);
         let steps_left = self.cx.steps_left();
         self.cx.protocol = protocol;
         let reply = self.find(words).and_then(|spec| self.run(spec, words));

@@ -2,11 +2,11 @@
 //!
 //! Steps are counted for calls, loop iterations and the work of the libraries. What an instruction costs also depends on
 //! its operands, which Luau does not report. So a real node also measures the time, and charges whichever is more.
-//! Only the node that runs a script decides whether it exceeds a bound, so the clocks are no risk to determinism.
+//! In a slow unit, only its timer counts.
 
 use std::cell::Cell;
 use std::time::Duration;
-use synod_engine::program::{BYTES_PER_STEP, STEP_NANOS_MAX};
+use synod_engine::program::{BYTES_PER_STEP, Clocks, STEP_NANOS_MAX, Timer};
 
 /// After the time for its budget, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
 /// script must not cost the leadership, and a short one must not fail because other processes ran.
@@ -15,17 +15,6 @@ const CPU_SHARE: u32 = 10;
 const SHORT: Duration = Duration::from_millis(1);
 /// The coarse clock may stand still for about as long as this many steps take. A smaller budget needs the exact one.
 const COARSE_STEPS: u64 = 400_000;
-
-/// The clocks of a real node.
-#[derive(Clone, Copy, Debug)]
-pub struct Clocks {
-    /// Monotonic time.
-    pub wall: fn() -> Duration,
-    /// A time that changes every few milliseconds. It is read at every call and loop iteration, so it must be cheap.
-    pub coarse: fn() -> Duration,
-    /// The CPU time of the node.
-    pub cpu: fn() -> Duration,
-}
 
 /// Why a script was ended. It cannot catch that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +32,7 @@ pub(super) struct Meter {
     /// The memory limit of the script, and of each string that a library builds for it.
     pub(super) memory_bytes: Cell<usize>,
     budget: Cell<u64>,
+    timer: Cell<Option<Timer>>,
     spent: Cell<u64>,
     halt: Cell<Option<Halt>>,
     /// The wall and CPU times at the start.
@@ -60,7 +50,8 @@ impl Meter {
         Meter { clocks, ..Meter::default() }
     }
 
-    pub(super) fn start(&self, budget: u64) {
+    pub(super) fn start(&self, budget: u64, timer: Option<Timer>) {
+        self.timer.set(timer);
         self.budget.set(budget);
         self.spent.set(0);
         self.halt.set(None);
@@ -81,7 +72,11 @@ impl Meter {
 
     pub(super) fn spend(&self, steps: u64) -> Result<(), Halt> {
         self.spent.set(self.spent.get().saturating_add(steps));
-        if self.spent.get() > self.budget.get() || self.is_overdue() {
+        let is_over = match self.timer.get() {
+            Some(timer) => (self.has_ticked() || steps >= Timer::CHECK_STEPS) && timer.check(steps).is_err(),
+            None => self.spent.get() > self.budget.get() || self.is_overdue(),
+        };
+        if is_over {
             self.stop(Halt::Steps);
         }
         self.halt.get().map_or(Ok(()), Err)
@@ -92,10 +87,14 @@ impl Meter {
         self.spend(10 + (bytes / BYTES_PER_STEP) as u64)
     }
 
+    fn has_ticked(&self) -> bool {
+        let tick = self.clocks.as_ref().map(|clocks| (clocks.coarse)());
+        tick.is_some_and(|tick| self.tick.replace(tick) != tick)
+    }
+
     fn is_overdue(&self) -> bool {
         let Some(clocks) = &self.clocks else { return false };
-        let tick = (clocks.coarse)();
-        if self.tick.replace(tick) == tick && self.budget.get() >= COARSE_STEPS {
+        if !self.has_ticked() && self.budget.get() >= COARSE_STEPS {
             return false;
         }
         let now = (clocks.wall)();

@@ -23,7 +23,7 @@ mod syntax;
 mod tests;
 mod vm;
 
-pub use meter::Clocks;
+pub use synod_engine::program::Clocks;
 
 use crate::context::{self, Context};
 use crate::error::{self, Error};
@@ -150,7 +150,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     };
     let estimate = compile_steps(text);
     cx.expect(estimate)?;
-    vm.meter.start(u64::MAX);
+    vm.meter.start(u64::MAX, None);
     let compiled = compile(text).inspect_err(|_| cx.charge(estimate.max(vm.meter.total())))?;
     let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
     let script = Script { function, flags: compiled.flags };
@@ -174,7 +174,7 @@ fn run(
     cx.spend(START_STEPS)?;
     cx.mark_conditional();
     let (db, protocol, seed) = (cx.db, cx.protocol, cx.random() as u32);
-    vm.meter.start(cx.steps_left());
+    vm.meter.start(cx.steps_left(), cx.timer());
     let memory @ (memory_bytes, _) = (memory_for(cx), cx.is_short_attempt());
     let mut host = Host {
         cx,

@@ -1,7 +1,7 @@
 //! One Luau interpreter with its sandbox, in which all scripts of a node run.
 
 use super::library::{self, Env, Failure};
-use super::meter::{Clocks, Halt, Meter};
+use super::meter::{Halt, Meter};
 use super::{convert, syntax};
 use crate::reply::{Protocol, Reply};
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState}
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::LazyLock;
+use synod_engine::program::Clocks;
 
 /// Steps for a call, a return or a loop iteration, with the instructions around it.
 const INTERRUPT_STEPS: u64 = 5;

@@ -111,6 +111,7 @@ pub(super) fn message(of: &Message) -> Value {
             "chosen_upto": chosen_upto.0,
         }),
         Message::HandOver { ballot } | Message::Release { ballot } => json!({ "ballot": ballot.to_string() }),
+        Message::Pause { ms } => json!({ "ms": ms }),
         Message::ReadPosition { ask, confirmation } => {
             let mut fields = json!({ "start": hex(ask.start), "ask": ask.number });
             if let Some(confirmation) = confirmation {

@@ -5,7 +5,8 @@
 //! * `done-after-apply`: A write is answered "done" only when its entry was chosen and has been applied here.
 //! * `queues-are-bounded`: The writes, reads and relays that wait are each bounded by `queue_requests` and
 //!   `queue_bytes`.
-//! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown".
+//! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown". Deadlines are
+//!   times of the service clock (`pause-is-no-overload`).
 //! * A request that a peer forwarded is never forwarded again.
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
@@ -24,6 +25,7 @@ mod runner;
 mod slow_queue;
 #[cfg(test)]
 mod tests;
+mod time_limits;
 mod uploads;
 mod write_queue;
 mod writes;
@@ -45,7 +47,7 @@ use attempt::{Attempt, Connection};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
-use slow_queue::{Kind, no_turn};
+use slow_queue::Kind;
 use std::time::Duration;
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::{Time, earliest};
@@ -130,11 +132,6 @@ impl Clients {
         self.runner.slow.on_demand(None);
     }
 
-    /// See [`slow_queue::SlowQueue::announce`].
-    pub(super) fn announce_slow_unit(&mut self) -> bool {
-        self.runner.slow.announce()
-    }
-
     /// Number of attempts with the whole budget since the start.
     #[cfg(test)]
     pub(super) fn slow_units(&self) -> u64 {
@@ -161,7 +158,7 @@ impl Clients {
         state: &State,
         directives: &mut Vec<Directive>,
     ) {
-        let deadline = now + self.time_for(&request);
+        let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
         let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
         self.runner.slow.on_demand(Some(connection));
@@ -189,12 +186,13 @@ impl Clients {
         is_proposed
     }
 
-    /// How long the client waits.
-    pub(super) fn time_for(&self, request: &Request) -> Duration {
-        match request.deadline_ms {
+    /// Until when the client waits, by the service clock.
+    pub(super) fn deadline_of(&self, now: Time, request: &Request) -> Time {
+        let time = match request.deadline_ms {
             0 => self.request_timeout,
             ms => Duration::from_millis(ms.into()).min(DEADLINE_MAX),
-        }
+        };
+        self.runner.service_time(now) + time
     }
 
     /// Whether `request` is a large program, and would take space that is kept for other requests.
@@ -272,12 +270,15 @@ impl Clients {
                     requester,
                     command,
                     since: now,
+                    service_since: self.runner.service_time(now),
                     deadline,
                     bytes,
                     attempt: Attempt::First,
                     has_waited: false,
                 };
-                self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?;
+                if let Some(write) = self.runner.slow.take_repeat(write) {
+                    self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?;
+                }
             }
             // Replied to before.
             RequestOp::Status
@@ -334,7 +335,8 @@ impl Clients {
         if request.op.write().is_none() && request.op.is_large() {
             return Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()));
         }
-        let (relay, request) = self.relays.add((id, to), (now, deadline), request, version >= VERSION_WITH_CHAINS);
+        let times = (self.runner.service_time(now), deadline);
+        let (relay, request) = self.relays.add((id, to), times, request, version >= VERSION_WITH_CHAINS);
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
         directives.push(Directive::Forward { id, to, relay, request, heartbeat });
         Ok(())
@@ -351,7 +353,8 @@ impl Clients {
             return Err(not_done(Code::NotLeader));
         }
         self.sweep_soon(now);
-        let op = self.uploads.add((now, now + self.time_for(&request)), (peer, &request), part)?;
+        let times = (self.runner.service_time(now), self.deadline_of(now, &request));
+        let op = self.uploads.add(times, (peer, &request), part)?;
         Ok(Request { op, ..request })
     }
 
@@ -361,7 +364,8 @@ impl Clients {
             if let Directive::ForwardReply { to, relay, reply } = directive
                 && let Some(encoded) = reply.encode_if_long()
             {
-                reply.outcome = self.writes.large_replies.begin_encoded(now, (*to, *relay), encoded);
+                reply.outcome =
+                    self.writes.large_replies.begin_encoded(self.runner.service_time(now), (*to, *relay), encoded);
                 self.sweep_soon(now);
             }
         }
@@ -376,7 +380,8 @@ impl Clients {
         directives: &mut Vec<Directive>,
     ) {
         if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
-            let (next, heartbeat) = (self.relays.next_part(now, (from, relay), offset), Some(heartbeat));
+            let (next, heartbeat) =
+                (self.relays.next_part(self.runner.service_time(now), (from, relay), offset), Some(heartbeat));
             directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
@@ -489,8 +494,8 @@ impl Clients {
         for requester in self.writes.end_all(agreement, directives) {
             reply(requester, not_done(code), agreement, directives);
         }
-        for job in self.runner.slow.take_all() {
-            reply(job.requester(), not_done(code), agreement, directives);
+        for requester in self.runner.slow.take_all() {
+            reply(requester, not_done(code), agreement, directives);
         }
         self.reads.refuse_all(code, agreement, directives);
     }
@@ -527,23 +532,24 @@ impl Clients {
         if self.sweep_at.is_none_or(|due| now < due) {
             return;
         }
-        for requester in self.writes.take_expired(now) {
+        let service_time = self.runner.service_time(now);
+        for requester in self.writes.take_expired(service_time) {
             reply(requester, not_done(Code::Expired), agreement, directives);
         }
-        for job in self.runner.slow.take_overdue(now) {
-            reply(job.requester(), no_turn(), agreement, directives);
+        for (requester, outcome) in self.runner.slow.take_overdue(now, service_time) {
+            reply(requester, outcome, agreement, directives);
         }
-        for (requester, outcome) in self.reads.take_expired(now) {
+        for (requester, outcome) in self.reads.take_expired(service_time) {
             reply(requester, outcome, agreement, directives);
         }
         let code = Code::DeadlinePassed;
-        for relay in self.relays.take_if(|relay| now >= relay.deadline) {
+        for relay in self.relays.take_if(|relay| service_time >= relay.deadline) {
             reply(Requester::Client(relay.id), relay.lost(code), agreement, directives);
         }
-        for requester in self.writes.take_expired_proposed(now) {
+        for requester in self.writes.take_expired_proposed(service_time) {
             reply(requester, Outcome::Unknown { code }, agreement, directives);
         }
-        self.uploads.drop_expired(now);
+        self.uploads.drop_expired(service_time);
         self.sweep_at = (!self.is_idle() || !self.uploads.is_empty()).then(|| now + SWEEP);
     }
 

@@ -9,6 +9,8 @@
 //!   again. None runs while open effects are known not to apply, or for a number that would not run.
 //! * `programs-wait-for-chains`: No program runs while a chain is open. So the overlay can forget the chain's effects with
 //!   its first part, and the memory that a unit finds free is not taken by the one before.
+//! * `slow-write-meets-no-open-write`: A full attempt waits until all open writes are applied, and none is proposed
+//!   meanwhile. So nothing undoes it after all its work, and no reply to them waits for its pause.
 //!
 //! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
 
@@ -211,9 +213,13 @@ impl Programs {
         {
             return self.wait_for(last.slot);
         }
-        // A mark could undo it after all its work.
-        if call.attempt == Attempt::Full && self.last_native > state.applied() {
-            return self.wait_for(self.last_native);
+        if call.attempt == Attempt::Full {
+            let last_write = self.open.back().map_or(self.last_native, |open| open.slot.max(self.last_native));
+            if last_write > state.applied() {
+                return self.wait_for(last_write);
+            } else if !runner.may_pause() {
+                return Prepared::Wait;
+            }
         }
         self.mark_native_writes(batch, next.slot);
         let has_space = |_| next.has_disk_space(0).then_some(()).ok_or(Stop::DiskFull);

@@ -52,6 +52,12 @@ impl<T> Rotation<T> {
         self.groups.get_mut(&self.served?)?.pop()
     }
 
+    /// Shows `visit` all items, which keep their places.
+    pub(super) fn for_each(&mut self, visit: &mut impl FnMut(&mut T)) {
+        self.items.iter_mut().for_each(&mut *visit);
+        self.groups.values_mut().for_each(|group| group.for_each(visit));
+    }
+
     /// Moves the items that are `is_taken` to `taken`.
     pub(super) fn take_if(&mut self, is_taken: &impl Fn(&T) -> bool, taken: &mut Vec<T>) {
         let before = taken.len();

@@ -6,9 +6,11 @@
 use super::attempt::{Attempt, Connection};
 use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
+use super::time_limits::TimeLimits;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitLimits, UnitTimes};
 use crate::machine::io::Settings;
+use crate::machine::pauses::Pauses;
 use crate::program::{Executor, Origin};
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,6 +27,10 @@ pub(in crate::machine) struct Runner {
     executor: Option<Box<dyn Executor>>,
     unit_steps: u64,
     pub(in crate::machine) limits: UnitLimits,
+    time_limits: TimeLimits,
+    pub(in crate::machine) pauses: Pauses,
+    /// When this turn began.
+    now: Time,
     /// This node's wall clock in this turn.
     unix_ms: u64,
     random: fastrand::Rng,
@@ -63,13 +69,17 @@ pub(super) enum End {
 
 impl Runner {
     pub(super) fn new(settings: &Settings) -> Runner {
+        let time_limits = TimeLimits::new(settings.unit_steps);
         Runner {
             executor: None,
             unit_steps: settings.unit_steps,
             limits: UnitLimits::DEFAULT,
             unix_ms: 0,
             random: fastrand::Rng::with_seed(settings.seed),
-            slow: SlowQueue::new(settings),
+            slow: SlowQueue::new(settings, time_limits.pause_max()),
+            time_limits,
+            pauses: Pauses::default(),
+            now: Time::ZERO,
             turn_steps: [0; 2],
             total_steps: 0,
         }
@@ -80,8 +90,18 @@ impl Runner {
     }
 
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
-        (self.unix_ms, self.turn_steps) = (unix_ms, [0; 2]);
-        self.slow.on_turn(now);
+        (self.now, self.unix_ms, self.turn_steps) = (now, unix_ms, [0; 2]);
+        self.slow.on_turn(now, self.service_time(now));
+    }
+
+    /// The reading of the service clock at `now`.
+    pub(super) fn service_time(&self, now: Time) -> Time {
+        self.pauses.clock().read(now)
+    }
+
+    /// Whether a full attempt may run now. See [`Pauses::ask`].
+    pub(super) fn may_pause(&mut self) -> bool {
+        self.pauses.ask(self.time_limits.pause_max())
     }
 
     /// Whether this turn has time for another first attempt of this kind.
@@ -91,7 +111,7 @@ impl Runner {
 
     /// Whether programs are left to the next turn, which should follow at once.
     pub(super) fn is_pausing(&self) -> bool {
-        !self.has_time(Kind::Write) || !self.has_time(Kind::Read) || self.slow.is_pausing()
+        !self.has_time(Kind::Write) || !self.has_time(Kind::Read) || self.slow.is_pausing() || self.pauses.is_pending()
     }
 
     pub(in crate::machine) fn total_steps(&self) -> u64 {
@@ -104,9 +124,12 @@ impl Runner {
             Job::Write(write) => write.program(),
             Job::Read(ready) => Some(&ready.program),
         };
-        let known = self.executor.as_ref().zip(program);
-        let origin = known.map_or(Origin::default(), |(executor, program)| executor.origin(program));
+        let origin = program.map_or(Origin::default(), |program| self.origin(program));
         self.slow.push(job, attempt, origin)
+    }
+
+    fn origin(&self, program: &Bytes) -> Origin {
+        self.executor.as_ref().map_or(Origin::default(), |executor| executor.origin(program))
     }
 
     /// The terms of a program that runs at `now` on `state`, by this node's wall clock.
@@ -128,10 +151,16 @@ impl Runner {
         let (attempt_steps, turn_steps) = match call.attempt {
             Attempt::First => (call.share, call.share.min(turn_left)),
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
-            Attempt::Full => (self.unit_steps, FAST_STEPS),
+            Attempt::Full => (self.unit_steps, 1), // only the first unit
         };
         let mut run = Run::new(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
+        let is_timed = call.attempt == Attempt::Full && self.pauses.is_understood();
+        let timed_call = is_timed.then(|| self.origin(call.program).call);
+        if let Some(timed_call) = timed_call {
+            let clocks = self.executor.as_ref().and_then(|executor| executor.clocks());
+            run.limit_time(self.time_limits.of(timed_call, self.now), clocks);
+        }
         run.set_times(call.times);
         run.set_room(call.room);
         run.set_limits(self.limits);
@@ -140,6 +169,9 @@ impl Runner {
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),
             end => end,
         };
+        if let Some((timed_call, limit)) = timed_call.zip(run.reached_limit()) {
+            self.time_limits.on_reached(timed_call, limit, self.now);
+        }
         let is_finished = matches!(end, End::Reply(_)) && !run.is_cut_short();
         let ran = run.finish();
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;

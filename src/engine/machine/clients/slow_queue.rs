@@ -4,13 +4,15 @@
 //! |---|---|---|
 //! | first | 10 ms; less if many programs wait | in order of arrival |
 //! | second, if the first got less | 10 ms | after one that was undone and took a time d, none starts for 3d |
-//! | full | `--redis-steps` | after one that took a time d, none starts for 3d, unless its connection is alone |
+//! | full | one second, in an announced pause | after one that took a time d, none starts for 3d, unless its connection is alone |
 //!
 //! Invariants:
 //! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
 //!   script from a short one but running it, so this is what a new connection waits for.
 //! * `slow-units-are-rationed`: Full attempts take at most a quarter of a node's time while anything else asks for service,
-//!   and so do second attempts that are undone. A leader sends a heartbeat before each full attempt.
+//!   and so do second attempts that are undone.
+//! * `slow-write-keeps-its-place`: A write may be queued for only a second (`uncertain-write-is-decided`). It is then refused,
+//!   but its place for a full attempt is kept for its repeat. A place without a repeat never runs.
 //!
 //! Both queues alternate between users, and between a user's scripts. A connection has one request at a time, so its later
 //! units wait behind it, and connections alternate by arrival. Second attempts first alternate between three classes: the
@@ -26,7 +28,7 @@ use super::write_queue::QueuedWrite;
 use crate::limits::SWEEP;
 use crate::machine::io::Settings;
 use crate::program::{Origin, STEP_NANOS_MAX};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Code, Outcome};
@@ -38,12 +40,14 @@ pub(super) const FAST_STEPS: u64 = 1_000_000;
 const SHARED_STEPS: u64 = 5 * FAST_STEPS;
 /// The least share, which is enough for a script with about twenty commands.
 const SHARE_STEPS_MIN: u64 = 5_000;
-/// A pause lasts this many times as long as the attempt before it.
-const PAUSE_FACTOR: u32 = 3;
+/// A rest lasts this many times as long as the attempt before it.
+const REST_FACTOR: u32 = 3;
 /// A program leaves this long before its deadline, so that its client learns in time that nothing was done.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 /// How long the node of a refused program waits before it repeats it, milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
+/// How long a place is kept for a repeat. A client's backoff is shorter.
+const PLACE_KEPT_FOR: Duration = Duration::from_millis(600);
 
 /// Whether a program may write. The two kinds run at different points of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,15 +71,17 @@ pub(super) struct SlowQueue {
     write_bytes: usize,
     /// Steps of the second attempts in this turn, by kind.
     second_steps: [u64; 2],
-    heartbeat: Heartbeat,
+    /// The connections whose places wait for a repeat.
+    vacant: BTreeSet<Connection>,
     /// A program has been taken for its full attempt. A write may first wait for open entries, and no other starts meanwhile.
     pub(super) is_full_taken: bool,
     /// The connection of the last full attempt, as long as nothing else has asked for service since.
     alone: Option<Connection>,
     /// What the last unit of a connection was, unless it was tiny. When the first map is full it replaces the second.
     speeds: [BTreeMap<Connection, Speed>; 2],
-    /// When this turn began.
+    /// When this turn began, in real time and by the service clock.
     now: Time,
+    service_time: Time,
     /// Number of full attempts since the start.
     full_attempts: u64,
     /// Bound for the programs here, and for each map of `speeds`.
@@ -89,11 +95,11 @@ pub(super) struct SlowQueue {
 struct Lane {
     /// By kind.
     waiting: [Rotation<Waiting>; 2],
-    /// The end of the pause.
+    /// The end of the rest.
     not_before: Time,
-    /// The pause after an attempt at its time limit. If its turn took longer, something else was the cause.
-    pause_max: Duration,
-    /// The last attempt that caused a pause began in the turn of this time. The next turn shows how long it took.
+    /// The rest after an attempt at its time limit. If its turn took longer, something else was the cause.
+    rest_max: Duration,
+    /// The last attempt that caused a rest began in the turn of this time. The next turn shows how long it took.
     unmeasured: Option<Time>,
     /// The kind of that attempt. The other kind goes next.
     last: Option<Kind>,
@@ -102,16 +108,10 @@ struct Lane {
 #[derive(Debug)]
 struct Waiting {
     job: Job,
+    /// By the service clock.
     leaves_at: Time,
-}
-
-/// The heartbeat before a full attempt, which gives that attempt the whole election timeout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Heartbeat {
-    Needed,
-    /// It leaves at the end of this turn.
-    Queued,
-    Sent,
+    /// The job has been refused for its age, and only keeps the place.
+    is_vacant: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl Connection {
 }
 
 impl Job {
-    pub(super) fn requester(&self) -> Requester {
+    fn requester(&self) -> Requester {
         match self {
             Job::Write(write) => write.requester,
             Job::Read(ready) => ready.requester,
@@ -156,17 +156,19 @@ impl Job {
 }
 
 impl SlowQueue {
-    pub(super) fn new(settings: &Settings) -> SlowQueue {
+    /// `pause_max`: the longest time of a full attempt.
+    pub(super) fn new(settings: &Settings, pause_max: Duration) -> SlowQueue {
         SlowQueue {
-            second: Lane::new(FAST_STEPS),
-            full: Lane::new(settings.unit_steps),
+            second: Lane::new(Duration::from_nanos(FAST_STEPS * STEP_NANOS_MAX)),
+            full: Lane::new(pause_max),
             write_bytes: 0,
             second_steps: [0; 2],
-            heartbeat: Heartbeat::Needed,
+            vacant: BTreeSet::new(),
             is_full_taken: false,
             alone: None,
             speeds: Default::default(),
             now: Time::ZERO,
+            service_time: Time::ZERO,
             full_attempts: 0,
             capacity: settings.queue_requests.div_ceil(2),
             queued_max: settings.time_slack() - SWEEP,
@@ -197,15 +199,12 @@ impl SlowQueue {
     }
 
     /// A turn begins.
-    pub(super) fn on_turn(&mut self, now: Time) {
-        (self.now, self.second_steps) = (now, [0; 2]);
+    pub(super) fn on_turn(&mut self, now: Time, service_time: Time) {
+        (self.now, self.service_time, self.second_steps) = (now, service_time, [0; 2]);
         for lane in [&mut self.second, &mut self.full] {
             if let Some(began) = lane.unmeasured.take() {
-                lane.not_before = now + (now.since(began) * PAUSE_FACTOR).min(lane.pause_max);
+                lane.not_before = now + (now.since(began) * REST_FACTOR).min(lane.rest_max);
             }
-        }
-        if self.heartbeat == Heartbeat::Queued {
-            self.heartbeat = Heartbeat::Sent;
         }
     }
 
@@ -220,17 +219,16 @@ impl SlowQueue {
     /// The queue is full.
     pub(super) fn push(&mut self, mut job: Job, attempt: Attempt, origin: Origin) -> Result<(), Outcome> {
         if self.len() >= self.capacity {
-            return Err(no_turn());
+            return Err(no_turn(RETRY_AFTER_MS));
         }
-        let before = |deadline: Time| deadline - DEADLINE_MARGIN.min(deadline.since(self.now) / 2);
-        let (kind, leaves_at) = match &mut job {
+        let (kind, deadline) = match &mut job {
             Job::Write(write) => {
                 write.attempt = attempt;
-                (Kind::Write, before(write.deadline).min(write.since + self.queued_max))
+                (Kind::Write, write.deadline)
             }
             Job::Read(ready) => {
                 ready.attempt = attempt;
-                (Kind::Read, before(ready.deadline))
+                (Kind::Read, ready.deadline)
             }
         };
         self.write_bytes += job.write_bytes();
@@ -241,33 +239,41 @@ impl SlowQueue {
                 (&mut self.second, speed)
             }
         };
-        lane.waiting[kind as usize].push(&[class as u64, origin.user, origin.script], Waiting { job, leaves_at });
+        let waiting = Waiting::new(job, deadline, self.service_time);
+        lane.waiting[kind as usize].push(&[class as u64, origin.user, origin.script], waiting);
         Ok(())
     }
 
-    /// Whether a full attempt is due, so that a leader must send a heartbeat now. The attempt follows in the next turn.
-    pub(super) fn announce(&mut self) -> bool {
-        let is_due = self.needs_heartbeat();
-        if is_due {
-            self.heartbeat = Heartbeat::Queued;
+    /// `slow-write-keeps-its-place`: puts a repeat in its place. Returns any other write.
+    #[inline]
+    pub(super) fn take_repeat(&mut self, write: QueuedWrite) -> Option<QueuedWrite> {
+        if self.vacant.is_empty() || !self.vacant.remove(&write.connection()) {
+            return Some(write);
         }
-        is_due
-    }
-
-    fn needs_heartbeat(&self) -> bool {
-        self.heartbeat == Heartbeat::Needed && self.full.len() > 0 && self.is_full_rested()
+        let mut repeat = Some(write);
+        self.full.waiting[Kind::Write as usize].for_each(&mut |waiting| {
+            if let (true, Job::Write(old)) = (waiting.is_vacant, &waiting.job)
+                && let Some(write) =
+                    repeat.take_if(|new| new.connection() == old.connection() && new.program() == old.program())
+            {
+                let deadline = write.deadline;
+                let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
+                *waiting = Waiting::new(job, deadline, self.service_time);
+            }
+        });
+        repeat
     }
 
     fn is_full_rested(&self) -> bool {
-        let is_pause_over = self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1;
-        !self.is_full_taken && self.full.unmeasured.is_none() && is_pause_over
+        let is_rest_over = self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1;
+        !self.is_full_taken && self.full.unmeasured.is_none() && is_rest_over
     }
 
     /// The attempt that a program of this kind may make now.
     pub(super) fn due(&self, kind: Kind) -> Option<Attempt> {
         let is_second_rested =
             self.second.unmeasured.or(self.full.unmeasured).is_none() && self.now >= self.second.not_before;
-        if self.heartbeat == Heartbeat::Sent && self.full.is_next(kind) && self.is_full_rested() {
+        if self.full.is_next(kind) && self.is_full_rested() {
             Some(Attempt::Full)
         } else if self.second.is_next(kind) && is_second_rested && self.second_steps[kind as usize] < FAST_STEPS {
             Some(Attempt::Second)
@@ -278,15 +284,13 @@ impl SlowQueue {
 
     /// Takes the program whose attempt is [due](SlowQueue::due).
     pub(super) fn pop(&mut self, kind: Kind) -> Option<Job> {
-        let lane = match self.due(kind)? {
-            Attempt::Full => {
-                (self.heartbeat, self.alone, self.is_full_taken) = (Heartbeat::Needed, None, true);
-                &mut self.full
-            }
-            Attempt::First | Attempt::Second => &mut self.second,
-        };
-        let job = lane.waiting[kind as usize].pop()?.job;
-        self.write_bytes -= job.write_bytes();
+        let is_full = self.due(kind)? == Attempt::Full;
+        let lane = if is_full { &mut self.full } else { &mut self.second };
+        let waiting = lane.waiting[kind as usize].pop()?;
+        let job = self.release(waiting)?;
+        if is_full {
+            (self.alone, self.is_full_taken) = (None, true);
+        }
         Some(job)
     }
 
@@ -300,15 +304,16 @@ impl SlowQueue {
         is_finished: bool,
     ) {
         match attempt {
-            Attempt::First => {}
+            // It may have arrived before the last full attempt.
+            Attempt::First => self.on_demand(Some(connection)),
             Attempt::Second => {
                 self.second_steps[kind as usize] += steps;
                 if !is_finished {
-                    self.second.pause_after(kind, self.now);
+                    self.second.rest_after(kind, self.now);
                 }
             }
             Attempt::Full => {
-                self.full.pause_after(kind, self.now);
+                self.full.rest_after(kind, self.now);
                 self.alone = Some(connection);
                 self.full_attempts += 1;
             }
@@ -338,28 +343,43 @@ impl SlowQueue {
     pub(super) fn is_pausing(&self) -> bool {
         self.second.unmeasured.or(self.full.unmeasured).is_some()
             || self.second_steps.iter().any(|steps| *steps >= FAST_STEPS)
-            || self.heartbeat == Heartbeat::Queued
-            || self.needs_heartbeat()
             || self.due(Kind::Read).is_some()
     }
 
-    /// When a pause ends for which programs wait.
+    /// When a rest ends for which programs wait.
     pub(super) fn deadline(&self) -> Option<Time> {
         let end = |lane: &Lane| Some(lane.not_before).filter(|end| *end > self.now && lane.len() > 0);
         earliest([end(&self.second), end(&self.full)])
     }
 
-    /// Takes the programs that have not got their turn in time. They are refused with [`no_turn`].
-    pub(super) fn take_overdue(&mut self, now: Time) -> Vec<Job> {
-        let jobs = self.take_if(|waiting| now >= waiting.leaves_at);
-        for job in &jobs {
-            self.note(job.connection(), Speed::Slow);
+    /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
+    pub(super) fn take_overdue(&mut self, now: Time, service_time: Time) -> Vec<(Requester, Outcome)> {
+        let queued_max = self.queued_max;
+        let is_old = |job: &Job| matches!(job, Job::Write(write) if now.since(write.since) >= queued_max);
+        let mut refusals = Vec::new();
+        self.full.waiting[Kind::Write as usize].for_each(&mut |waiting| {
+            if !waiting.is_vacant && is_old(&waiting.job) && service_time < waiting.leaves_at {
+                (waiting.is_vacant, waiting.leaves_at) = (true, service_time + PLACE_KEPT_FOR);
+                self.vacant.insert(waiting.job.connection());
+                refusals.push((waiting.job.requester(), no_turn(0)));
+            }
+        });
+        for job in
+            self.take_if(|waiting| service_time >= waiting.leaves_at || !waiting.is_vacant && is_old(&waiting.job))
+        {
+            // `pause-is-no-overload`: a write that is old only because of a pause is repeated at once.
+            let is_paused = is_old(&job)
+                && matches!(&job, Job::Write(write) if service_time.since(write.service_since) < queued_max / 2);
+            if !is_paused {
+                self.note(job.connection(), Speed::Slow);
+            }
+            refusals.push((job.requester(), no_turn(if is_paused { 0 } else { RETRY_AFTER_MS })));
         }
-        jobs
+        refusals
     }
 
-    pub(super) fn take_all(&mut self) -> Vec<Job> {
-        self.take_if(|_| true)
+    pub(super) fn take_all(&mut self) -> Vec<Requester> {
+        self.take_if(|_| true).iter().map(Job::requester).collect()
     }
 
     fn take_if(&mut self, is_taken: impl Fn(&Waiting) -> bool) -> Vec<Job> {
@@ -367,20 +387,29 @@ impl SlowQueue {
         for rotation in self.second.waiting.iter_mut().chain(&mut self.full.waiting) {
             rotation.take_if(&is_taken, &mut taken);
         }
-        if self.full.len() == 0 {
-            self.heartbeat = Heartbeat::Needed;
+        taken.into_iter().filter_map(|waiting| self.release(waiting)).collect()
+    }
+
+    /// The job of a place that has left its lane, unless it was refused already.
+    fn release(&mut self, Waiting { job, is_vacant, .. }: Waiting) -> Option<Job> {
+        self.write_bytes -= job.write_bytes();
+        if is_vacant {
+            self.vacant.remove(&job.connection());
         }
-        self.write_bytes -= taken.iter().map(|waiting| waiting.job.write_bytes()).sum::<usize>();
-        taken.into_iter().map(|waiting| waiting.job).collect()
+        (!is_vacant).then_some(job)
+    }
+}
+
+impl Waiting {
+    fn new(job: Job, deadline: Time, service_time: Time) -> Waiting {
+        let leaves_at = deadline - DEADLINE_MARGIN.min(deadline.since(service_time) / 2);
+        Waiting { job, leaves_at, is_vacant: false }
     }
 }
 
 impl Lane {
-    fn new(attempt_steps: u64) -> Lane {
-        Lane {
-            pause_max: Duration::from_nanos(attempt_steps.saturating_mul(STEP_NANOS_MAX)) * PAUSE_FACTOR,
-            ..Lane::default()
-        }
+    fn new(attempt_max: Duration) -> Lane {
+        Lane { rest_max: attempt_max * REST_FACTOR, ..Lane::default() }
     }
 
     fn len(&self) -> usize {
@@ -393,16 +422,16 @@ impl Lane {
         own > 0 && (self.last != Some(kind) || own == self.len())
     }
 
-    fn pause_after(&mut self, kind: Kind, began: Time) {
+    fn rest_after(&mut self, kind: Kind, began: Time) {
         (self.unmeasured, self.last) = (Some(began), Some(kind));
     }
 }
 
 /// Refuses a program that cannot get its turn.
-pub(super) fn no_turn() -> Outcome {
+fn no_turn(retry_after_ms: u32) -> Outcome {
     Outcome::NotDone {
         code: Code::Busy,
-        retry_after_ms: RETRY_AFTER_MS,
+        retry_after_ms,
         detail: "too many slow commands or scripts wait for their turn".into(),
     }
 }

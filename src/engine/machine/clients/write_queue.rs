@@ -16,8 +16,9 @@ use synod_proto::wire::{Request, RequestOp};
 pub(super) struct QueuedWrite {
     pub(super) requester: Requester,
     pub(super) command: Command,
-    /// When it arrived.
+    /// When it arrived, in real time and by the service clock.
     pub(super) since: Time,
+    pub(super) service_since: Time,
     pub(super) deadline: Time,
     pub(super) bytes: usize,
     /// For a program: its next attempt, and whether it has waited for a slot.
@@ -64,9 +65,9 @@ impl WriteQueue {
         self.programs
     }
 
-    /// How long the first write has waited: about as long as one that arrives now would.
-    pub(super) fn wait(&self, now: Time) -> Duration {
-        self.queue.front().map_or(Duration::ZERO, |first| now.since(first.since))
+    /// How long the first write has waited: about as long as one that arrives now would. Pauses do not count.
+    pub(super) fn wait(&self, service_time: Time) -> Duration {
+        self.queue.front().map_or(Duration::ZERO, |first| service_time.since(first.service_since))
     }
 
     pub(super) fn push(&mut self, write: QueuedWrite) {

@@ -124,7 +124,7 @@ impl Writes {
         wait_max: Duration,
         agreement: &Agreement<'_>,
     ) -> Result<(), Duration> {
-        let wait = self.queue.wait(write.since);
+        let wait = self.queue.wait(write.service_since);
         if wait > wait_max && !self.has_window_for(self.queue.bytes() + write.bytes, agreement) {
             return Err(wait);
         }
@@ -210,7 +210,7 @@ impl Writes {
         let mut passed = Vec::new();
         while let Some(mut write) = self.next_write(forming, runner) {
             let requester = write.requester;
-            let offered = if now >= write.deadline {
+            let offered = if runner.service_time(now) >= write.deadline {
                 Err(not_done(Code::Expired))
             } else if now.since(write.since) > self.queued_max {
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).

@@ -41,7 +41,7 @@ impl Executor for Words {
         let key = program.split(|byte| *byte == b' ').nth(1).unwrap();
         let user = key.split(|byte| *byte == b'.').next().unwrap();
         let [user, script] = [user, key].map(|name| crc32fast::hash(name).into());
-        Origin { user, script }
+        Origin { user, script, call: script }
     }
 }
 
@@ -219,8 +219,8 @@ fn a_turn_begins_no_unit_after_its_steps_and_the_next_turn_goes_on() {
     assert!(cluster.machine(leader).is_pausing() && cluster.machine(leader).clients.waiting().writes == 1);
     cluster.run(SOON);
     assert_eq!(requests.map(|request| reply(&cluster, request)), [";;", ";"]);
-    let limit = "it exceeds the limit of 10000000 steps (--redis-steps);a;";
-    assert_eq!(write(&mut cluster, leader, "spend k 20000000; get k"), limit);
+    let limit = "it exceeds the time limit of 1s (--redis-steps);";
+    assert_eq!(write(&mut cluster, leader, "spend k 200000000; get k"), limit);
 }
 
 /// The times that a program of this many units sees, as far as it runs.

@@ -7,14 +7,13 @@ use crate::kv::testing::put;
 use crate::kv::{Answer, Op};
 use crate::machine::Input;
 use bytes::Bytes;
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{Message, NodeId};
+use synod_proto::wire::hello::FEATURE_PAUSE;
 use synod_proto::wire::{Code, RequestOp};
 
 const MS: Duration = Duration::from_millis(1);
-const AT_LIMIT: &str = "it exceeds the limit of 10000000 steps (--redis-steps);";
+const AT_LIMIT: &str = "it exceeds the time limit of 1s (--redis-steps);";
 
 /// What a connection sends.
 #[derive(Clone)]
@@ -76,16 +75,28 @@ impl Flood {
         }
     }
 
-    /// Asserts that the first attempt of a request succeeds within `ms`.
+    /// Asserts that a request succeeds within `ms`, beside at most one long pause. Only after that is it refused and repeated.
     #[track_caller]
     fn assert_serves(&mut self, connection: u64, ask: &Ask, ms: u64) {
-        let (began, request) = (self.cluster.unix_ms(), send(&mut self.cluster, connection, self.at, ask));
-        while self.cluster.reply(request).is_none() {
+        let (began, mut request) = (self.cluster.unix_ms(), send(&mut self.cluster, connection, self.at, ask));
+        let (mut paused_ms, mut is_repeated) = (0, false);
+        loop {
+            let before = self.cluster.unix_ms();
             self.step();
+            paused_ms = paused_ms.max(Some(self.cluster.unix_ms() - before).filter(|ms| *ms > 900).unwrap_or(0));
+            match self.cluster.reply(request).map(|_| answer(&self.cluster, request)) {
+                None => {}
+                Some(Err(Code::Busy)) if paused_ms > 0 && !std::mem::replace(&mut is_repeated, true) => {
+                    request = send(&mut self.cluster, connection, self.at, ask);
+                }
+                Some(_) => break,
+            }
         }
-        let (answer, _) = answer(&self.cluster, request).expect("it is served");
+        let took = self.cluster.unix_ms() - began - paused_ms;
+        let Ok((answer, _)) = answer(&self.cluster, request) else {
+            panic!("after {took} ms: {:?}", self.cluster.reply(request));
+        };
         assert!(!matches!(answer, Answer::Program(reply) if reply.starts_with(b"it exceeds")));
-        let took = self.cluster.unix_ms() - began;
         assert!(took <= ms, "{took} ms");
     }
 
@@ -134,7 +145,7 @@ fn a_fast_connection_goes_before_faulty_ones_that_call_its_script_and_a_new_one_
     flood.faulty = (0..1_000).map(open).collect();
     flood.step();
     flood.assert_serves(5_000, &fast, 300);
-    flood.run(1_500);
+    flood.run(2_500);
     flood.assert_serves_newcomer(&fast, 300);
 }
 
@@ -167,12 +178,12 @@ fn a_slow_write_that_expires_while_it_waits_for_open_entries_delays_no_other() {
 
 #[test]
 fn slow_units_take_a_quarter_of_the_time_and_alternate_between_users() {
-    let endless = |index: u64| [write, read][index as usize % 2](&format!("loop app.{index} 99999"));
-    let mut flood = Flood::start(20, true, endless);
+    let slow = |index: u64| [write, read][index as usize % 2](&format!("loop app.{index} 9999"));
+    let mut flood = Flood::start(20, true, slow);
     flood.run(4_000);
     let units = flood.cluster.machine(flood.leader).clients.slow_units();
     assert!((8..=11).contains(&units), "{units} units of 100 ms");
-    let mut flood = Flood::start(20, true, |index| write(&format!("loop app.{index} 99999")));
+    let mut flood = Flood::start(20, true, |index| write(&format!("loop app.{index} 9999")));
     for _ in 0..5 {
         flood.assert_serves(5_000, &write("loop other.report 3000"), 1_000);
     }
@@ -202,46 +213,124 @@ fn native_writes_go_before_programs_for_which_the_turn_has_no_time() {
 }
 
 #[test]
-fn a_slow_unit_has_no_effect_before_its_full_attempt_which_follows_a_heartbeat_and_the_open_native_writes() {
-    let (mut cluster, leader) = started();
-    let heartbeats = Rc::new(Cell::new(0));
-    let seen = Rc::clone(&heartbeats);
-    cluster.holds = Some(Box::new(move |_, input| {
-        let is_heartbeat = matches!(input, Input::Paxos { message, .. } if matches!(message, Message::Heartbeat(_)));
-        seen.set(seen.get() + u32::from(is_heartbeat));
-        false
-    }));
-    cluster.write(leader, put("other", "a"));
-    let request = cluster.write(leader, program("grind k 99999"));
-    cluster.turn_with_all(leader, Duration::ZERO);
-    assert_eq!(heartbeats.get(), 2);
-    hold_votes(&mut cluster);
-    cluster.run(20 * MS);
-    assert_eq!(cluster.machine(leader).clients.slow_units(), 0);
-    cluster.release();
-    cluster.run(200 * MS);
-    assert_eq!(reply(&cluster, request), AT_LIMIT);
-    let requests = ["grind k 2000", "get k"].map(|text| {
-        let request = cluster.write(leader, program(text));
-        cluster.run(500 * MS);
-        request
-    });
-    assert_eq!(requests.map(|request| reply(&cluster, request)), [";", "x;"]);
+fn a_slow_unit_has_no_effect_before_its_full_attempt_which_follows_the_open_writes() {
+    for open in [put("other", "a"), program("append other a")] {
+        let (mut cluster, leader) = started();
+        hold_votes(&mut cluster);
+        cluster.write(leader, open);
+        let request = cluster.write(leader, program("grind k 999999"));
+        cluster.run(20 * MS);
+        cluster.write(leader, put("later", "a"));
+        cluster.run(20 * MS);
+        let clients = &cluster.machine(leader).clients;
+        assert_eq!((clients.slow_units(), clients.waiting().proposed_batches), (0, 1));
+        cluster.release();
+        cluster.run(1_200 * MS);
+        assert_eq!(reply(&cluster, request), AT_LIMIT);
+        let requests = ["grind other2 2000", "get k"].map(|text| {
+            cluster.run(3_000 * MS);
+            let request = cluster.write(leader, program(text));
+            cluster.run(500 * MS);
+            request
+        });
+        assert_eq!(requests.map(|request| reply(&cluster, request)), [";", ";"]);
+    }
+}
+
+/// Runs a request on an idle cluster, after the rest that an earlier one has caused.
+fn reply_to(cluster: &mut Cluster, at: NodeId, ask: &Ask) -> String {
+    cluster.run(3_100 * MS);
+    let request = send(cluster, 1, at, ask);
+    cluster.run(1_400 * MS);
+    reply(cluster, request)
 }
 
 #[test]
-fn a_write_leaves_the_slow_queue_within_a_second_however_late_its_deadline() {
+fn the_leader_stays_through_its_own_pause_and_through_that_of_its_only_follower() {
     let (mut cluster, leader) = started();
-    cluster.deadline_ms = 60_000;
-    let requests = Vec::from_iter((0..20).map(|connection| {
-        cluster.connection = connection;
-        cluster.write(leader, program("loop k 99999"))
-    }));
-    cluster.turn_with_all(leader, Duration::ZERO);
-    cluster.run(1_150 * MS);
-    let refused = requests.iter().filter(|request| answer(&cluster, **request) == Err(Code::Busy));
-    assert_eq!(refused.count() as u64 + cluster.machine(leader).clients.slow_units(), 20);
-    assert!(cluster.machine(leader).clients.is_idle());
+    let (ballot, [follower, absent]) =
+        (cluster.machine(leader).replica.leader(), others(leader)[..].try_into().unwrap());
+    assert_eq!(reply_to(&mut cluster, follower, &write("loop k 95000")), ";");
+    cluster.stop_node(absent);
+    assert_eq!(reply_to(&mut cluster, follower, &read("loop k 95000")), ";");
+    assert_eq!(cluster.machine(follower).replica.leader(), ballot);
+}
+
+#[test]
+fn a_leader_that_hangs_in_its_pause_is_replaced_afterwards_and_one_that_ends_at_once() {
+    for has_ended in [false, true] {
+        let (mut cluster, leader) = started();
+        cluster.write(leader, program("loop k 5000"));
+        cluster.turn_with_all(leader, Duration::ZERO); // the announcement
+        cluster.paused.insert(leader);
+        cluster.run(1_000 * MS);
+        assert!(others(leader).iter().all(|id| cluster.machine(*id).leader_hint().unwrap().0 == leader));
+        let began = cluster.unix_ms();
+        if has_ended {
+            cluster.stop_node(leader);
+        }
+        cluster.leader();
+        let expected = if has_ended { 0..300 } else { 1_200..2_000 };
+        assert!(expected.contains(&(cluster.unix_ms() - began)), "{} ms", cluster.unix_ms() - began);
+    }
+}
+
+#[test]
+fn a_pause_does_not_count_towards_the_deadline_of_a_request() {
+    let (mut cluster, leader) = started();
+    let follower = others(leader)[0];
+    cluster.holds =
+        Some(Box::new(|_, input| matches!(input, Input::Paxos { message: Message::ReadPosition { .. }, .. })));
+    cluster.deadline_ms = 200;
+    let request = cluster.request(follower, RequestOp::Get { key: "k".into() });
+    send(&mut cluster, 2, follower, &write("loop k 95000"));
+    cluster.run(1_050 * MS);
+    assert_eq!(cluster.machine(leader).clients.slow_units(), 1);
+    cluster.release();
+    assert_eq!(answer(&cluster, request).map(|(answer, _)| answer), Ok(Answer::NotFound));
+}
+
+#[test]
+fn a_call_that_used_up_its_time_gets_a_tenth_for_a_minute() {
+    let (mut cluster, leader) = started();
+    assert_eq!(reply_to(&mut cluster, leader, &write("loop app.a 999999")), AT_LIMIT);
+    let [same, other] = ["a", "b"].map(|key| write(&format!("loop app.{key} 20000")));
+    assert_eq!(reply_to(&mut cluster, leader, &other), ";");
+    cluster.run(45_000 * MS);
+    assert!(reply_to(&mut cluster, leader, &same).starts_with("it exceeds the time limit of 100ms for a call that"));
+    cluster.run(5_000 * MS);
+    assert_eq!(reply_to(&mut cluster, leader, &same), ";");
+}
+
+#[test]
+fn beside_a_voter_that_would_not_wait_a_unit_gets_only_its_steps() {
+    let (mut cluster, leader) = started();
+    cluster.stop_node(others(leader)[0]);
+    cluster.adjust = |settings| settings.features &= !FEATURE_PAUSE;
+    cluster.start_node(others(leader)[0], 3);
+    let at_limit = "it exceeds the limit of 10000000 steps (--redis-steps);";
+    assert_eq!(reply_to(&mut cluster, leader, &write("loop k 20000")), at_limit);
+}
+
+#[test]
+fn a_write_is_refused_within_a_second_however_late_its_deadline_and_only_its_repeat_runs_in_its_place() {
+    for is_repeated in [true, false] {
+        let (mut cluster, leader) = started();
+        let ask = |cluster: &mut Cluster, connection: u64, steps: u64| {
+            (cluster.connection, cluster.deadline_ms) = (connection, 60_000);
+            cluster.write(leader, program(&format!("grind k {steps}")))
+        };
+        ask(&mut cluster, 1, 40_000); // a rest of 1.2 s follows
+        cluster.run(450 * MS);
+        let first = ask(&mut cluster, 2, 20_000);
+        cluster.run(500 * MS);
+        let second = ask(&mut cluster, 3, 20_000);
+        cluster.run(500 * MS);
+        assert_eq!(answer(&cluster, first), Err(Code::Busy));
+        let next = if is_repeated { ask(&mut cluster, 2, 20_000) } else { second };
+        cluster.run(500 * MS);
+        assert_eq!(reply(&cluster, next), "x;");
+    }
 }
 
 #[test]

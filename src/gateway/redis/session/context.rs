@@ -12,6 +12,10 @@ use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 pub trait Node {
     /// The Unix time in microseconds.
     fn unix_us(&self) -> u64;
+    /// The length of all announced pauses so far. They do not count towards `--redis-timeout`.
+    fn paused(&self) -> Duration {
+        Duration::ZERO
+    }
     /// The users of the node. `None`: everybody may do everything.
     fn users(&self) -> Option<&Users>;
     /// What the node has applied.
@@ -94,6 +98,11 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// The time without announced pauses.
+    pub(super) fn service_time(&self) -> Time {
+        self.now - self.node.paused()
+    }
+
     /// Bytes of replies that the client has not read.
     pub(super) fn unread_bytes(&self) -> usize {
         self.unsent_bytes + self.out.len()

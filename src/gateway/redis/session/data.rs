@@ -89,7 +89,7 @@ impl Session {
     pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
         let watched = (!self.watches_by_revision(context)).then(|| self.watched.clone());
         self.batch.prepare(self.protocol, context.grants(), watched);
-        self.deadline = context.now + context.shared.timeout();
+        self.deadline = context.service_time() + context.shared.timeout();
         let next = self.batch.begin(context.unix_ms());
         self.go_on(next, context)
     }
@@ -105,7 +105,7 @@ impl Session {
 
     fn go_on(&mut self, mut next: Next, context: &mut Context<'_>) -> Option<Ask> {
         let failure = loop {
-            let timeout = self.deadline.since(context.now);
+            let timeout = self.deadline.since(context.service_time());
             match next {
                 Next::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
                 Next::Ask(op) => {
@@ -130,7 +130,7 @@ impl Session {
                 return None;
             }
             // Each part has its own time.
-            self.deadline = context.now + context.shared.timeout();
+            self.deadline = context.service_time() + context.shared.timeout();
             next = self.batch.begin(context.unix_ms());
         };
         // Earlier steps of the same command may have changed keys.

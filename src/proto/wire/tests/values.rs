@@ -233,6 +233,7 @@ fn message() -> BoxedStrategy<Message> {
         1 => chosen,
         1 => hand_over,
         1 => ballot().prop_map(|ballot| Message::Release { ballot }),
+        1 => any::<u32>().prop_map(|ms| Message::Pause { ms }),
         1 => position,
         1 => position_answer(),
         1 => recover,

@@ -1,0 +1,151 @@
+//! Announced pauses: work that may block the event loop for longer than an election timeout.
+//!
+//! Such work calls [`Pauses::ask`], and leaves itself to a later turn until that returns `true`. Invariants:
+//! * `pause-is-announced`: The announcement is sent in the turn before the work. The pause lasts one turn.
+//! * `pause-is-no-overload`: Requests time out by the [`ServiceClock`], which stands still during a pause of this node, of
+//!   its leader, or of a voter without which there is no quorum. The bounds of `uncertain-write-is-decided` use real time.
+//!
+//! Not here: what an announcement does to elections (`paxos`), and how often slow units may pause (`clients`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::replica::PAUSE_MAX;
+use synod_paxos::time::Time;
+
+/// This node's own pause, and those of the peers for which its clients wait.
+#[derive(Debug, Default)]
+pub(super) struct Pauses {
+    /// The longest pause that was asked for since the last announcement.
+    wanted: Duration,
+    phase: Phase,
+    /// The announced time that no work has taken yet.
+    left: Duration,
+    /// Whether all connected voters have understood the last announcement.
+    is_understood: bool,
+    /// When the pauses that stop the clock end at the latest. At most one for each member.
+    ends: BTreeMap<NodeId, Time>,
+    clock: ServiceClock,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    None,
+    /// The announcement leaves in this turn.
+    Announced,
+    /// The turn of the pause gathers its inputs, which may take several readings of the clock.
+    Gathering,
+    /// The pause ends with this turn.
+    Ending,
+}
+
+/// The monotonic clock without announced pauses.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ServiceClock {
+    /// The length of all pauses before `since`.
+    paused: Duration,
+    /// The clock stands still from the one time to the other.
+    since: Time,
+    until: Time,
+}
+
+impl ServiceClock {
+    /// How far it is behind the monotonic clock at `now`.
+    pub fn paused(&self, now: Time) -> Duration {
+        self.paused + now.min(self.until).since(self.since)
+    }
+
+    /// Its reading at `now`.
+    pub fn read(&self, now: Time) -> Time {
+        now - self.paused(now)
+    }
+}
+
+impl Pauses {
+    /// Whether work of up to `length` may run now. If not, a pause is announced, and a further turn follows at once.
+    pub(super) fn ask(&mut self, length: Duration) -> bool {
+        let is_granted = matches!(self.phase, Phase::Gathering | Phase::Ending) && length <= self.left;
+        match is_granted {
+            true => self.left -= length,
+            false => self.wanted = self.wanted.max(length),
+        }
+        is_granted
+    }
+
+    /// Whether the peers will wait for the pause that [`Pauses::ask`] has granted. Older builds do not.
+    pub(super) fn is_understood(&self) -> bool {
+        self.is_understood
+    }
+
+    /// Whether the next turn should follow at once.
+    pub(super) fn is_pending(&self) -> bool {
+        self.phase != Phase::None || !self.wanted.is_zero()
+    }
+
+    /// The clock was read. Returns whether this node's pause has ended.
+    pub(super) fn on_turn(&mut self) -> bool {
+        let has_ended = self.phase == Phase::Ending;
+        self.phase = match self.phase {
+            Phase::None | Phase::Ending => Phase::None,
+            Phase::Announced | Phase::Gathering => Phase::Gathering,
+        };
+        has_ended
+    }
+
+    /// A turn's inputs have ended. Returns the length of the pause to announce.
+    pub(super) fn on_gathered(&mut self, is_understood: impl FnOnce() -> bool) -> Option<Duration> {
+        match self.phase {
+            Phase::None if !self.wanted.is_zero() => {
+                self.left = std::mem::take(&mut self.wanted);
+                (self.phase, self.is_understood) = (Phase::Announced, is_understood());
+                return Some(self.left);
+            }
+            Phase::Gathering => self.phase = Phase::Ending,
+            Phase::None | Phase::Announced | Phase::Ending => {}
+        }
+        None
+    }
+
+    /// Stops the service clock for the pause of `node`. This replaces its last pause.
+    pub(super) fn stop_clock(&mut self, now: Time, node: NodeId, length: Duration) {
+        let since = now.max(self.clock.since);
+        self.ends.insert(node, now + length.min(PAUSE_MAX));
+        self.ends.retain(|_, end| *end > since);
+        let until = self.ends.values().copied().max().unwrap_or(since);
+        self.clock = ServiceClock { paused: self.clock.paused(since), since, until };
+    }
+
+    pub(super) fn clock(&self) -> ServiceClock {
+        self.clock
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn work_runs_only_in_the_turn_after_its_announcement_and_within_the_announced_time() {
+        let mut pauses = Pauses::default();
+        assert!(!pauses.ask(SECOND));
+        assert_eq!(pauses.on_gathered(|| true), Some(SECOND));
+        assert!(!pauses.on_turn() && !pauses.on_turn());
+        assert!(pauses.ask(SECOND));
+        assert_eq!(pauses.on_gathered(|| true), None);
+        assert!(!pauses.ask(SECOND / 2), "the time is taken");
+        assert!(pauses.on_turn());
+        assert_eq!(pauses.on_gathered(|| true), Some(SECOND / 2));
+    }
+
+    #[test]
+    fn overlapping_pauses_count_once_and_one_that_is_not_ended_counts_as_announced() {
+        let (mut pauses, ms) = (Pauses::default(), Time::from_millis);
+        pauses.stop_clock(ms(100), NodeId(1), SECOND);
+        pauses.stop_clock(ms(200), NodeId(2), SECOND);
+        pauses.stop_clock(ms(300), NodeId(2), Duration::ZERO);
+        assert_eq!([500, 1_100, 1_150].map(|now| pauses.clock().read(ms(now))), [100, 100, 150].map(ms));
+    }
+}

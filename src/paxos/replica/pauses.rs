@@ -1,0 +1,39 @@
+//! Announced pauses. A node that is about to block its event loop sends PAUSE, and its peers wait that much longer for it.
+//!
+//! Only `liveness` depends on this. Read leases run out as usual, and a process that has ended is replaced at once.
+//!
+//! Not here: when a node pauses, and the timeouts of requests (the machine).
+
+use super::{Proposer, Replica};
+use crate::outbox::Outbox;
+use crate::time::Time;
+use crate::{Message, NodeId};
+use std::time::Duration;
+
+/// A longer pause counts as this long.
+pub const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+impl Replica {
+    /// Announces that this node may be silent for `length`, or with zero that its pause has ended.
+    pub fn announce_pause(&mut self, now: Time, length: Duration, out: &mut Outbox) {
+        let length = length.min(PAUSE_MAX);
+        self.paused_until = now + length;
+        let ms = length.as_micros().div_ceil(1_000) as u32;
+        for node in self.other_members() {
+            out.send(node, Message::Pause { ms });
+            self.allow_silence(now, node, length); // this node reads nothing meanwhile
+        }
+    }
+
+    /// `node` counts as heard during the next `length`, if it does now. This replaces what was allowed before.
+    pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, length: Duration) {
+        let length = length.min(PAUSE_MAX);
+        match &mut self.proposer {
+            Proposer::Leader(leader) => {
+                leader.heard.allow_silence(node, now, length, self.config.timing.election_timeout);
+            }
+            Proposer::Follower => self.election.allow_silence(node, now, length),
+            Proposer::PreCandidate(_) | Proposer::Candidate { .. } => {}
+        }
+    }
+}
