@@ -77,6 +77,14 @@ fn users_files_are_compared_within_each_cluster() {
 
 #[test]
 #[ignore = "needs promtool: make test-promtool"]
+fn one_refusal_at_a_limit_is_reported_for_a_while() {
+    let input = [series(r#"synod_redis_limit_refusals_total flag="redis-steps""#, "synod", 1, "0x4 1x20")];
+    assert_firing(&input, "30m", &[("SynodRedisLimitReached", "synod")]);
+    assert_firing(&input, "1h", &[]);
+}
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
 fn the_backups_of_one_cluster_do_not_hide_that_another_has_none() {
     let nodes = [("synod", 1, "0+300x400"), ("synod", 2, "0x400"), ("synod-eu", 1, "0x400")];
     let input = nodes.map(|(job, node, times)| series("synod_backup_timestamp_seconds", job, node, times));

@@ -57,7 +57,7 @@ impl Timer {
     }
 
     /// The wall time since the start.
-    pub(crate) fn elapsed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         (self.clocks.wall)().saturating_sub(self.wall)
     }
 

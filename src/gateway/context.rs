@@ -217,6 +217,7 @@ impl Context<'_> {
         let (shared, security) = (&self.shared, node.host.security());
         let mut status = status::json(node.machine, &shared.monitor.storage, &security, self.now, &shared.faults);
         status::add_usage(&mut status, node.host.usage());
+        status["redis_refusal"] = shared.monitor.metrics.limit_refusals.last(self.now);
         status::add_users(&mut status, &security, self.authorize(Right::Admin).is_ok());
         status
     }

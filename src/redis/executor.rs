@@ -5,6 +5,7 @@ use crate::error::{self, Error};
 use crate::options::Options;
 use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::reply::{Protocol, Reply};
+use crate::slow_log::{self, SlowEntry};
 use crate::table;
 use bytes::Bytes;
 use std::borrow::Borrow;
@@ -135,6 +136,15 @@ impl Executor {
             }
             ran
         });
+        // A slow unit runs alone, so the next one is only left for later.
+        if let Some(timer) = view.timer().filter(|_| !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_)))) {
+            self.options.slow_log.push(SlowEntry {
+                unix_ms: view.unix_ms(),
+                took_us: timer.elapsed().as_micros() as u64,
+                user: program.user.as_ref().map_or(Bytes::new(), |user| Bytes::copy_from_slice(user.name.as_bytes())),
+                words: slow_log::words_of(&unit.body),
+            });
+        }
         let outcome = match ended {
             Ok(outcome) => return Some(outcome),
             Err(Halt::Later) => return None,

@@ -39,6 +39,7 @@ pub mod program;
 pub mod rdb;
 pub mod reply;
 pub mod rights;
+pub mod slow_log;
 pub mod spec;
 pub mod subscribers;
 pub mod table;

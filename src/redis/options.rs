@@ -1,5 +1,6 @@
 //! The settings of a node that commands and scripts depend on.
 
+use crate::slow_log::SlowLog;
 use crate::subscribers::SubscriberCounts;
 use synod_engine::program::Clocks;
 
@@ -12,4 +13,6 @@ pub struct Options {
     pub refuses_scripts: bool,
     /// The node's subscribers, for the replies of PUBLISH and PUBSUB.
     pub subscribers: SubscriberCounts,
+    /// Where slow units are recorded.
+    pub slow_log: SlowLog,
 }

@@ -109,7 +109,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("Redis ACLs (use the users file)", "acl"),
     ("Redis persistence (every write is on disk; use synod backup)", "bgrewriteaof bgsave lastsave save"),
     ("Redis replication (use synod backup or synod export)", "failover psync replconf replicaof slaveof sync"),
-    ("the diagnostics of Redis (use INFO, or the metrics)", "debug latency monitor pfdebug pfselftest slowlog"),
+    ("the diagnostics of Redis (use INFO, or the metrics)", "debug latency monitor pfdebug pfselftest"),
     ("stopping a node by command (send it SIGTERM)", "shutdown"),
 ];
 

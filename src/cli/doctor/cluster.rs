@@ -115,6 +115,11 @@ fn state(node: &Facts) -> Vec<Finding> {
             findings.push(Finding::change(name, text, advice));
         }
     }
+    if let Some(refusal) = status["redis_refusal"].as_str() {
+        let advice =
+            "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";
+        findings.push(Finding::hint("redis_limits", refusal, advice));
+    }
     let refused = node.counter("requests_busy").unwrap_or(0);
     if refused > 0 {
         let text = format!("{refused} requests were refused as busy since its start");
@@ -253,7 +258,7 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 10] = [
+        let cases: [Case; 11] = [
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),
@@ -264,6 +269,7 @@ mod tests {
             (|node| node.sync = Some((millis(12), millis(20))), Hint, "sync"),
             (|node| node.sync = Some((millis(2), millis(200))), Change, "sync"),
             (|node| node.counters["requests_busy"] = json!(3), Hint, "load"),
+            (|node| node.status["redis_refusal"] = json!("3 s ago, script ab12 of user jobs"), Hint, "redis_limits"),
         ];
         for (change, level, subject) in cases {
             assert_eq!(findings(|all| change(&mut all[1])), [(level, subject, Some(2))]);

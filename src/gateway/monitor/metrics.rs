@@ -24,6 +24,7 @@ pub struct Metrics {
     frames_dropped: Counters,
     errors: BTreeMap<ErrorCode, u64>,
     outcomes: Counters,
+    pub(crate) limit_refusals: super::unit_limits::Refusals,
     /// Bytes read from all sockets.
     pub bytes_in: u64,
     /// Bytes written to all sockets.
@@ -311,6 +312,7 @@ impl Metrics {
             ("api_connections", now.api as u64),
             ("redis_connections", now.redis as u64),
             ("redis_commands", now.redis_counts.commands),
+            ("redis_limit_refusals", self.limit_refusals.counts().map(|(_, count)| count).sum()),
             ("tls_connections", now.tls as u64),
             ("input_bytes", now.input_bytes as u64),
             ("output_bytes", now.output_bytes as u64),

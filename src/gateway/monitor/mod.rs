@@ -1,7 +1,7 @@
 //! What a node records about itself, and the forms in which it shows that.
 //!
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
-//!   log.
+//!   log. `unit_limits`: Redis units that were refused at a limit.
 //! * [`status`], [`readiness`]: the current state, for people and for probes.
 
 pub mod event_log;
@@ -9,6 +9,7 @@ mod log_limiter;
 pub mod metrics;
 pub mod readiness;
 pub mod status;
+pub(crate) mod unit_limits;
 
 pub use log_limiter::LogLimiter;
 

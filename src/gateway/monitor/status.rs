@@ -119,7 +119,7 @@ pub(crate) fn add_usage(status: &mut Value, usage: Usage) {
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.
-const PRIVATE: [&str; 12] = [
+const PRIVATE: [&str; 13] = [
     "digest",
     "content",
     "keys",
@@ -132,6 +132,7 @@ const PRIVATE: [&str; 12] = [
     "client_records",
     "damage",
     "users_problem",
+    "redis_refusal",
 ];
 
 /// Adds the users file in force, and leaves out what the reader may not see.

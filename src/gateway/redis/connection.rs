@@ -317,6 +317,11 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     if let Some(denial) = port.shared.denial.take() {
         context.log_denial(&denial);
     }
+    while let Some(refusal) = context.shared.redis.shared.refusals.pop() {
+        let monitor = &mut context.shared.monitor;
+        monitor.warn("redis_limit", context.now, &format!("{}: {}", context.client.address(), refusal.line()));
+        monitor.metrics.limit_refusals.add(refusal, context.now);
+    }
     context.write(&mut out);
     context.shared.redis.out = out;
     result

@@ -25,6 +25,7 @@ pub mod scripts;
 pub mod sentinel;
 pub mod session;
 pub mod shared;
+mod slow_log;
 pub mod subscribers;
 mod waiters;
 

@@ -5,6 +5,7 @@
 
 use super::notifications::Flags;
 use super::scripts::Scripts;
+use super::slow_log::SlowLogCommand;
 use super::subscribers::Subscribers;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
 use synod_redis::glob;
+use synod_redis::slow_log::SlowLog;
 
 /// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
@@ -35,6 +37,8 @@ pub enum Question {
     Subscribers(Vec<Bytes>),
     /// The same for all patterns.
     Patterns,
+    /// The slow log, which is first cleared for SLOWLOG RESET.
+    SlowLog(SlowLogCommand),
 }
 
 impl Question {
@@ -47,6 +51,8 @@ impl Question {
             Question::Channels(pattern) => ("channels", std::slice::from_ref(pattern)),
             Question::Subscribers(channels) => ("subscribers", &channels[..]),
             Question::Patterns => ("patterns", &[][..]),
+            Question::SlowLog(SlowLogCommand::Reset) => ("reset-slow-log", &[][..]),
+            Question::SlowLog(_) => ("slow-log", &[][..]),
         };
         let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
         match line.len() <= DEBUG_LINE_BYTES_MAX {
@@ -68,16 +74,19 @@ impl Question {
             (b"channels", [pattern]) => Question::Channels(pattern.clone()),
             (b"subscribers", _) => Question::Subscribers(names),
             (b"patterns", []) => Question::Patterns,
+            (b"slow-log", []) => Question::SlowLog(SlowLogCommand::Len),
+            (b"reset-slow-log", []) => Question::SlowLog(SlowLogCommand::Reset),
             _ => return None,
         })
     }
 
     /// Carries the question out at this node, and returns the answer for a peer.
-    pub(super) fn answer(&self, scripts: &mut Scripts, subscribers: &mut Subscribers) -> Bytes {
+    pub(super) fn answer(&self, scripts: &mut Scripts, subscribers: &mut Subscribers, slow_log: &SlowLog) -> Bytes {
         let mut answer = b"+".to_vec();
         match self {
             Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
             Question::FlushScripts => scripts.clear(),
+            Question::SlowLog(command) => answer.extend_from_slice(command.answer(slow_log).as_bytes()),
             Question::Notify(flags) => subscribers.set_flags(*flags),
             Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
                 let Some(counts) = self.own_counts(subscribers) else {
@@ -107,7 +116,9 @@ impl Question {
             }
             Question::Subscribers(names) => names.iter().map(|name| (name.clone(), subscribers.count(name))).collect(),
             Question::Patterns => subscribers.counts(true).map(owned).collect(),
-            Question::Script(_) | Question::FlushScripts | Question::Notify(_) => BTreeMap::new(),
+            Question::Script(_) | Question::FlushScripts | Question::Notify(_) | Question::SlowLog(_) => {
+                BTreeMap::new()
+            }
         })
     }
 
@@ -147,6 +158,7 @@ mod tests {
             Question::Channels("a b\n*".into()),
             Question::Subscribers(vec!["".into(), "x".into()]),
             Question::Patterns,
+            Question::SlowLog(SlowLogCommand::Reset),
         ] {
             assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
         }

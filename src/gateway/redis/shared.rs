@@ -8,6 +8,7 @@ use super::run::Runner;
 use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
 use super::waiters::Waiters;
+use crate::monitor::unit_limits::Refusal;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use synod_engine::program::{UNIT_BYTES, View};
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
+use synod_redis::slow_log::SlowLog;
 
 /// Default time for a request. Some clients send a command again after two seconds without an answer.
 pub const TIMEOUT: Duration = Duration::from_millis(1500);
@@ -47,6 +49,9 @@ pub struct Shared {
     pub(crate) requests: RequestMemory,
     pub(super) subscribers: Subscribers,
     pub(super) waiters: Waiters,
+    pub(super) slow_log: SlowLog,
+    /// The units that were refused at a limit in this step of a connection. The owner takes them out.
+    pub(super) refusals: Vec<Refusal>,
     /// For INFO, as of the last command.
     pub(super) key_counts: KeyCounts,
     /// The connections that have a blocked command.
@@ -104,8 +109,12 @@ impl Shared {
     /// An executor with this node's settings. The gateway's own one gets the same.
     pub fn executor(&mut self, clocks: Option<Clocks>) -> Executor {
         self.scripts.clocks = clocks;
-        let options =
-            Options { clocks, refuses_scripts: self.refuses_scripts, subscribers: self.subscribers.shared_counts() };
+        let options = Options {
+            clocks,
+            refuses_scripts: self.refuses_scripts,
+            subscribers: self.subscribers.shared_counts(),
+            slow_log: self.slow_log.clone(),
+        };
         self.runner.executor = Executor::new(options.clone());
         Executor::new(options)
     }
@@ -166,7 +175,7 @@ impl Shared {
 
     /// Answers the question of a peer.
     pub fn answer(&mut self, question: &Question) -> Bytes {
-        question.answer(&mut self.scripts, &mut self.subscribers)
+        question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log)
     }
 
     fn signal_subscribers(&mut self, signal: &Signal) {

@@ -192,6 +192,13 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
         COUNTED_ERRORS.iter().zip(gauges.redis_counts.errors),
     );
     page.labelled(
+        "synod_redis_limit_refusals_total",
+        Kind::Counter,
+        "Redis commands, transactions and scripts that were refused at a limit, by its flag.",
+        "flag",
+        metrics.limit_refusals.counts(),
+    );
+    page.labelled(
         "synod_connection_errors_total",
         Kind::Counter,
         "Connections that were refused or closed with an error, by its code.",

@@ -16,6 +16,7 @@ use super::error::Error;
 use super::notifications::Flags;
 use super::questions::Question;
 use super::resp::Protocol;
+use super::slow_log::SlowLogCommand;
 use bytes::Bytes;
 use synod_redis::spec::is;
 
@@ -115,6 +116,7 @@ pub enum ConnectionCommand {
         names: Vec<Bytes>,
     },
     ScriptFlush,
+    SlowLog(SlowLogCommand),
     /// An option without an effect here.
     Accepted,
     /// Any command with wrong arguments.

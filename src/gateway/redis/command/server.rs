@@ -6,6 +6,7 @@ use crate::redis::error::{self, Error};
 use crate::redis::notifications::Flags;
 use crate::redis::number;
 use crate::redis::questions::Question;
+use crate::redis::slow_log::SlowLogCommand;
 use bytes::Bytes;
 
 const COMMAND_NAMES_MAX: usize = 1024;
@@ -125,6 +126,28 @@ pub(super) fn pubsub_numsub(words: Words<'_>) -> Parsed {
 
 pub(super) fn pubsub_numpat(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Pubsub(Question::Patterns).into())
+}
+
+pub(super) fn slowlog_get(words: Words<'_>) -> Parsed {
+    let count = match words {
+        [] => 10,
+        [count] => match number::parse(count) {
+            Some(count @ -1..) => usize::try_from(count).unwrap_or(usize::MAX),
+            _ => return Err(Error::new("ERR count should be greater than or equal to -1")),
+        },
+        _ => {
+            return Err(Error::new("ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP."));
+        }
+    };
+    Ok(ConnectionCommand::SlowLog(SlowLogCommand::Get(count)).into())
+}
+
+pub(super) fn slowlog_len(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::SlowLog(SlowLogCommand::Len).into())
+}
+
+pub(super) fn slowlog_reset(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::SlowLog(SlowLogCommand::Reset).into())
 }
 
 pub(super) fn script_load(words: Words<'_>) -> Parsed {

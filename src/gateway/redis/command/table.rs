@@ -79,7 +79,7 @@ pub const ENCODING_SETTINGS: [(&str, &str); 16] = [
 ];
 
 /// Commands of this table whose second word names a subcommand.
-const CONTAINERS: [&str; 5] = ["client", "command", "config", "pubsub", "script"];
+const CONTAINERS: [&str; 6] = ["client", "command", "config", "pubsub", "script", "slowlog"];
 /// Commands of Redis' cluster mode.
 const CLUSTER: [&str; 7] = ["asking", "cluster", "readonly", "readwrite", "spublish", "ssubscribe", "sunsubscribe"];
 /// Ends the error for an unknown command.
@@ -132,6 +132,9 @@ pub static TABLE: &[Spec] = &[
     spec("script|kill", 2, User, "scripting", server::script_kill, "Has no effect: a script ends within its budget"),
     spec("script|load", 3, User, "scripting", server::script_load, "Loads a script"),
     spec("select", 2, Nothing, "connection", connection::select, "Selects a database"),
+    spec("slowlog|get", -2, User, "server", server::slowlog_get, "Returns the latest slow commands of all nodes"),
+    spec("slowlog|len", 2, User, "server", server::slowlog_len, "Counts the slow commands that the nodes remember"),
+    spec("slowlog|reset", 2, User, "server", server::slowlog_reset, "Forgets the slow commands of all nodes"),
     spec("subscribe", -2, Channels, "pubsub", connection::subscribe, "Subscribes to channels"),
     spec("time", 1, User, "server", server::time, "Returns the clock of the node"),
     spec("unsubscribe", -1, Nothing, "pubsub", connection::unsubscribe, "Ends subscriptions to channels"),

@@ -9,7 +9,9 @@
 use super::native::Native;
 use super::runner::Runner;
 use super::version2;
+use crate::monitor::unit_limits::Refusal;
 use bytes::Bytes;
+use std::collections::VecDeque;
 use synod_proto::kv::{Answer, Done, Op};
 use synod_proto::wire::request::{Detail, LARGE_DETAIL};
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
@@ -70,6 +72,8 @@ pub struct Batch {
     version2: Option<version2::State>,
     request: Request,
     has_changed_keys: bool,
+    /// The names of the units that have ended at a limit, until their errors are written.
+    refused: VecDeque<String>,
 }
 
 /// The request that is in flight.
@@ -144,6 +148,30 @@ impl Failure {
             Outcome::NotDone { code, detail, .. } => Err(Failure { code, detail, is_unknown: false }),
             Outcome::Unknown { code } => Err(Failure::unexpected(code)),
         }
+    }
+}
+
+impl Ended {
+    fn is_at_limit(&self) -> bool {
+        let error = match self {
+            Ended::Reply(Reply::Error(error)) => Some(error.0.as_bytes()),
+            Ended::Program(program::Outcome::Reply(reply)) => reply.strip_prefix(b"-"),
+            _ => None,
+        };
+        error.and_then(Refusal::flag_of).is_some()
+    }
+}
+
+/// How an operator knows a unit. Arguments may be secret, so it has none.
+fn name_of(unit: &RedisUnit) -> String {
+    let words = match &unit.body {
+        Body::Command(words) => words,
+        Body::Transaction { commands, .. } => return format!("a transaction of {} commands", commands.len()),
+    };
+    match (synod_redis::table::find(words).map_or("", |spec| spec.name), words.get(1)) {
+        ("eval" | "eval_ro", Some(text)) => format!("script {}", synod_redis::lua::sha1_hex(text)),
+        ("evalsha" | "evalsha_ro", Some(hash)) => format!("script {}", hash[..hash.len().min(40)].escape_ascii()),
+        (name, _) => name.to_uppercase(),
     }
 }
 
@@ -232,6 +260,11 @@ impl Batch {
     /// Whether units have ended that may have changed keys.
     pub fn has_changed_keys(&self) -> bool {
         self.has_changed_keys
+    }
+
+    /// The name of the next unit that has ended at a limit.
+    pub(crate) fn take_refused(&mut self) -> Option<String> {
+        self.refused.pop_front()
     }
 
     /// The request for the next units, of which there is at least one.
@@ -379,7 +412,8 @@ impl Batch {
         let has_run = |ended: &Ended| !matches!(ended, Ended::Program(program::Outcome::Blocked(_)));
         let mut writes = self.writes.drain(..ended.len()).zip(&ended);
         self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
-        self.program.units.drain(..ended.len());
+        let refused = self.program.units.drain(..ended.len()).zip(&ended).filter(|(_, ended)| ended.is_at_limit());
+        self.refused.extend(refused.map(|(unit, _)| name_of(&unit)));
         drop(writes);
         if !self.is_one_command {
             self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));

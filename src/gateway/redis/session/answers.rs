@@ -39,6 +39,7 @@ pub(super) fn is_immediate(command: &Command) -> bool {
 pub(super) fn question(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
     match command {
         ConnectionCommand::Pubsub(question) => Some(question.clone()),
+        ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),
         // All users share the scripts, and not every client loads one again after NOSCRIPT.
         ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
         ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
@@ -105,6 +106,7 @@ impl Session {
                 }
                 OK
             }
+            ConnectionCommand::SlowLog(command) => command.reply(&context.shared.slow_log, std::iter::empty()),
             ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context),
             ConnectionCommand::ClientUnblock { id, is_error } => self.unblock_client(id, is_error, context),
             ConnectionCommand::Help { container } => help(container),

@@ -216,7 +216,7 @@ impl Session {
 
     fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
         if let Some(error) = reply.strip_prefix(b"-") {
-            context.shared.counts.note_error(error);
+            self.note_error(error, context);
             if let Some(why) = error.strip_prefix(b"NOPERM ") {
                 let why = String::from_utf8_lossy(&why[..why.len().min(256)]);
                 context.note_denial("command or script", &why.trim_end().replace(char::is_control, " "));

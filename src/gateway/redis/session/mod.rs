@@ -42,6 +42,7 @@ use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
 use super::run::{Batch, Failure, RedisCommand, Watched};
 use super::shared::Signal;
 use super::subscribers::Position;
+use crate::monitor::unit_limits::Refusal;
 use blocking::Blocked;
 use bytes::{Bytes, BytesMut};
 use data::Pending;
@@ -321,6 +322,9 @@ impl Session {
                 context.shared.answer(&question);
                 super::resp::reply::OK
             }
+            (Question::SlowLog(command), Some(answers)) => {
+                command.reply(&context.shared.slow_log, super::questions::contents(answers))
+            }
             (_, Some(answers)) => subscriptions::describe(&question, answers, context),
         };
         self.reply(&reply, context);
@@ -494,11 +498,19 @@ impl Session {
 
     fn write(&mut self, reply: &Reply, context: &mut Context<'_>) {
         if let Reply::Error(error) = reply {
-            context.shared.counts.note_error(error.0.as_bytes());
+            self.note_error(error.0.as_bytes(), context);
         }
         if self.wants_reply() {
             reply.write(self.protocol, context.out);
         }
+    }
+
+    /// Counts an error reply, and reports it if it is that of a limit.
+    fn note_error(&mut self, error: &[u8], context: &mut Context<'_>) {
+        context.shared.counts.note_error(error);
+        let unit = || self.batch.take_refused().unwrap_or_else(|| self.last.0.to_uppercase());
+        let refusal = Refusal::of(error, unit, context.user());
+        context.shared.refusals.extend(refusal);
     }
 
     /// Whether the client wants the next reply.

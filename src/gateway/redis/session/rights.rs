@@ -59,6 +59,8 @@ impl Session {
             Item::Command(_, Command::Connection(ConnectionCommand::Pubsub(Question::Subscribers(channels)))) => {
                 channels.iter().try_for_each(|channel| judge(Right::Read(channel)))
             }
+            // It shows the commands of all users.
+            Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Admin),
             // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
             Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
                 if !super::answers::notifications(context).covers(*flags) =>

@@ -272,3 +272,26 @@ fn a_key_that_cannot_exist_is_absent() {
         assert_eq!(Client::new().talk(&mut store, &lines), "+OK $-1 :1 *2 $1 1 $-1 :-2 :0 +OK");
     }
 }
+
+#[test]
+fn a_refusal_at_a_limit_names_its_own_unit_of_a_pipeline() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let script = "return(('a'):rep(2^20):find('['..('b'):rep(2^20)..'a]*c'))";
+    client.talk(&mut store, &format!("INCR | EVAL \"{script}\" 0 | INCR n"));
+    let lines: Vec<String> = store.shared.refusals.iter().map(|refusal| refusal.line()).collect();
+    let hash = sha1_hex(script.as_bytes());
+    let error = "ERR nothing was done: it exceeds the limit of 10000000 steps (--redis-steps)";
+    assert_eq!(lines, [format!("script {hash} of user default was refused: {error}")]);
+}
+
+#[test]
+fn slowlog_merges_and_resets_the_logs_of_all_nodes() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    for (shared, unix_ms, user) in [(&store.shared, 1_000, ""), (&store.peer, 2_000, "jobs")] {
+        let (user, words) = (user.into(), vec!["SORT".into(), "k".into()]);
+        shared.slow_log.push(synod_redis::slow_log::SlowEntry { unix_ms, took_us: 70, user, words });
+    }
+    let newest = "*1 *6 :2000 :2 :70 *2 $4 SORT $1 k $0 $4 jobs";
+    assert_eq!(client.talk(&mut store, "SLOWLOG LEN | SLOWLOG GET 1"), format!(":2 {newest}"));
+    assert_eq!(client.talk(&mut store, "SLOWLOG RESET | SLOWLOG GET -1"), "+OK *0");
+}
