@@ -476,6 +476,7 @@ impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
         if let Some(question) = Question::parse(line) {
+            self.shared.redis.shared.on_time(now);
             let frame = Frame::DebugReply { text: self.shared.redis.shared.answer(&question) };
             return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));
         }

@@ -6,7 +6,7 @@ use crate::budget::Pressure;
 use crate::client::Client;
 use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
-use crate::host::Node;
+use crate::host::{Action, Node};
 use crate::kept_replies::Occasion;
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
 use crate::local_client::{LocalClient, Next, Task};
@@ -23,7 +23,7 @@ use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Reply, Request};
+use synod_proto::wire::{Frame, Reply, Request};
 
 /// During a pause, the timer of a request fires at most this often.
 const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
@@ -279,6 +279,15 @@ pub(crate) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
     shared.service_clock = node.machine.service_clock();
     let clients = shared.redis_connections();
     shared.redis.observe(&shared.config, node.machine, clients, now);
+}
+
+/// No question has the number 0, so the answers are dropped.
+pub(crate) fn send_claims(shared: &mut Shared, node: &Node<'_>) {
+    let Some(question) = shared.redis.shared.take_claims(shared.config.node) else { return };
+    let line = Bytes::from(question.line());
+    for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
+        shared.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
+    }
 }
 
 fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {

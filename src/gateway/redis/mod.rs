@@ -12,6 +12,7 @@
 //! Not here: what data commands and scripts do ([`synod_redis`]).
 
 pub mod channels;
+mod claims;
 pub mod command;
 pub(crate) mod connection;
 pub mod keyspace;

@@ -3,6 +3,7 @@
 //! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
 //! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
 
+use super::claims::ClaimList;
 use super::notifications::Flags;
 use super::scripts::Scripts;
 use super::slow_log::SlowLogCommand;
@@ -39,6 +40,8 @@ pub enum Question {
     Patterns,
     /// The slow log, which is first cleared for SLOWLOG RESET.
     SlowLog(SlowLogCommand),
+    /// Leave elements to these waiters. Nobody awaits the answer.
+    Claims(ClaimList),
 }
 
 impl Question {
@@ -53,6 +56,7 @@ impl Question {
             Question::Patterns => ("patterns", &[][..]),
             Question::SlowLog(SlowLogCommand::Reset) => ("reset-slow-log", &[][..]),
             Question::SlowLog(_) => ("slow-log", &[][..]),
+            Question::Claims(list) => ("claims", &[list.encode()][..]),
         };
         let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
         match line.len() <= DEBUG_LINE_BYTES_MAX {
@@ -76,6 +80,7 @@ impl Question {
             (b"patterns", []) => Question::Patterns,
             (b"slow-log", []) => Question::SlowLog(SlowLogCommand::Len),
             (b"reset-slow-log", []) => Question::SlowLog(SlowLogCommand::Reset),
+            (b"claims", [list]) => Question::Claims(ClaimList::decode(list)?),
             _ => return None,
         })
     }
@@ -86,6 +91,7 @@ impl Question {
         match self {
             Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
             Question::FlushScripts => scripts.clear(),
+            Question::Claims(_) => {} // the waiters take them
             Question::SlowLog(command) => answer.extend_from_slice(command.answer(slow_log).as_bytes()),
             Question::Notify(flags) => subscribers.set_flags(*flags),
             Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
@@ -116,9 +122,11 @@ impl Question {
             }
             Question::Subscribers(names) => names.iter().map(|name| (name.clone(), subscribers.count(name))).collect(),
             Question::Patterns => subscribers.counts(true).map(owned).collect(),
-            Question::Script(_) | Question::FlushScripts | Question::Notify(_) | Question::SlowLog(_) => {
-                BTreeMap::new()
-            }
+            Question::Script(_)
+            | Question::FlushScripts
+            | Question::Notify(_)
+            | Question::SlowLog(_)
+            | Question::Claims(_) => BTreeMap::new(),
         })
     }
 
@@ -159,6 +167,7 @@ mod tests {
             Question::Subscribers(vec!["".into(), "x".into()]),
             Question::Patterns,
             Question::SlowLog(SlowLogCommand::Reset),
+            Question::Claims(ClaimList { node: synod_paxos::NodeId(2), claims: vec![(7, 30); 256] }),
         ] {
             assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
         }

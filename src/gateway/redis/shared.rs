@@ -15,6 +15,8 @@ use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::{UNIT_BYTES, View};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
@@ -173,8 +175,21 @@ impl Shared {
         }
     }
 
+    /// Sets the time, before [`Shared::advance`] and [`Shared::answer`].
+    pub(crate) fn on_time(&mut self, now: Time) {
+        self.waiters.on_time(now);
+    }
+
+    /// What the peers of `node` should be told about its waiters, after [`Shared::advance`].
+    pub(crate) fn take_claims(&mut self, node: NodeId) -> Option<Question> {
+        self.waiters.claims.take_list(node).map(Question::Claims)
+    }
+
     /// Answers the question of a peer.
     pub fn answer(&mut self, question: &Question) -> Bytes {
+        if let Question::Claims(list) = question {
+            self.waiters.claims.on_list(list);
+        }
         question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log)
     }
 

@@ -5,12 +5,15 @@
 //! leader, which decides. Attempts that this node has not applied yet run on the scratch copy first, so that one
 //! element wakes one waiter.
 //!
-//! Not here: the attempt and the timeout (`session::blocking`).
+//! Not here: the attempt and the timeout (`session::blocking`), and the order between nodes (`claims`).
 
+use super::claims::{Claims, Queue};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::State;
 use synod_engine::program::{Value, View};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
 use synod_redis::Executor;
 use synod_redis::layout::Kind;
 use synod_redis::program::{Outcome, Program};
@@ -24,6 +27,10 @@ pub(super) struct Command {
     pub(super) keys: Vec<Bytes>,
     /// Only a key of this kind can end its wait. `None`: any change can, as deleting a stream ends XREADGROUP.
     pub(super) kind: Option<Kind>,
+    /// The queue of each key. Empty if the command takes nothing away from other waiters.
+    pub(super) queues: Vec<Queue>,
+    /// When it arrived.
+    pub(super) since: Time,
 }
 
 /// What a waiter must do.
@@ -75,6 +82,9 @@ pub(super) struct Waiters {
     /// The changes up to this revision were seen.
     revision: u64,
     tickets: u64,
+    pub(super) claims: Claims,
+    /// The keys of waiters that have left an element to a claim.
+    held: BTreeSet<Bytes>,
 }
 
 /// The trials of one turn.
@@ -85,12 +95,22 @@ struct Scratch<'a> {
     replayed: BTreeSet<u64>,
     /// The waiters that were tried. One trial covers all keys of a waiter.
     tried: BTreeSet<u64>,
+    /// The claims for which an element was taken from `view`.
+    served: Vec<(NodeId, Queue)>,
 }
 
 impl Waiters {
     pub(super) fn next_ticket(&mut self) -> u64 {
         self.tickets += 1;
         self.tickets
+    }
+
+    /// Sets the time. Waiters that have left an element to a claim are tried again once that has ended.
+    pub(super) fn on_time(&mut self, now: Time) {
+        self.claims.on_time(now);
+        if self.claims.take_released() {
+            self.changed.append(&mut self.held);
+        }
     }
 
     /// Lets a command wait under its ticket.
@@ -143,7 +163,8 @@ impl Waiters {
     /// verdict.
     pub(super) fn advance(&mut self, state: &State, view: &mut dyn View, executor: &mut Executor) -> Vec<u64> {
         self.note_changes(state);
-        let mut scratch = Scratch { view, executor, replayed: BTreeSet::new(), tried: BTreeSet::new() };
+        let mut scratch =
+            Scratch { view, executor, replayed: BTreeSet::new(), tried: BTreeSet::new(), served: Vec::new() };
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
         let (last, others): (Vec<_>, Vec<_>) =
             due.map(|(ticket, trial)| (*ticket, *trial)).partition(|(_, trial)| matches!(trial, Trial::Last(_)));
@@ -155,6 +176,7 @@ impl Waiters {
                 self.changed.insert(key);
                 break;
             }
+            self.claim(&key);
         }
         for (ticket, trial) in others {
             self.try_waiter(ticket, Some(trial), &mut scratch);
@@ -177,6 +199,18 @@ impl Waiters {
                 Some(changes) => changed.extend(changes.filter_map(|change| awaited(change.key()))),
                 None => changed.extend(by_key.keys().cloned()),
             }
+        }
+    }
+
+    /// The key has changed, and its remaining waiters have got nothing. The oldest claims the next element.
+    fn claim(&mut self, key: &Bytes) {
+        let oldest = self.by_key.get(key).into_iter().flatten().find_map(|ticket| {
+            let command = &self.waiting.get(ticket)?.command;
+            let (queue, _) = command.queues.iter().zip(&command.keys).find(|(_, named)| *named == key)?;
+            Some((*queue, *ticket, command.since))
+        });
+        if let Some((queue, ticket, since)) = oldest {
+            self.claims.add(queue, ticket, since);
         }
     }
 
@@ -210,8 +244,16 @@ impl Waiters {
         if !matches!(trial, Some(Trial::Last(_))) {
             scratch.replay(&self.attempts);
         }
-        let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
-            return false;
+        let succeeds = loop {
+            let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
+                return false;
+            };
+            // This run has stood in for the command of the claim, and the next one shows whether anything is left.
+            let may_leave = succeeds && !matches!(trial, Some(Trial::Last(_)));
+            if !may_leave || !self.claims.leave_element(&command.queues, command.since, &mut scratch.served) {
+                break succeeds;
+            }
+            self.held.extend(command.keys.iter().cloned());
         };
         self.trials.remove(&ticket);
         if succeeds && let Some(command) = self.remove(ticket) {

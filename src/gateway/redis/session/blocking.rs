@@ -31,6 +31,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 pub(super) struct Blocked {
     command: RedisCommand,
     ticket: u64,
+    since: Time,
     /// When it times out; `None`: never.
     until: Option<Time>,
     phase: Phase,
@@ -106,6 +107,7 @@ impl Session {
         self.blocked = Some(Box::new(Blocked {
             command,
             ticket: context.shared.waiters.next_ticket(),
+            since: context.now,
             until: timeout.map(|timeout| context.now + timeout),
             phase: Phase::New,
             has_waited: false,
@@ -121,13 +123,25 @@ impl Session {
     }
 
     fn request_trial(&self, trial: Trial, context: &mut Context<'_>) {
-        let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, .. }) = self.blocked.as_deref() else {
+        let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, since, .. }) = self.blocked.as_deref()
+        else {
             return;
         };
         let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
+        let keys: Vec<Bytes> = spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect();
+        // Each group of a stream is a queue of its own.
+        let taken: Option<&[u8]> = match spec.name {
+            "xread" => None,
+            "xreadgroup" => words.iter().skip_while(|word| !is(word, "GROUP")).nth(1).map(|group| &group[..]),
+            name if name.starts_with("bz") => Some(b"z"),
+            _ => Some(b""),
+        };
+        let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
         let command = waiters::Command {
+            queues: keys.iter().filter_map(queue).collect(),
+            since: *since,
             program: Program { units, ..Program::default() },
-            keys: spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect(),
+            keys,
             kind: match spec.name {
                 "xreadgroup" => None,
                 "xread" => Some(Kind::Stream),
@@ -199,6 +213,7 @@ impl Session {
         };
         shared.waiters.remove(blocked.ticket);
         shared.waiters.end_attempt(blocked.ticket, blocked.revision);
+        shared.waiters.claims.withdraw(blocked.ticket);
         shared.blocked.remove(&self.id);
         true
     }

@@ -116,3 +116,61 @@ fn a_blocking_command_does_not_wait_if_it_is_wrong_or_in_a_transaction() {
     assert!(client.talk(&mut store, "SET k v | BLPOP k 0").starts_with("+OK -WRONGTYPE "));
     assert_eq!(client.talk(&mut store, "MULTI | BLPOP jobs 0 | EXEC"), "+OK +QUEUED *1 *-1");
 }
+
+/// Runs a step at the peer, and delivers the claims of both nodes before and after it.
+fn at_peer<T>(store: &mut Store, now: Time, step: impl FnOnce(&mut Store) -> T) -> T {
+    let swap = |store: &mut Store, from: u16| {
+        [&mut store.shared, &mut store.peer].into_iter().for_each(|shared| shared.on_time(now));
+        if let Some(claims) = store.shared.take_claims(synod_paxos::NodeId(from)) {
+            store.peer.answer(&claims);
+        }
+        store.peer.on_time(now);
+        std::mem::swap(&mut store.shared, &mut store.peer);
+    };
+    swap(store, 1);
+    let result = step(store);
+    swap(store, 2);
+    result
+}
+
+/// The peer sees each element only after the first node has had its chance, as a follower does.
+#[test]
+fn waiters_of_different_nodes_take_turns() {
+    for (wait, push) in [("BLPOP jobs 0", "RPUSH jobs a"), ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XADD s * f v")]
+    {
+        let (mut store, mut producer) = (Store::new(), Client::new());
+        producer.talk(&mut store, "XGROUP CREATE s g $ MKSTREAM");
+        let mut near = worker(&mut store, 2, wait);
+        let mut far = at_peer(&mut store, Time::ZERO, |store| worker(store, 3, wait));
+        let mut turns = String::new();
+        let mut serve = |client: &mut Client, store: &mut Store, name: char, now: Time| {
+            if !client.listen(store).is_empty() {
+                turns.push(name);
+                client.now = now;
+                assert_eq!(client.talk(store, wait), "");
+            }
+        };
+        for round in 1..=6 {
+            let now = Time::from_millis(30 * round);
+            producer.talk(&mut store, push);
+            serve(&mut near, &mut store, 'n', now);
+            at_peer(&mut store, now, |store| serve(&mut far, store, 'f', now));
+        }
+        assert_eq!(turns, "nfnfnf", "{wait}");
+    }
+}
+
+#[test]
+fn a_claim_holds_one_element_and_only_for_a_moment() {
+    let (mut store, mut producer, now) = (Store::new(), Client::new(), Time::from_millis(50));
+    at_peer(&mut store, Time::ZERO, |store| worker(store, 2, "BLPOP jobs 0"));
+    producer.talk(&mut store, "RPUSH jobs a | LPOP jobs");
+    at_peer(&mut store, now, Store::advance);
+    let mut client = Client::numbered(3);
+    client.now = now;
+    producer.talk(&mut store, "RPUSH jobs a b");
+    assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "*2 $4 jobs $1 a");
+    assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "");
+    store.shared.on_time(Time::from_millis(150));
+    assert_eq!(client.listen(&mut store), "*2 $4 jobs $1 b");
+}
