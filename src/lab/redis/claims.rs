@@ -3,7 +3,7 @@
 //! | reply | claim |
 //! |---|---|
 //! | `LOADING`, `TRYAGAIN` | the command never runs, and no earlier command of its pipeline has changed a key |
-//! | `NOTDONE`, `MISCONF`, `OOM`, `NOPERM`, `NOAUTH`, `EXECABORT` | the command never runs |
+//! | `NOTDONE`, `MISCONF`, `OOM`, `NOPERM`, `NOAUTH`, `EXECABORT`, a limit | the command never runs |
 //! | `UNCERTAIN`, or no reply | it runs at most once, at any time after it was sent |
 //! | anything else | it ran exactly once, between its request and its reply |
 

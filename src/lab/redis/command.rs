@@ -97,7 +97,10 @@ impl Command {
             Command::Data(DataCommand::Script(commands)) => {
                 let lines = commands.iter().map(|command| Command::Data(command.clone()).line(prefix));
                 let calls = lines.map(|line| format!("redis.pcall('{}')", line.replace(' ', "','")));
-                format!("EVAL return{{{}}} 0", calls.collect::<Vec<_>>().join(","))
+                // In a simulation, the loop outlasts an election timeout, so the leader announces a pause.
+                let is_slow = matches!(commands.first(), Some(DataCommand::Push(_, value)) if value % 8 == 0);
+                let delay = if is_slow { "for\ti=1,50000\tdo\tend;" } else { "" };
+                format!("EVAL {delay}return{{{}}} 0", calls.collect::<Vec<_>>().join(","))
             }
             Command::Data(DataCommand::Copy { from, to }) => format!("COPY {} {} REPLACE", name(from), name(to)),
         }
