@@ -291,17 +291,18 @@ function globals.table.concat(list, separator, first, last)
   end
   first = math.modf(shared.check_number(first or 1, 3, "concat"))
   last = math.modf(shared.check_number(last or rawlen(list), 4, "concat"))
-  local items = list
+  local copy
   for index = first, last do
     local item = rawget(list, index)
-    if type(item) == "number" and digits(item) ~= item then
-      items = if items == list then table.move(list, first, math.min(last, table.maxn(list)), first, {}) else items
-      items[index] = digits(item)
-    elseif item == nil then
+    if item == nil then
       break
+    elseif copy or type(item) == "number" and digits(item) ~= item then
+      -- Only what this loop has paid for is moved: the rest of the range may be a huge hole.
+      copy = copy or table.move(list, first, index, first, {})
+      copy[index] = digits(item)
     end
   end
-  return concat(items, digits(separator), first, last)
+  return concat(copy or list, digits(separator), first, last)
 end
 
 local function less(left, right)

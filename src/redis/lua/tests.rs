@@ -147,6 +147,7 @@ fn counted_steps_end_a_script() {
     store.assert_ends("return ('a'):rep(2^20):find('[' .. ('b'):rep(2^20) .. 'a]*c')", "steps");
     store.assert_ends("local s, t = ('1'):rep(2^20), {} for i = 1, 7000 do t[i] = s end math.max(unpack(t))", "steps");
     assert_eq!(store.eval("return ('a'):rep(2^18):find(('a'):rep(2^17) .. 'b', 1, true)"), "$-1");
+    assert!(store.eval("return table.concat({1, 0.5, [2e9] = 1}, '', 2, 2e9)").contains("at index 3"));
 }
 
 /// Each reading of this clock takes 0.1 ms, so a script ends at about its 2,500th look at the budget.
