@@ -18,7 +18,7 @@
 ## Clusters and lessons
 ##   make run-workload [WORKLOAD=file]                  run a workload script against the cluster of run-cluster
 ##   make clean-data                                    remove the data of run-cluster
-##   make lesson-NAME                                   break one rule and show the smallest failure (see `synod lesson`)
+##   make lesson LESSON=name                            break one rule and show the smallest failure (see `synod lesson`)
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
 ## Parts of test-all
@@ -39,8 +39,7 @@
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
-##   make test-gateway [FILTER=word]                    the unit tests of one package; also
-##                                                      test-paxos, -proto, -platform, -client, -command, -engine, -redis, -node, -workload and -lab
+##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
@@ -75,19 +74,18 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-UNIT_TESTS = $(addprefix test-,paxos proto platform client command engine redis gateway node workload lab)
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
-	torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
-	soak sim lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
+	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
+	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
 	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
 		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
 
-build build-lab build-external install deb test lint bench bench-micro $(UNIT_TESTS): c++-compiler
+build build-lab build-external install deb test lint bench bench-micro test-unit: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -166,15 +164,16 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-slow test-workload test-lab test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-slow test-unit PACKAGES="workload lab" test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
-# The second package has no library, so it adds no test. It depends on everything, which gives the dependencies the
+# The last package has no library, so it adds no test. It depends on everything, which gives the dependencies the
 # features that they have in `make test`: otherwise they would be compiled again.
-$(UNIT_TESTS): test-%:
-	$(TEST) -p synod-$* -p synod-external-tests --lib $(FILTER)
+test-unit:
+	$(TEST) $(addprefix -p synod-,$(or $(PACKAGES),$(error name packages of src/, as in: make test-unit PACKAGES=gateway))) \
+		-p synod-external-tests --lib $(FILTER)
 
 test-slow:
 	$(TEST) -p synod-engine -p synod-external-tests --lib -- --ignored
@@ -240,8 +239,8 @@ sim: build-lab
 model:
 	MODEL=all $(TEST) --test model -- --nocapture
 
-lesson-%: build-lab
-	@target/debug/synod lesson $*
+lesson: build-lab
+	@target/debug/synod lesson $(LESSON)
 
 lessons:
 	LESSONS=all $(TEST) --test all -- --include-ignored lesson shrink:: is_reduced

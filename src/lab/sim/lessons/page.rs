@@ -50,7 +50,7 @@ pub fn page(told: &[(&Lesson, SmallestRun)]) -> String {
             put(&mut page, format_args!("{number}. {}", mark.note));
         }
         let diagram = lesson.diagram(&lines);
-        put(&mut page, format_args!("\n    make lesson-{name}\n\n```mermaid\n{diagram}```"));
+        put(&mut page, format_args!("\n    make lesson LESSON={name}\n\n```mermaid\n{diagram}```"));
     }
     page
 }
