@@ -135,15 +135,16 @@ fn a_script_whose_changes_need_a_chain_runs_once_across_the_death_of_the_leader(
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut redis = Redis(BufReader::new(stream));
     let applied = |nodes: &LocalCluster| nodes.status(follower).and_then(|status| status["applied"].as_u64());
+    assert_eq!(redis.ask("SET ready 1"), "+OK");
+    assert_eq!(redis.ask("GET ready"), "$1"); // this node has applied everything now
     let before = applied(&cluster).unwrap();
-    let script =
-        "for i = 1, 40 do redis.call('rpush', 'jobs', ('x'):rep(500000)) end return redis.call('llen', 'jobs')";
+    let script = "local job = ('x'):rep(800000) for i = 1, 8 do redis.call('rpush', 'jobs', job) end return redis.call('llen', 'jobs')";
     std::thread::scope(|scope| {
         let reply = scope.spawn(|| redis.call(&["EVAL", script, "0"]));
-        // Usually the kill falls between the first and the last of the twenty parts.
+        // Usually the kill falls between the first and the last of the seven parts.
         crate::support::wait_for("a part is applied", || applied(&cluster) > Some(before));
         cluster.kill_node(leader);
-        assert_eq!(reply.join().unwrap(), ":40");
+        assert_eq!(reply.join().unwrap(), ":8");
     });
-    assert_eq!(redis.ask("LLEN jobs"), ":40");
+    assert_eq!(redis.ask("LLEN jobs"), ":8");
 }
