@@ -20,6 +20,8 @@ fn run(options: &Options) -> Report {
 const EVENTS: &[&str] = &[
     "transactions",
     "programs",
+    "chains",
+    "chains discarded",
     "keys expired",
     "forwards a write in parts",
     "leases renewed",
