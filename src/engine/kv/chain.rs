@@ -109,7 +109,7 @@ mod tests {
         }
         let state = after(&[a, b, c]);
         assert_eq!(state.get(b"k").unwrap().value, "v");
-        assert_eq!((state.summary().slot, state.collected_bytes()), (Slot(5), 0));
+        assert_eq!(state.summary().slot, Slot(5));
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         logs.extend([void, same, newer, old_b, new_b].map(|other| [a, other, c]));
         for log in logs {
             let state = after(&log);
-            assert_eq!((state.keys(), state.collected_bytes()), (0, 0), "{log:?}");
+            assert_eq!(state.keys(), 0, "{log:?}");
             assert_eq!((state.timeline().floor, state.summary().slot), (Slot(5), Slot(5)), "{log:?}");
         }
     }

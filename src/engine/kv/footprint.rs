@@ -7,8 +7,8 @@ use super::tree::PATH_BYTES;
 
 /// A leader holds the overlay, the batch and its parts. Every node then holds the parts, the batch and the new data.
 const COPIES: u64 = 3;
-/// A changed key's places in the overlay, the undo journal, the staging list and the recent changes.
-const KEY_BYTES: u64 = 320;
+/// A changed key's places in the overlay, the undo journal, the staging list, the store and the recent changes.
+const KEY_BYTES: u64 = 512;
 /// A message's or event's place among the notices.
 const NOTICE_BYTES: u64 = 96;
 

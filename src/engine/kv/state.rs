@@ -193,9 +193,9 @@ impl State {
         whole.map(|chain| body::join(chain.into_body())).transpose()
     }
 
-    /// Bytes of the parts that wait for the rest of their chain.
-    pub fn collected_bytes(&self) -> usize {
-        self.chain.as_ref().map_or(0, Chain::bytes)
+    /// Bytes of the collected parts, if only the last one of their chain is missing.
+    pub(crate) fn completing_bytes(&self) -> usize {
+        self.chain.as_ref().filter(|chain| chain.last() == self.applied.next()).map_or(0, Chain::bytes)
     }
 
     /// The slot of a snapshot that begins now: the applied one, or the one before an incomplete chain.

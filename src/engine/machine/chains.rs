@@ -1,12 +1,13 @@
 //! How a leader proposes a batch: as one entry, or as a chain of parts if it is too large for one.
 //!
 //! All parts get their slots in one step, so nothing can come between them, and what waits for the batch waits for the last
-//! slot. The replica sends only a few parts at a time.
+//! slot. The replica sends only a few parts at a time. Every node announces a pause before it applies a large chain.
 //!
 //! Not here: how parts are collected (`kv::chain`), and how large a unit may be (`kv::room`).
 
 use super::clients::ProposedBatch;
 use super::machine::Machine;
+use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX};
@@ -14,6 +15,10 @@ use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 
 /// A part has this fraction of the largest entry, 1 MiB, so that no heartbeat waits for long behind one.
 const PARTS_PER_ENTRY: usize = 3;
+/// A chain of up to this many entries' bytes is applied well within an election timeout.
+const UNANNOUNCED_ENTRIES: usize = 2;
+/// A low estimate of the bytes that a node applies in a millisecond. The pause ends as soon as the node is done.
+const APPLIED_BYTES_PER_MS: usize = 20_000;
 
 impl Machine {
     /// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. Its entry is then that
@@ -31,6 +36,14 @@ impl Machine {
         }
         self.clients.writes.on_chain_proposed(slot);
         slot
+    }
+
+    /// `pause-is-announced`: whether the next entry may complete a large chain, and must wait for the turn of its pause.
+    pub(super) fn awaits_pause_for_chain(&mut self) -> bool {
+        let bytes = self.state.completing_bytes();
+        bytes > UNANNOUNCED_ENTRIES * self.entry_bytes
+            && self.replica.has_to_apply()
+            && !self.clients.runner.pauses.ask(Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
     }
 
     fn propose_entry(&mut self, now: Time, entry: Entry) -> Slot {

@@ -525,10 +525,10 @@ impl Machine {
         !self.is_halted
     }
 
-    /// Pauses after the expiry of [`EXPIRED_KEYS_MAX`] keys.
+    /// Leaves the rest to the next turn after the expiry of [`EXPIRED_KEYS_MAX`] keys, and before a large chain.
     fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
         let expired_before = self.state.expired_keys();
-        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX {
+        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX && !self.awaits_pause_for_chain() {
             let Some((slot, entry)) = self.replica.next_to_apply() else {
                 return Ok(());
             };

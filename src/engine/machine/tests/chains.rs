@@ -5,6 +5,9 @@ use super::programs::{hold_votes, program, reply, write};
 use super::upgrade::others;
 use crate::kv::SessionRef;
 use crate::machine::{Input, Quota};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
 use synod_proto::wire::{Request, RequestOp};
@@ -67,6 +70,22 @@ fn a_leader_sends_a_window_of_parts_and_no_program_runs_until_the_last_is_applie
     cluster.release();
     cluster.run(SOON);
     assert_eq!(requests.map(|request| reply(&cluster, request).len()), [1, 100_001]);
+}
+
+#[test]
+fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
+    let (mut cluster, leader) = started();
+    let announcers = Rc::new(RefCell::new(BTreeSet::new()));
+    let seen = announcers.clone();
+    cluster.holds = Some(Box::new(move |_, input| {
+        if let Input::Paxos { from, message: Message::Pause { ms: 1.. } } = input {
+            seen.borrow_mut().insert(*from);
+        }
+        false
+    }));
+    assert_eq!(write(&mut cluster, leader, "spread k 75"), ";");
+    assert_eq!(announcers.borrow().len(), 3);
+    assert_eq!(others(leader).map(|node| cluster.machine(node).state().keys()), [75; 2]);
 }
 
 #[test]
