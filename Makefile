@@ -223,7 +223,7 @@ test-clients: $(REDIS_CLIENTS)/installed build-external
 		$(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
 
 redis-recordings:
-	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib against_redis::recorded -- --ignored
+	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib a_real_server_gives -- --ignored
 	git --no-pager diff --stat -- '*/against_redis/*.txt'
 
 $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json

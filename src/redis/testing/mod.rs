@@ -2,12 +2,16 @@
 
 #![allow(missing_docs, clippy::unwrap_used, reason = "test support")]
 
+mod comparison;
+mod grammar;
 mod recording;
+mod replies;
 mod server;
 mod value;
 
-pub use recording::{Recording, Side, quoted_words, selection};
-pub use server::{Connection, Server};
+pub use comparison::{Comparison, Difference, End, Pair, Side};
+pub use grammar::Grammar;
+pub use server::{Connection, Server, pipeline, unix_ms};
 pub use value::Value;
 
 use crate::Executor;

@@ -3,7 +3,6 @@
 //! A line is a comment after `#`, or `request  ->  answer`. Blank lines separate sections, each of which begins with an
 //! empty store and a new connection. A new request needs no answer: `make redis-recordings` adds it.
 
-use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -15,27 +14,27 @@ const SUCCESS_WEIGHT: usize = 20;
 const OPTIONS_WEIGHT: usize = 4;
 
 /// Synod or Redis: runs the requests of a section, and returns their answers without what may differ between two runs.
-pub type Side<'a> = dyn Fn(&[&str]) -> Vec<String> + 'a;
+type Section<'a> = dyn Fn(&[&str]) -> Vec<String> + 'a;
 
-pub struct Recording {
+pub(super) struct Recording {
     path: PathBuf,
     text: String,
 }
 
 impl Recording {
-    pub fn open(path: PathBuf) -> Recording {
+    pub(super) fn open(path: PathBuf) -> Recording {
         let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         Recording { path, text }
     }
 
     /// All requests that did not get an error.
-    pub fn successes(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn successes(&self) -> impl Iterator<Item = &str> {
         let exchanges = self.text.lines().filter_map(|line| line.split_once(ARROW));
         exchanges.filter_map(|(request, answer)| (!answer.starts_with('-')).then_some(request))
     }
 
     /// Panics at every section in which `side` does not give the recorded answers.
-    pub fn check(&self, name: &str, side: &Side<'_>) {
+    pub(super) fn check(&self, name: &str, side: &Section<'_>) {
         let (found, path) = (answered(&self.text, side), self.path.display());
         let (mut differences, mut is_reported) = (Vec::new(), false);
         for (number, (recorded, found)) in (1..).zip(self.text.lines().zip(found.lines())) {
@@ -50,7 +49,7 @@ impl Recording {
 
     /// Checks the answers against `redis`. If `RECORD` is set, records its answers to `requests` instead, which gets the
     /// present text.
-    pub fn check_or_record(&self, redis: &Side<'_>, requests: impl FnOnce(&str) -> String) {
+    pub(super) fn check_or_record(&self, redis: &Section<'_>, requests: impl FnOnce(&str) -> String) {
         match std::env::var_os("RECORD") {
             Some(_) => std::fs::write(&self.path, answered(&requests(&self.text), redis)).unwrap(),
             None => self.check("redis-server", redis),
@@ -58,24 +57,14 @@ impl Recording {
     }
 }
 
-/// The words of a recorded request. A word between single quotes may be empty or contain spaces.
-pub fn quoted_words(request: &str) -> Vec<Bytes> {
-    let parts = request.split('\'').enumerate();
-    let words = parts.flat_map(|(index, part)| match index % 2 {
-        0 => part.split_whitespace().collect(),
-        _ => vec![part],
-    });
-    words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
-}
-
 /// The text of a recording with about `lines` requests: those of the sequences that show the most kinds of answer. The
 /// index of a sequence is its seed.
 ///
 /// A sequence ends before the first answer that differs. The comparison with the server decides whether that is intended.
 /// A request that shows nothing new is left out, unless it `matters` to later ones with its answer.
-pub fn selection(
+pub(super) fn selection(
     sequences: &[Vec<String>],
-    (synod, redis): (&Side<'_>, &Side<'_>),
+    (synod, redis): (&Section<'_>, &Section<'_>),
     matters: fn(&str, &str) -> bool,
     lines: usize,
 ) -> String {
@@ -123,7 +112,7 @@ fn kinds(request: &str, answer: &str) -> Vec<(usize, String)> {
 }
 
 /// `text` with the answers of `side`.
-fn answered(text: &str, side: &Side<'_>) -> String {
+fn answered(text: &str, side: &Section<'_>) -> String {
     let section = |section: &str| {
         let requests = Vec::from_iter(section.lines().filter_map(request_of));
         let mut answers = side(&requests).into_iter();

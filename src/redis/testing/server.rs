@@ -1,6 +1,6 @@
 //! A real `redis-server` to compare with. `REDIS_SERVER` names the program.
 
-use super::Value;
+use super::{Side, Value};
 use crate::reply::{Protocol, Reply};
 use bytes::Bytes;
 use std::io::{Read, Write};
@@ -61,17 +61,10 @@ impl Drop for Server {
 }
 
 impl Connection {
-    /// Sends encoded requests at once, and returns this number of replies.
-    pub fn ask(&mut self, requests: &[u8], count: usize) -> Vec<Value> {
-        self.socket.write_all(requests).unwrap();
-        (0..count).map(|_| self.reply()).collect()
-    }
-
     /// Sends one command, and returns the next reply.
     pub fn call(&mut self, words: &[Bytes]) -> Value {
-        let mut request = Vec::new();
-        Reply::Array(words.iter().cloned().map(Reply::Bulk).collect()).write(Protocol::Resp2, &mut request);
-        self.ask(&request, 1).remove(0)
+        self.socket.write_all(&encode(words.to_vec())).unwrap();
+        self.reply()
     }
 
     pub fn reply(&mut self) -> Value {
@@ -88,11 +81,45 @@ impl Connection {
     }
 
     /// Sends the last bytes. Returns all that comes until the server closes the connection.
-    pub fn end(mut self, bytes: &[u8]) -> Vec<u8> {
+    pub fn end(&mut self, bytes: &[u8]) -> Vec<u8> {
         // The server may have closed the connection before it has read all.
         let _ = self.socket.write_all(bytes);
         let _ = self.socket.shutdown(Shutdown::Write);
         let _ = self.socket.read_to_end(&mut self.unread);
-        self.unread
+        std::mem::take(&mut self.unread)
     }
+}
+
+impl Side for Connection {
+    fn ask(&mut self, requests: &[&str]) -> Vec<(Value, Vec<String>)> {
+        self.socket.write_all(&pipeline(requests)).unwrap();
+        requests.iter().map(|_| (self.reply(), Vec::new())).collect()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        unix_ms()
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a real server has a clock")]
+pub fn unix_ms() -> u64 {
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as u64
+}
+
+/// The requests in RESP. A word between single quotes may be empty or contain spaces.
+pub fn pipeline(requests: &[&str]) -> Vec<u8> {
+    let request = |request: &&str| {
+        let words = request.split('\'').enumerate().flat_map(|(index, part)| match index % 2 {
+            0 => part.split_whitespace().collect(),
+            _ => vec![part],
+        });
+        encode(words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect())
+    };
+    requests.iter().flat_map(request).collect()
+}
+
+fn encode(words: Vec<Bytes>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Reply::Array(words.into_iter().map(Reply::Bulk).collect()).write(Protocol::Resp2, &mut bytes);
+    bytes
 }

@@ -1,157 +1,148 @@
-//! Random commands on collections have the same replies, keyspace events and results as on a real `redis-server`.
-//!
-//! `SEED=n` runs only that sequence, and `SEQUENCES=n` sets their number. `recorded` needs no server.
+//! Commands on collections have the same replies, keyspace events and results as on a real `redis-server`.
 
-mod recorded;
-mod replies;
 mod requests;
 mod sides;
 
-use crate::reply::Protocol;
-use crate::testing::{Server, Value, words};
-use crate::{glob, table};
-use bytes::Bytes;
+use crate::table;
+use crate::testing::Difference::{self, Write};
+use crate::testing::{Comparison, End, Pair, Server, Value, unix_ms, words};
 use fastrand::Rng;
-use sides::{Redis, Synod, unix_ms};
-use std::collections::{BTreeMap, BTreeSet};
+use sides::{RESP3, Redis, Synod};
+use std::collections::BTreeSet;
 
-const SEQUENCES: u64 = 1_200;
 const REQUESTS: usize = 80;
-
-/// Intended differences, after which a sequence ends: patterns for the request and for both replies.
-const DIFFERENCES: &[(&str, &str, &str)] = &[
-    // Keys have at least one byte.
-    ("*''*", "*", "-ERR a key must have*"),
-    // Redis adds in binary and prints 17 digits. Synod adds exactly.
-    ("HINCRBYFLOAT *", "$\"????????????????*", "$*"),
-    // Redis accepts numbers beyond the range of a double.
-    ("HINCRBYFLOAT *", "$\"????????????????*", "-ERR *"),
-    ("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
-    // Redis reads an empty or negative cursor as a number.
-    ("?SCAN *", "*", "-ERR invalid cursor"),
+/// What the recorded sequences of each family begin with, so that few of their answers are empty.
+const DATA: [&str; requests::FAMILIES.len()] = [
+    "HSET h1 a 1 b x c 2.5 ab 10",
+    "SADD s1 a b c 1 2|SADD s2 b c d 2",
+    "RPUSH l1 a b c a 2 b a d|RPUSH l2 b a c b",
+    "ZADD z1 -1 a 1 b 1 c 2 d 3 1|ZADD z2 3 a 0 b 1.5 e 2 2|ZADD zl 0 a 0 ab 0 b 0 c 0 d",
+    "XADD x1 1-1 a 1|XADD x1 2-1 b 2|XADD x1 3 c 3|XGROUP CREATE x1 g 0|XREADGROUP GROUP g ann COUNT 2 STREAMS x1 >",
+    "RPUSH l1 b a 1 2|RPUSH l2 2 10 1|MSET w_a 3 w_1 -1|HSET o_2 f 5",
+    "PFADD p1 a b 1|PFADD p2 b c",
 ];
 
-struct Sequence {
-    synod: Synod,
-    redis: Redis,
-    history: Vec<String>,
+struct Collections;
+
+impl Comparison for Collections {
+    type Synod = Synod;
+    type Redis = Redis;
+    const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/against_redis");
+    const DIFFERENCES: &[Difference] = &[
+        // Keys have at least one byte.
+        Write("*''*", "*", "-ERR a key must have*"),
+        // Redis adds in binary and prints 17 digits. Synod adds exactly.
+        Write("HINCRBYFLOAT *", "$\"????????????????*", "$*"),
+        // Redis accepts numbers beyond the range of a double.
+        Write("HINCRBYFLOAT *", "$\"????????????????*", "-ERR *"),
+        Write("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
+        // Redis reads an empty or negative cursor as a number.
+        Write("?SCAN *", "*", "-ERR invalid cursor"),
+    ];
+    const SEQUENCES: u64 = 1_200;
+    const ENDED_EARLY_MAX: u64 = 400;
+    const CANDIDATES: u64 = 600;
+    const RECORDED_REQUESTS: usize = 1_200;
+
+    fn synod() -> Synod {
+        Synod::new()
+    }
+
+    fn redis(server: &Server) -> Redis {
+        Redis::new(server)
+    }
+
+    fn run(seed: u64, pair: &mut Pair<Self>) -> Result<(), End> {
+        let (rng, mut history) = (&mut Rng::with_seed(seed), Vec::new());
+        for line in hello(seed).into_iter().chain((0..REQUESTS).map(|_| requests::of_sequence(rng, seed))) {
+            pair.synod.store.log.unix_ms = unix_ms();
+            if !pair.synod.is_defined(&line, &history) {
+                continue;
+            }
+            let [expected, found] = pair.ask(&[&line])?;
+            if line.starts_with("SPOP") && found != expected {
+                // Redis' set must lack the members that Synod popped, instead of those that Redis popped.
+                for (command, members) in [("SADD", expected), ("SREM", found)] {
+                    pair.redis
+                        .call_quietly([vec![command.into(), words(&line)[1].clone()], members.strings()].concat());
+                }
+            }
+            history.push(line);
+        }
+        pair.ask(&["KEYS *"])?;
+        for key in pair.synod.keys() {
+            let read = pair.synod.read_of(&key);
+            pair.ask(&[&format!("TTL {key}"), &read])?;
+            // Each side replaces the key by the other's DUMP of it.
+            let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
+            let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
+            let [of_redis, of_synod] =
+                [pair.redis.call_quietly(dump.clone()), pair.synod.store.call(dump)].map(request);
+            let (by_redis, by_synod) = (pair.redis.call_quietly(of_synod), pair.synod.store.call(of_redis));
+            pair.judge(&restore, "+OK +OK", &format!("{by_redis} {by_synod}"))?;
+            pair.ask(&[&read])?;
+        }
+        Ok(())
+    }
+
+    fn candidate(seed: u64) -> Vec<String> {
+        let (rng, mut synod, mut lines) = (&mut Rng::with_seed(seed), Synod::new(), Vec::from_iter(hello(seed)));
+        let data = DATA[seed as usize % DATA.len()].split('|').map(String::from);
+        for line in data.chain((0..REQUESTS).map(|_| requests::of_sequence(rng, seed))) {
+            // The effects of these two are random or rounded.
+            if !line.starts_with("SPOP") && !line.starts_with("HINCRBYFLOAT") && synod.is_defined(&line, &lines) {
+                synod.call(&line);
+                lines.push(line);
+            }
+        }
+        lines.push("KEYS *".into());
+        lines.extend(synod.keys().iter().map(|key| synod.read_of(key)));
+        lines
+    }
+
+    /// Whether an exchange may change a key, or shows the result. Some writes to streams have no event.
+    fn matters(request: &str, answer: &str) -> bool {
+        let writes_stream = |spec: &crate::spec::Spec| spec.group() == "stream" && spec.is_write();
+        let is_silent_write = !answer.starts_with('-') && table::find(&words(request)).is_ok_and(writes_stream);
+        request == RESP3 || answer.contains(" | ") || is_silent_write || reads_all(request)
+    }
 }
 
-enum End {
-    Intended,
-    Difference(String),
+fn hello(seed: u64) -> Option<String> {
+    (seed % 5 < 2).then(|| RESP3.into())
 }
 
-fn protocol_of(seed: u64) -> Protocol {
-    if seed % 5 < 2 { Protocol::Resp3 } else { Protocol::Resp2 }
+/// Whether `request` may be one of the reads at the end of a sequence, which show what its writes have left.
+fn reads_all(request: &str) -> bool {
+    let starts = ["KEYS ", "GET ", "HGETALL ", "SMEMBERS "];
+    let ends = [" 0 -1", " 0 -1 WITHSCORES", " FULL COUNT 0"];
+    starts.iter().any(|start| request.starts_with(start)) || ends.iter().any(|end| request.ends_with(end))
 }
 
-/// The commands on collections that are not among these.
-fn missing_commands(succeeded: &BTreeSet<&str>) -> Vec<&'static str> {
+/// The commands on collections that none of these requests has.
+fn missing_commands(requests: impl IntoIterator<Item = String>) -> Vec<&'static str> {
+    let succeeded =
+        BTreeSet::from_iter(requests.into_iter().flat_map(|line| table::find(&words(&line)).map(|spec| spec.name)));
     let groups = ["hash", "hyperloglog", "set", "list", "sorted-set", "stream"];
     let names = table::all().filter(|spec| groups.contains(&spec.group())).map(|spec| spec.name);
     names.filter(|name| !succeeded.contains(name) && !name.ends_with("|help")).collect()
 }
 
-impl Sequence {
-    fn new(server: &Server, protocol: Protocol) -> Sequence {
-        Sequence { synod: Synod::new(protocol), redis: Redis::new(server, protocol), history: Vec::new() }
-    }
+#[test]
+fn commands_on_collections_have_the_recorded_answers_of_a_real_server() {
+    assert_eq!(missing_commands(Collections::check_recordings(1)), [""; 0], "add them to cases.txt");
+}
 
-    /// Runs a request on both sides and compares them. Returns whether it succeeded.
-    fn step(&mut self, line: &str) -> Result<bool, End> {
-        self.synod.store.log.unix_ms = unix_ms();
-        let ((found, found_events), (expected, expected_events)) = (self.synod.call(line), self.redis.call(line));
-        self.history.push(format!("{line}  ->  {expected}"));
-        let [expected_text, found_text] =
-            [&expected, &found].map(|reply| replies::canonical(line, reply, unix_ms()).to_string());
-        if expected_text != found_text {
-            let like = |pattern: &str, text: &str| glob::matches(pattern.as_bytes(), text.as_bytes());
-            let is_intended = DIFFERENCES
-                .iter()
-                .any(|row| like(row.0, line) && like(row.1, &expected_text) && like(row.2, &found_text));
-            return Err(if is_intended { End::Intended } else { End::Difference(format!("not {found}")) });
-        }
-        if found_events != expected_events {
-            return Err(End::Difference(format!("with events {expected_events:?}, not {found_events:?}")));
-        }
-        if line.starts_with("SPOP") && found != expected {
-            self.pop_the_same(&words(line)[1], expected.strings(), found.strings());
-        }
-        Ok(!found_text.starts_with('-'))
-    }
-
-    /// Makes Redis' set lack the members that Synod popped, instead of those that Redis popped.
-    fn pop_the_same(&mut self, key: &Bytes, by_redis: Vec<Bytes>, by_synod: Vec<Bytes>) {
-        for (command, members) in [("SADD", by_redis), ("SREM", by_synod)] {
-            self.redis.connection.call(&[vec![command.into(), key.clone()], members].concat());
-        }
-        self.redis.take_events();
-    }
-
-    fn run(&mut self, seed: u64, succeeded: &mut BTreeSet<&'static str>) -> Result<(), End> {
-        let rng = &mut Rng::with_seed(seed);
-        for _ in 0..REQUESTS {
-            let line = requests::of_sequence(rng, seed);
-            if self.synod.is_defined(&line, &self.history) && self.step(&line)? {
-                succeeded.insert(table::find(&words(&line)).unwrap().name);
-            }
-        }
-        self.step("KEYS *")?;
-        for key in self.synod.keys() {
-            self.step(&format!("TTL {key}"))?;
-            let read = self.synod.read_of(&key);
-            self.step(&read)?;
-            self.exchange_dumps(&key)?;
-            self.step(&read)?;
-        }
-        Ok(())
-    }
-
-    /// Each side replaces a key by the other's DUMP of it.
-    fn exchange_dumps(&mut self, key: &str) -> Result<(), End> {
-        let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
-        let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
-        let (of_redis, of_synod) = (request(self.redis.connection.call(&dump)), request(self.synod.store.call(dump)));
-        let replies =
-            [self.redis.connection.call(&of_synod), self.synod.store.call(of_redis)].map(|reply| reply.to_string());
-        self.history.push(restore);
-        self.redis.take_events();
-        (replies == ["+OK"; 2]).then_some(()).ok_or(End::Difference(format!("{replies:?}")))
-    }
+#[test]
+#[ignore = "needs redis-server: make test-clients"]
+fn a_real_server_gives_the_recorded_answers() {
+    Collections::check_or_record(&Server::start(tempfile::tempdir().unwrap().path()));
 }
 
 #[test]
 #[ignore = "needs redis-server: make test-clients"]
 fn commands_on_collections_behave_as_on_a_real_server() {
-    let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(directory.path());
-    let variable = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
-    let seeds = variable("SEED").map_or(0..variable("SEQUENCES").unwrap_or(SEQUENCES), |seed| seed..seed + 1);
-    let (mut differences, mut succeeded, mut intended) = (BTreeMap::new(), BTreeSet::new(), 0);
-    for seed in seeds.clone() {
-        let mut sequence = Sequence::new(&server, protocol_of(seed));
-        match sequence.run(seed, &mut succeeded) {
-            Ok(()) => {}
-            Err(End::Intended) => intended += 1,
-            Err(End::Difference(what)) => {
-                let history = &sequence.history;
-                let shown = if seeds.end - seeds.start == 1 {
-                    history.join("\n  ")
-                } else {
-                    history[history.len() - 1].clone()
-                };
-                let command = history[history.len() - 1].split(' ').next().unwrap().to_string();
-                differences.entry(command).or_insert(format!("SEED={seed}: {shown}\n  {what}"));
-            }
-        }
-    }
-    println!("{intended} of the sequences {seeds:?} ended at an intended difference");
-    let differences: Vec<String> = differences.into_values().collect();
-    assert!(differences.is_empty(), "{} commands differ:\n{}", differences.len(), differences.join("\n"));
-    if seeds.end - seeds.start >= SEQUENCES {
-        assert!(intended < seeds.end / 3, "{intended} sequences ended early");
-        let missed = missing_commands(&succeeded);
-        assert!(missed.is_empty(), "these commands never succeeded: {missed:?}");
+    if let Some(successes) = Collections::compare_with(&Server::start(tempfile::tempdir().unwrap().path())) {
+        assert_eq!(missing_commands(successes), [""; 0], "these commands never succeeded");
     }
 }

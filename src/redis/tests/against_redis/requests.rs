@@ -1,15 +1,11 @@
-//! Random requests from a grammar of each command, some of them damaged.
-//!
-//! In a form, `a|b` is a choice, `[ … ]` is optional, `{ … }` comes one to three times, and `%name` is one of [`WORDS`].
-//! `%count` is the number of repetitions in the next `{ … }`.
+//! Random requests from a [`Grammar`] of each command, some of them damaged.
 
+use crate::testing::Grammar;
 use fastrand::Rng;
 
-/// The keys of each type. `zl` has only equal scores.
-pub(super) const KEYS: [&str; 18] =
-    ["p1", "p2", "h1", "h2", "s1", "s2", "s3", "l1", "l2", "z1", "z2", "zl", "x1", "x2", "w_a", "w_1", "o_b", "o_2"];
-
-const WORDS: &[(&str, &str)] = &[
+const GRAMMAR: Grammar = Grammar(&[
+    // The keys of each type. `zl` has only equal scores.
+    ("%K", "p1|p2|h1|h2|s1|s2|s3|l1|l2|z1|z2|zl|x1|x2|w_a|w_1|o_b|o_2"),
     ("%H", "h1|h1|h2"),
     ("%S", "s1|s1|s2|s3"),
     ("%L", "l1|l1|l2"),
@@ -37,7 +33,7 @@ const WORDS: &[(&str, &str)] = &[
     ("%g", "g|g|g|g|gg"),
     ("%c", "ann|bob|an"),
     ("%idle", "0|0|50000|500000"),
-];
+]);
 
 /// Words that damage a request.
 const JUNK: &str = "''|x|-1|0|1|2|+1|01|1.0|nan|1e999|9223372036854775807|-9223372036854775808|9223372036854775808|(|-|+|$|>|~|\
@@ -180,12 +176,10 @@ const GENERIC: &str = "TYPE|DEL|EXISTS|PERSIST|GET|STRLEN|INCR %K
 pub(super) fn of_sequence(rng: &mut Rng, seed: u64) -> String {
     let (own, other) = (seed as usize % FAMILIES.len(), rng.usize(..FAMILIES.len()));
     let family = FAMILIES[if rng.u8(..10) == 0 { other } else { own }];
-    let forms: Vec<&str> = if rng.u8(..25) == 0 { GENERIC } else { family }.lines().collect();
-    let form: Vec<&str> = forms[rng.usize(..forms.len())].split_whitespace().collect();
-    let mut words = Vec::new();
-    expand(rng, &form, &mut words);
+    let forms = if rng.u8(..25) == 0 { GENERIC } else { family };
+    let mut words = GRAMMAR.request(rng, forms);
     if rng.u8(..8) == 0 {
-        let (at, junk) = (rng.usize(1..words.len()), choose(rng, JUNK));
+        let (at, junk) = (rng.usize(1..words.len()), GRAMMAR.choose(rng, JUNK));
         match rng.u8(..5) {
             0 => drop(words.remove(at)),
             1 => words.truncate(at),
@@ -194,33 +188,4 @@ pub(super) fn of_sequence(rng: &mut Rng, seed: u64) -> String {
         }
     }
     words.join(" ")
-}
-
-fn choose(rng: &mut Rng, choices: &str) -> String {
-    let choices: Vec<&str> = choices.split('|').collect();
-    match choices[rng.usize(..choices.len())] {
-        "%K" => KEYS[rng.usize(..KEYS.len())].to_string(),
-        name if name.starts_with('%') => choose(rng, WORDS.iter().find(|row| row.0 == name).unwrap().1),
-        word => word.to_string(),
-    }
-}
-
-fn expand(rng: &mut Rng, mut form: &[&str], words: &mut Vec<String>) {
-    let mut announced = None;
-    while let Some(token) = form.first() {
-        let mut depth = 0;
-        let mut is_end = |token: &&str| {
-            depth += i32::from(matches!(*token, "[" | "{")) - i32::from(matches!(*token, "]" | "}"));
-            depth == 0
-        };
-        let end = form.iter().position(&mut is_end).unwrap();
-        match *token {
-            "[" if rng.bool() => expand(rng, &form[1..end], words),
-            "[" => {}
-            "{" => (0..announced.take().unwrap_or(rng.usize(1..=3))).for_each(|_| expand(rng, &form[1..end], words)),
-            "%count" => words.push(announced.insert(rng.usize(1..=3)).to_string()),
-            choices => words.push(choose(rng, choices)),
-        }
-        form = &form[end + 1..];
-    }
 }

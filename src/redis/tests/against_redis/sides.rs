@@ -6,23 +6,20 @@ use crate::options::Options;
 use crate::program::{Body, Outcome};
 use crate::reply::Protocol;
 use crate::table;
-use crate::testing::{Connection, Server, Store, Value, words};
+use crate::testing::{Connection, Server, Side, Store, Value, unix_ms, words};
 use bytes::Bytes;
 use synod_engine::kv::What;
+
+pub(super) const RESP3: &str = "HELLO 3";
 
 pub(super) struct Synod {
     pub(super) store: Store,
 }
 
 pub(super) struct Redis {
-    pub(super) connection: Connection,
+    connection: Connection,
     /// Subscribed to all keyspace events.
     events: Connection,
-}
-
-#[expect(clippy::disallowed_methods, reason = "a real server has a clock")]
-pub(super) fn unix_ms() -> u64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
 fn may_block(request: &[Bytes]) -> bool {
@@ -30,15 +27,18 @@ fn may_block(request: &[Bytes]) -> bool {
 }
 
 impl Synod {
-    pub(super) fn new(protocol: Protocol) -> Synod {
+    pub(super) fn new() -> Synod {
         let (mut store, options) = (Store::default(), Options::default());
-        store.program.protocol = protocol;
         options.subscribers.want_new_keys(true);
         store.executor = Executor::new(options);
         Synod { store }
     }
 
     pub(super) fn call(&mut self, line: &str) -> (Value, Vec<String>) {
+        if line == RESP3 {
+            self.store.program.protocol = Protocol::Resp3;
+            return (Value::Many('%', Vec::new()), Vec::new());
+        }
         let (request, applied) = (words(line), self.store.log.state.applied());
         let reply = match self.store.run(vec![Body::Command(request.clone())]).remove(0) {
             Outcome::Reply(bytes) if may_block(&request) && bytes.starts_with(b"-") => self.in_transaction(request),
@@ -113,23 +113,19 @@ impl Synod {
 }
 
 impl Redis {
-    /// Empties the server.
-    pub(super) fn new(server: &Server, protocol: Protocol) -> Redis {
+    pub(super) fn new(server: &Server) -> Redis {
         let (mut connection, mut events) = (server.connect(), server.connect());
-        for line in [
-            "FLUSHALL",
-            "CONFIG SET sanitize-dump-payload yes",
-            "CONFIG SET notify-keyspace-events KAn",
-            &format!("HELLO {}", protocol.number()),
-        ] {
-            connection.call(&words(line));
-        }
+        connection.ask(&["FLUSHALL", "CONFIG SET sanitize-dump-payload yes notify-keyspace-events KAn"]);
         events.call(&words("PSUBSCRIBE *"));
         Redis { connection, events }
     }
 
-    pub(super) fn call(&mut self, line: &str) -> (Value, Vec<String>) {
-        let request = words(line);
+    /// Runs a request whose events are not compared.
+    pub(super) fn call_quietly(&mut self, request: Vec<Bytes>) -> Value {
+        self.call(request).0
+    }
+
+    fn call(&mut self, request: Vec<Bytes>) -> (Value, Vec<String>) {
         let reply = if may_block(&request) {
             self.connection.call(&words("MULTI"));
             self.connection.call(&request);
@@ -140,12 +136,32 @@ impl Redis {
         (reply, self.take_events())
     }
 
-    pub(super) fn take_events(&mut self) -> Vec<String> {
+    fn take_events(&mut self) -> Vec<String> {
         let (mut events, mut message) = (Vec::new(), self.events.call(&words("PING")));
         while let [_, _, channel, event] = &message.strings()[..] {
             events.push(format!("{} {}", event.escape_ascii(), channel["__keyspace@0__:".len()..].escape_ascii()));
             message = self.events.reply();
         }
         events
+    }
+}
+
+impl Side for Synod {
+    fn ask(&mut self, requests: &[&str]) -> Vec<(Value, Vec<String>)> {
+        requests.iter().map(|line| self.call(line)).collect()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.store.log.unix_ms
+    }
+}
+
+impl Side for Redis {
+    fn ask(&mut self, requests: &[&str]) -> Vec<(Value, Vec<String>)> {
+        requests.iter().map(|line| self.call(words(line))).collect()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        unix_ms()
     }
 }

@@ -1,19 +1,25 @@
 //! When two replies count as equal: Redis leaves some orders open, some replies are random, and the clocks differ.
 
-use crate::testing::Value;
+use super::Value;
 
 /// Times and idle times are compared in these units. The requests use only multiples of it.
 const TIME_UNIT_MS: i64 = 50_000;
+/// A TTL above this many seconds comes from a fixed date.
+const FAR_SECONDS: i64 = 1_000_000;
 
-/// The reply to a request, without what may differ. `unix_ms` is the time at the side that gave it.
-pub(super) fn canonical(line: &str, reply: &Value, unix_ms: u64) -> Value {
-    let mut reply = reply.clone();
-    let name = line.split(' ').next().unwrap_or_default();
-    match (name, &mut reply) {
-        ("HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF" | "KEYS", all) => sort(all, 1),
+/// The name of a request's command.
+pub(super) fn name(request: &str) -> String {
+    request.split(' ').next().unwrap_or_default().to_uppercase()
+}
+
+/// Removes from a reply what may differ. `unix_ms` is the time at the side that gave it.
+pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
+    match (&*name(request), &mut *reply) {
+        ("HELLO", Value::Many(_, fields)) => fields.clear(),
+        ("HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF" | "KEYS" | "CONFIG", all) => sort(all, 1),
         ("HGETALL", all) => sort(all, 2),
         ("HSCAN" | "ZSCAN", Value::Many(_, page)) => sort(&mut page[1], 2),
-        ("SSCAN", Value::Many(_, page)) => sort(&mut page[1], 1),
+        ("SCAN" | "SSCAN", Value::Many(_, page)) => sort(&mut page[1], 1),
         ("SPOP" | "SRANDMEMBER" | "HRANDFIELD" | "ZRANDMEMBER", all) => keep_shape(all),
         ("XPENDING", Value::Many(_, items)) => {
             for item in items {
@@ -25,12 +31,24 @@ pub(super) fn canonical(line: &str, reply: &Value, unix_ms: u64) -> Value {
             }
         }
         ("XINFO", all) => round_times(all, unix_ms),
-        ("TTL", ttl) if ttl.integer().is_some_and(|ttl| ttl > 0) => *ttl = Value::Line("some".into()),
+        (name @ ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME"), time) => round_expiry(name, time, unix_ms),
         _ => {}
     }
-    drop_sign_of_zero(&mut reply);
-    drop_cached_count(&mut reply);
-    reply
+    drop_cached_count(reply);
+    if name(request).contains('Z') {
+        drop_sign_of_zero(reply);
+    }
+}
+
+/// The requests use TTLs of at most 5 s, multiples of 10 s, and fixed dates.
+fn round_expiry(name: &str, reply: &mut Value, unix_ms: u64) {
+    let Some(time @ 0..) = reply.integer() else { return };
+    let (unit, is_ttl) = (if name.starts_with('P') { 1_000 } else { 1 }, name.ends_with("TTL"));
+    match time / unit - if is_ttl { 0 } else { unix_ms as i64 / 1_000 } {
+        seconds @ ..FAR_SECONDS => *reply = Value::Line(format!("in about {} s", (seconds + 3) / 10 * 10)),
+        _ if is_ttl => *reply = Value::Line("in years".into()),
+        _ => {}
+    }
 }
 
 fn sort(list: &mut Value, width: usize) {
