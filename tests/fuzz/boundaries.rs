@@ -2,7 +2,7 @@
 //! snapshot.
 
 use super::redis::replies;
-use super::store::{NOW, Store, UNIX_MS};
+use super::store::Store;
 use super::wire::frames;
 use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
 use bytes::{Bytes, BytesMut};
@@ -16,6 +16,7 @@ use synod::kv::{Op, SessionRef};
 use synod::paxos::Slot;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
+use synod_engine::kv::testing::UNIX_MS;
 use synod_gateway::redis::command::table;
 use synod_gateway::redis::run;
 use synod_lab::cluster::local::REDIS_ADDRESS;
@@ -125,7 +126,7 @@ fn boundary_values_of_text_commands_are_applied_or_refused() {
         op(template).unwrap_or_else(|error| panic!("{template}: {error}"));
         for line in variants(template) {
             run_case(&line, || {
-                let mut store = Store::default();
+                let mut store = Store::of_version(2);
                 store.serve(op("put k 10").expect("a valid command"));
                 if let Ok(op) = op(&line) {
                     store.serve(op);
@@ -171,20 +172,20 @@ fn boundary_values_of_the_binary_port_are_applied_or_refused() {
 /// Returns whether `request` was a write that ran. The session and the time of the example become valid ones, unless
 /// the boundary changed them.
 fn serve_binary(mut request: Request, original: &Request) -> bool {
-    let mut store = Store::default();
+    let mut store = Store::of_version(2);
     let (id, opened) = (request.session.id, Slot::ZERO);
     store.request(Request {
         session: SessionRef { id, opened },
         ..Request::without_session(RequestOp::Write(Op::Open))
     });
     if request.session.opened == original.session.opened && request.session.opened != Slot::ZERO {
-        request.session.opened = store.state.applied();
+        request.session.opened = store.log.state.applied();
     }
     if let (RequestOp::WriteOnce { valid_until, .. }, RequestOp::WriteOnce { valid_until: old, .. }) =
         (&mut request.op, &original.op)
         && valid_until == old
     {
-        *valid_until = NOW;
+        *valid_until = store.log.now;
     }
     let is_write = request.op.write().is_some();
     let outcome = store.request(request);

@@ -1,9 +1,10 @@
 //! Arbitrary bytes on a connection that speaks the protocol of Redis, with a store behind it.
 
 use super::driver::{Target, fuzz};
-use super::store::{Store, UNIX_MS};
+use super::store::Store;
 use bytes::BytesMut;
 use synod::time::Time;
+use synod_engine::kv::testing::UNIX_MS;
 use synod_gateway::access::{Identity, Users};
 use synod_gateway::redis::session::{Ask, Context, Facts, Node, Session, Shared};
 use synod_gateway::redis::subscribers::Position;
@@ -18,11 +19,11 @@ impl Node for Store {
     }
 
     fn position(&self) -> Position {
-        Position::of(&self.state)
+        Position::of(&self.log.state)
     }
 
     fn has_programs(&self) -> bool {
-        synod_gateway::redis::has_programs(self.state.version())
+        synod_gateway::redis::has_programs(self.log.state.version())
     }
 
     fn facts(&self) -> Facts {
@@ -48,7 +49,7 @@ pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
                 Ask::Cluster { op, .. } => Some(store.serve(op)),
                 Ask::Peers(_) => None,
             });
-            let is_noticed = !shared.advance(&store.state, || store.view()).is_empty();
+            let is_noticed = !shared.advance(&store.log.state, || store.log.view()).is_empty();
             let mut context = Context {
                 now: Time::ZERO,
                 node: &store,
@@ -69,7 +70,7 @@ pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
             ask = ask.or_else(|| session.receive(&mut unread, &mut context));
             // No other client ends a wait.
             ask = ask.or_else(|| session.on_timeout(&mut context));
-            if ask.is_none() && !shared.is_due(&store.state) {
+            if ask.is_none() && !shared.is_due(&store.log.state) {
                 break;
             }
         }

@@ -627,7 +627,7 @@ mod tests {
     /// A name like `localhost` on most systems, whose first address is `::1`, where no node listens.
     #[test]
     fn all_addresses_of_a_name_are_dialled() {
-        let node = FakeNode::start(1, Arc::new(Mutex::new(synod_engine::kv::State::new())));
+        let node = FakeNode::start(1, Arc::new(Mutex::new(Default::default())));
         let unused = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let addresses = vec![unused.expect("a port"), node.address.parse().expect("an address")];
         let mut pool = Pool::new().expect("a pool");

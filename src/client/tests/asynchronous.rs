@@ -121,7 +121,7 @@ fn calls_beyond_the_limit_wait_in_line_and_only_those_can_be_withdrawn() {
     let waiting: Vec<_> = (0..10).map(|_| start(client.incr("waiting", 1))).collect();
     let withdrawn = start(client.incr("withdrawn", 1));
     wait_until("all were sent", || node.conduct.requests.load(SeqCst) >= CALLS_MAX as u64);
-    assert_eq!(node.state.lock().unwrap().get(b"waiting"), None);
+    assert_eq!(node.state.lock().unwrap().state.get(b"waiting"), None);
     drop(withdrawn);
     sent.truncate(10);
     node.conduct.is_silent.store(false, SeqCst);
@@ -130,7 +130,7 @@ fn calls_beyond_the_limit_wait_in_line_and_only_those_can_be_withdrawn() {
         block_on(call).unwrap();
     }
     block_on(client.close());
-    let state = node.state.lock().unwrap();
+    let state = &node.state.lock().unwrap().state;
     assert_eq!(state.get(b"sent").unwrap().value, CALLS_MAX.to_string());
     assert_eq!(state.get(b"waiting").unwrap().value, "10");
     assert_eq!(state.get(b"withdrawn"), None);
@@ -157,7 +157,7 @@ fn an_unknown_write_is_settled_by_the_token_in_its_error() {
     let write = std::iter::repeat_with(|| block_on(client.put("k", "1")).unwrap_err())
         .find_map(|error| error.unknown_write())
         .unwrap();
-    wait_until("the node has the write", || node.state.lock().unwrap().get(b"k").is_some());
+    wait_until("the node has the write", || node.state.lock().unwrap().state.get(b"k").is_some());
     node.conduct.is_silent.store(false, SeqCst);
     let other = Client::connect(&[&node.address], options()).unwrap();
     assert!(matches!(block_on(other.settle(write)), Ok(Settled::Done(_))));
@@ -216,7 +216,7 @@ fn closing_ends_the_watches_and_later_calls_of_all_clones() {
 #[test]
 fn dropping_the_last_handle_closes_the_session() {
     let (nodes, addresses) = cluster_of_version(1, 1);
-    let sessions = || nodes[0].state.lock().unwrap().sessions();
+    let sessions = || nodes[0].state.lock().unwrap().state.sessions();
     let client = Client::connect(&addresses, options()).unwrap();
     block_on(client.clone().put("k", "v")).unwrap();
     assert_eq!(sessions(), 1);

@@ -62,7 +62,7 @@ fn a_program_puts_gets_compares_and_deletes() {
     assert!(client.del("k").expect("del"));
     assert!(!client.del("k").expect("del"));
     client.close().expect("closes");
-    wait_until("the session is closed", || nodes[0].state.lock().expect("state").sessions() == 0);
+    wait_until("the session is closed", || nodes[0].state.lock().expect("state").state.sessions() == 0);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_write_of_a_new_process_is_one_log_entry() {
     // version, entries of a client that writes once
     for (version, entries) in [(1, 3), (2, 1)] {
         let (nodes, addresses) = cluster_of_version(version, 1);
-        let applied = || nodes[0].state.lock().expect("state").applied().0;
+        let applied = || nodes[0].state.lock().expect("state").state.applied().0;
         let before = applied();
         let mut client = Client::connect(&addresses, options()).expect("a client");
         client.put("k", "v").expect("put");
@@ -215,7 +215,7 @@ fn clients_with_the_same_options_write_under_names_of_their_own() {
         let found = client.get("k").expect("get").expect("there");
         assert_eq!(found.value, value);
     }
-    assert_eq!(nodes[0].state.lock().expect("state").clients().len(), 2);
+    assert_eq!(nodes[0].state.lock().expect("state").state.clients().len(), 2);
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_forked_process_does_not_use_the_connections_of_its_parent() {
     client.put("k", "parent").expect("put");
     client.pretend_to_be_forked();
     client.put("k", "child").expect("put");
-    assert_eq!(nodes[0].state.lock().expect("state").clients().len(), 2);
+    assert_eq!(nodes[0].state.lock().expect("state").state.clients().len(), 2);
 }
 
 #[test]
@@ -342,9 +342,9 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
         }
     }
     pool.close(PATIENCE, &mut completions).expect("closes");
-    let state = || nodes[0].state.lock().expect("state");
-    assert_eq!(state().revision(), CLIENTS as u64 * EACH);
-    wait_until("the sessions are closed", || state().sessions() == 0);
+    let log = || nodes[0].state.lock().expect("state");
+    assert_eq!(log().state.revision(), CLIENTS as u64 * EACH);
+    wait_until("the sessions are closed", || log().state.sessions() == 0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use synod_engine::kv::State;
+use synod_engine::kv::testing::ClientLog;
 use synod_paxos::LogTime;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
@@ -48,19 +48,19 @@ pub(crate) struct Conduct {
 /// A node on threads of its own. Dropping it ends the node.
 pub(crate) struct FakeNode {
     pub(crate) address: String,
-    pub(crate) state: Arc<Mutex<State>>,
+    pub(crate) state: Arc<Mutex<ClientLog>>,
     pub(crate) conduct: Arc<Conduct>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl FakeNode {
     /// Nodes that share a state look like one cluster.
-    pub(crate) fn start(node: u16, state: Arc<Mutex<State>>) -> FakeNode {
+    pub(crate) fn start(node: u16, state: Arc<Mutex<ClientLog>>) -> FakeNode {
         FakeNode::start_with(node, state, None)
     }
 
     /// A node that speaks TLS only.
-    pub(crate) fn start_with(node: u16, state: Arc<Mutex<State>>, credentials: Option<Credentials>) -> FakeNode {
+    pub(crate) fn start_with(node: u16, state: Arc<Mutex<ClientLog>>, credentials: Option<Credentials>) -> FakeNode {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let conduct = Arc::new(Conduct::default());
@@ -101,7 +101,7 @@ impl Drop for FakeNode {
     }
 }
 
-fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct) {
+fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Conduct) {
     let (mut inbox, mut scratch) = (BytesMut::new(), [0; 65_536]);
     while !conduct.stop.load(Ordering::SeqCst) {
         let read = stream.read(&mut scratch);
@@ -116,7 +116,7 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
         while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {
             match frame::decode(header, body).expect("a client's body") {
                 Frame::Hello(_) => {
-                    let version = state.lock().expect("no thread panicked").version();
+                    let version = state.lock().expect("no thread panicked").state.version();
                     let mut hello = store::hello(node, version, NOW);
                     if let cluster_id @ 1.. = conduct.cluster_id.load(Ordering::SeqCst) {
                         hello.cluster_id = cluster_id;
@@ -143,7 +143,9 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                         let state = state.lock().expect("no thread panicked");
                         let forgotten = conduct.is_forgetful.load(Ordering::SeqCst);
                         let forgotten = forgotten.then_some(Outcome::Done(Served::Compacted { after: 7 }));
-                        for outcome in [Some(store::changes(&state, range, *after)), forgotten].into_iter().flatten() {
+                        for outcome in
+                            [Some(store::changes(&state.state, range, *after)), forgotten].into_iter().flatten()
+                        {
                             let reply = Reply { outcome, leader: None };
                             frame::encode(&Frame::Reply(reply), header.request_id, &mut out);
                         }

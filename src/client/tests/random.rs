@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_engine::kv::State;
+use synod_engine::kv::testing::ClientLog;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::kv::{Answer, Op};
@@ -49,7 +49,7 @@ struct World {
     sequence: u64,
     /// Number of the present connection of each endpoint; 0: none.
     lives: [u64; NODES],
-    state: State,
+    log: ClientLog,
     ends: BTreeMap<u64, End>,
 }
 
@@ -69,7 +69,7 @@ impl World {
             events: BTreeMap::new(),
             sequence: 0,
             lives: [0; NODES],
-            state: store::state(if version == Version::New { 2 } else { 1 }),
+            log: store::state(if version == Version::New { 2 } else { 1 }),
             ends: BTreeMap::new(),
         };
         if version == Version::Changes {
@@ -123,7 +123,7 @@ impl World {
                 let input = Input::Frame {
                     endpoint,
                     request_id: 0,
-                    frame: Frame::Hello(store::hello(endpoint as u16 + 1, self.state.version(), self.log_time())),
+                    frame: Frame::Hello(store::hello(endpoint as u16 + 1, self.log.state.version(), self.log_time())),
                 };
                 self.after(1, Event::Arrives(endpoint, self.lives[endpoint], Box::new(input)));
             }
@@ -207,14 +207,15 @@ impl World {
             }
             Event::Reaches(endpoint, life, request_id, request, replies) => {
                 let now = self.log_time();
-                let outcome = store::answer(*request, &mut self.state, now);
+                let outcome = store::answer(*request, &mut self.log, now);
                 if replies {
                     self.reply(endpoint, life, request_id, outcome);
                 }
             }
             Event::Upgrade => {
                 let now = self.log_time();
-                store::upgrade(&mut self.state, now);
+                self.log.now = now;
+                self.log.upgrade(2);
             }
             Event::Cut(endpoint, life) => {
                 if self.lives[endpoint] == life {
@@ -257,7 +258,7 @@ impl World {
     fn check(&self, operations: u64, seed: u64) {
         for token in 1..=operations {
             let end = self.ends.get(&token).unwrap_or_else(|| panic!("seed {seed}: {token} has no end"));
-            let found = self.state.get(&key(token));
+            let found = self.log.state.get(&key(token));
             let once = found.as_ref().is_none_or(|found| found.created == found.version);
             assert!(once, "seed {seed}: {token} took effect twice");
             match end {

@@ -1,16 +1,19 @@
 //! For tests: short forms of commands, and a state that is written and read without a cluster.
 
-use super::command::{Answer, Applied, Command, Done, EntryContent, Expect, Op, Refusal, Versioned, Writer};
+use super::command::{
+    Answer, Applied, Command, Done, EntryContent, Expect, Op, Refusal, SessionRef, Versioned, Writer,
+};
 use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
-use crate::program::View;
+use crate::program::{Executor, View};
 use bytes::Bytes;
-use synod_paxos::ids::LogTime;
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_paxos::{LogTime, Slot};
+use synod_proto::wire::body::{self, Batch};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 /// What a node answers to a get or a query, stale or not. `None`: `op` is neither.
-pub fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
+fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
     let answer = match op {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => {
             let found = state.read(key);
@@ -21,10 +24,11 @@ pub fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
         }
         _ => return None,
     };
-    Some(match answer {
-        Ok(answer) => Outcome::Done(Served::Done(state.done(answer))),
-        Err(_) => Outcome::NotDone { code: Code::WrongType, retry_after_ms: 0, detail: String::new() },
-    })
+    Some(answer.map_or(not_done(Code::WrongType, ""), |answer| Outcome::Done(Served::Done(state.done(answer)))))
+}
+
+pub fn not_done(code: Code, detail: &str) -> Outcome {
+    Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
 }
 
 /// A state of version 2, written by one client.
@@ -34,6 +38,8 @@ pub struct ClientLog {
     pub now: LogTime,
     /// Unix time of the next entry, in milliseconds.
     pub unix_ms: u64,
+    /// Whether [`ClientLog::answer`] encodes each write into an entry, and decodes it again.
+    pub encodes: bool,
     number: u64,
 }
 
@@ -45,7 +51,7 @@ impl Default for ClientLog {
 
 impl ClientLog {
     pub fn new() -> ClientLog {
-        ClientLog { state: State::new(), now: LogTime(1_000), unix_ms: UNIX_MS, number: 0 }
+        ClientLog { state: State::new(), now: LogTime(1_000), unix_ms: UNIX_MS, encodes: false, number: 0 }
     }
 
     /// Applies an entry with one write under a new number, and returns what came of it.
@@ -55,13 +61,7 @@ impl ClientLog {
 
     /// The same for a write that may be refused.
     pub fn try_write(&mut self, op: Op) -> Result<Done, Refusal> {
-        self.number += 1;
-        let command = Command {
-            writer: Writer::Client { id: 7, valid_until: LogTime(self.now.0 + 5_000) },
-            number: self.number,
-            low: self.number,
-            op,
-        };
+        let command = command(&self.numbered(RequestOp::Write(op))).expect("it is a write");
         match self.entry(&[command]).remove(0) {
             Applied::Done(done) => Ok(done),
             Applied::Refused(refusal) => Err(refusal),
@@ -70,12 +70,82 @@ impl ClientLog {
 
     /// Applies an entry at the present time.
     pub fn entry(&mut self, commands: &[Command]) -> Vec<Applied> {
+        self.apply(&EntryContent::Commands { unix_ms: Some(self.unix_ms), commands: commands.to_vec() })
+    }
+
+    /// Applies the change to this version of the protocol.
+    pub fn upgrade(&mut self, version: u16) {
+        self.apply::<Bytes>(&EntryContent::Version(version));
+    }
+
+    /// The state as a program sees it.
+    pub fn view(&self) -> Run<'_> {
+        Run::new(&self.state, Overlay::default(), Terms::after(&self.state, self.now, self.unix_ms))
+    }
+
+    /// The request of this client for an operation.
+    pub fn numbered(&mut self, op: RequestOp) -> Request {
+        let RequestOp::Write(op) = op else { return Request::without_session(op) };
+        self.number += 1;
+        let op = RequestOp::WriteOnce { valid_until: LogTime(self.now.0 + 5_000), op };
+        let session = SessionRef { id: 7, opened: Slot::ZERO };
+        Request { deadline_ms: 0, session, number: self.number, low: self.number, op }
+    }
+
+    /// What a node answers, without agreement. A write is applied.
+    pub fn answer(&mut self, request: &Request) -> Outcome {
+        let Some(command) = command(request) else {
+            return read(&self.state, &request.op, self.now).unwrap_or(not_done(Code::NotSupported, ""));
+        };
+        let is_new = self.state.version() > 1;
+        if !is_new && matches!(command.writer, Writer::Client { .. }) {
+            return not_done(Code::NotSupported, "");
+        }
+        let unix_ms = is_new.then_some(self.unix_ms);
+        let applied = if self.encodes {
+            let mut batch = Batch::new(self.now, unix_ms, 0);
+            batch.try_push(&command).expect("a checked request fits an entry");
+            let entry = batch.seal();
+            self.apply::<&[u8]>(&body::content(&entry).expect("every node decodes the entry"))
+        } else {
+            self.apply(&EntryContent::Commands { unix_ms, commands: vec![command] })
+        };
+        let code = match applied.into_iter().next().expect("the entry has one command") {
+            Applied::Done(done) => return Outcome::Done(Served::Done(done)),
+            Applied::Refused(Refusal::Busy) => Code::Busy,
+            Applied::Refused(Refusal::SessionExpired) => Code::SessionExpired,
+            Applied::Refused(Refusal::NumberForgotten) => Code::NumberForgotten,
+            Applied::Refused(Refusal::NumberReused) => Code::NumberReused,
+            Applied::Refused(Refusal::TooLate) => Code::TooLate,
+            Applied::Refused(Refusal::WrongType) => Code::WrongType,
+            Applied::Refused(Refusal::TooLarge) => Code::TooLarge,
+        };
+        not_done(code, "")
+    }
+
+    /// Runs `op` as a leader does, if it is a program. A long reply stays out of the log.
+    pub fn run_program(&mut self, op: &RequestOp, executor: &mut dyn Executor) -> Option<Outcome> {
+        let (RequestOp::Write(Op::Program(program)) | RequestOp::ReadProgram(program)) = op else { return None };
+        let mut view = self.view();
+        let reply = Bytes::from(executor.run(program, &mut view).expect("no write is open"));
+        let effects = view.finish().effects(self.state.applied(), (reply.len() <= 1 << 16).then(|| reply.clone()));
+        if op.write().is_some() {
+            let request = self.numbered(RequestOp::Write(Op::Effects(effects)));
+            assert!(matches!(self.answer(&request), Outcome::Done(_)), "the effects apply");
+        }
+        Some(Outcome::Done(Served::Done(self.state.done(Answer::Program(reply)))))
+    }
+
+    fn apply<B: AsRef<[u8]>>(&mut self, content: &EntryContent<B>) -> Vec<Applied> {
         let mut applied = Vec::new();
-        let slot = self.state.applied().next();
-        let content = EntryContent::Commands { unix_ms: Some(self.unix_ms), commands: commands.to_vec() };
-        self.state.apply_entry(slot, self.now, &content, &mut applied);
+        self.state.apply_entry(self.state.applied().next(), self.now, content, &mut applied);
         applied
     }
+}
+
+fn command(request: &Request) -> Option<Command> {
+    let op = request.op.write()?.clone();
+    Some(Command { writer: request.writer()?, number: request.number, low: request.low, op })
 }
 
 /// A state of version 3 that programs change, one entry each. It dereferences to its [`ClientLog`].
@@ -98,8 +168,7 @@ impl Programs {
     /// Runs `unit` at the present time, and applies its effects unless it has met a bound. It may also end its unit and
     /// begin others, as an executor does.
     pub fn run<T>(&mut self, unit: impl FnOnce(&mut dyn View) -> T) -> T {
-        let terms = Terms::after(&self.state, self.now, self.unix_ms);
-        let mut run = Run::new(&self.state, Overlay::default(), terms);
+        let mut run = self.view();
         let result = unit(&mut run);
         run.end_unit().ok();
         let effects = run.finish().effects(self.state.applied(), Some(Bytes::new()));

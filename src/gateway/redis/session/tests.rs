@@ -12,7 +12,8 @@ mod rights;
 
 use super::*;
 use crate::access::{Identity, SecretHash};
-use harness::{Client, Store, not_done};
+use harness::{Client, Store};
+use synod_engine::kv::testing::not_done;
 
 /// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
 /// and after `synod finish-upgrade`.

@@ -3,16 +3,14 @@
 use super::super::{Ask, ClientInfo, Context, Facts, Node, Session, Shared};
 use crate::access::{Identity, Users};
 use crate::redis::subscribers::Position;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use std::collections::VecDeque;
-use synod_engine::kv::testing::{self, ClientLog};
-use synod_engine::kv::{Overlay, Run, Terms};
-use synod_engine::program::Executor as _;
+use synod_engine::kv::testing::{ClientLog, not_done};
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, EntryContent, Op, Refusal};
+use synod_proto::kv::{Answer, Done};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::wire::{Outcome, RequestOp, Served};
 use synod_redis::Executor;
 
 #[derive(Default)]
@@ -84,8 +82,10 @@ impl Store {
     /// Before `synod finish-upgrade`.
     pub(super) fn version2() -> Store {
         let mut shared = Shared::default();
+        let mut log = ClientLog::new();
+        log.upgrade(2);
         Store {
-            log: ClientLog::new(),
+            log,
             executor: shared.executor(None),
             shared,
             peer: Shared::default(),
@@ -98,12 +98,7 @@ impl Store {
     }
 
     pub(super) fn upgrade(&mut self) {
-        self.upgrade_to(PROTOCOL_VERSION_MAX);
-    }
-
-    pub(super) fn upgrade_to(&mut self, version: u16) {
-        let (slot, content) = (self.log.state.applied().next(), EntryContent::<Bytes>::Version(version));
-        self.log.state.apply_entry(slot, self.log.now, &content, &mut Vec::new());
+        self.log.upgrade(PROTOCOL_VERSION_MAX);
     }
 
     pub(super) fn serve(&mut self, op: RequestOp) -> Outcome {
@@ -120,31 +115,10 @@ impl Store {
                 Client::numbered(99).talk(self, line);
             }
         }
-        let (log, state) = (&self.log, &self.log.state);
-        if let Some(outcome) = testing::read(state, &op, log.now) {
-            return outcome;
-        }
-        let answer = match op {
-            RequestOp::ReadProgram(program) => {
-                Answer::Program(self.executor.run(&program, &mut view(log)).unwrap().into())
-            }
-            RequestOp::Write(Op::Program(program)) => {
-                let mut view = view(log);
-                let reply = self.executor.run(&program, &mut view).unwrap();
-                let effects = view.finish().effects(state.applied(), Some(Bytes::new()));
-                let done = self.log.write(Op::Effects(effects));
-                return Outcome::Done(Served::Done(Done { answer: Answer::Program(reply.into()), ..done }));
-            }
-            RequestOp::Write(op) => {
-                return match self.log.try_write(op) {
-                    Ok(done) => Outcome::Done(Served::Done(done)),
-                    Err(Refusal::WrongType) => not_done(Code::WrongType, ""),
-                    Err(refusal) => panic!("{refusal:?}"),
-                };
-            }
-            other => panic!("{other:?}"),
-        };
-        Outcome::Done(Served::Done(state.done(answer)))
+        self.log.run_program(&op, &mut self.executor).unwrap_or_else(|| {
+            let request = self.log.numbered(op);
+            self.log.answer(&request)
+        })
     }
 
     /// The answer of a leader that is one entry and this many revisions ahead.
@@ -162,16 +136,8 @@ impl Store {
 
     /// What the gateway does in each turn. The sessions get their notices when their clients next call [`Client::send`].
     pub(super) fn advance(&mut self) {
-        self.shared.advance(&self.log.state, || view(&self.log));
+        self.shared.advance(&self.log.state, || self.log.view());
     }
-}
-
-fn view(log: &ClientLog) -> Run<'_> {
-    Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, log.unix_ms))
-}
-
-pub(super) fn not_done(code: Code, detail: &str) -> Outcome {
-    Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
 }
 
 pub(super) struct Client {

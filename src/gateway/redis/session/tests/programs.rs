@@ -132,7 +132,7 @@ fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
 #[test]
 fn a_command_that_an_older_leader_lacks_is_refused_with_its_transaction() {
     let (mut store, mut client) = (Store::version2(), Client::new());
-    store.upgrade_to(3);
+    store.log.upgrade(3);
     for line in ["PFADD h a", "PFCOUNT h", "PFMERGE h", "ZRANK z a WITHSCORE"] {
         assert!(client.talk(&mut store, line).contains("version 4: upgrade all nodes, then run synod finish-upgrade"));
         assert!(client.talk(&mut store, &format!("MULTI | SET k v | {line} | EXEC")).contains("-EXECABORT"), "{line}");
