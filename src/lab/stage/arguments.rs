@@ -4,7 +4,7 @@
 use super::{Stage, StageResult};
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use synod_engine::machine::Settings;
+use synod_engine::machine::{Quota, Settings};
 use synod_paxos::NodeId;
 use synod_proto::units::parse_duration;
 use synod_proto::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
@@ -82,6 +82,15 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageRes
             ("read_lease", span) => settings.read_lease = duration(span)?,
             ("version", version) => settings.version = number(version, 1..=4)? as u16,
             ("name", name) => settings.cluster_name = name.into(),
+            ("reports", "on") => settings.features |= FEATURE_PROGRESS,
+            ("count_downtime", "off") => settings.count_downtime = false,
+            ("window_slots", slots) => settings.window_slots = number(slots, 1..=1_024)?,
+            (name @ ("quota" | "default_quota"), bytes) => {
+                settings.quota = Quota { bytes: number(bytes, 1..=1 << 40)?, is_explicit: name == "quota" };
+            }
+            ("advertise", address) => settings.advertise = address.into(),
+            ("join", "on") => (settings.nodes, settings.addresses) = Default::default(),
+            (id, address) if node(id).is_ok() => drop(settings.addresses.insert(node(id)?, address.into())),
             (rule, "off") => {
                 let rules = settings.rules.without(&rule.replace('_', "-"));
                 settings.rules = rules.map_err(|_| format!("there is no rule {rule:?}"))?;
@@ -97,6 +106,7 @@ fn enable_changes(settings: &mut Settings, alpha: &str) -> StageResult {
     settings.features |= FEATURE_PROGRESS;
     settings.advertise = format!("{}:7001", settings.node);
     (settings.progress_every, settings.promote_after) = (Duration::from_millis(100), Duration::from_secs(1));
+    settings.debug = format!("{}:7101", settings.node);
     let addresses = settings.nodes.iter().map(|node| (*node, format!("{node}:7001")));
     settings.addresses = addresses.collect();
     Ok(())

@@ -1,6 +1,6 @@
 //! The only client of a script: its requests and their replies.
 
-use super::{Stage, StageResult};
+use super::{Stage, StageResult, facts};
 use crate::text::{of_reply, of_request};
 use synod_command::{TxnLines, parse_line};
 use synod_engine::kv::{Answer, Done, Op};
@@ -75,7 +75,8 @@ impl Stage {
         if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
             self.watched_upto = self.watched_upto.max(list.revision);
         }
-        self.say(line);
+        let details = facts::of_reply(reply).filter(|_| self.shown.answers);
+        self.report(line + &details.map_or(String::new(), |details| format!(" ({details})")));
         self.journal_reply(id, reply);
     }
 
@@ -89,8 +90,11 @@ impl Stage {
     /// The time limit of a new write. The client reads log time only when its last limit has passed.
     fn valid_until(&self, id: NodeId) -> LogTime {
         let machine = self.nodes[&id].machine.as_ref();
-        let now = machine.map_or(0, |machine| machine.state().log_time().0);
-        LogTime(VALID_MS + if now < VALID_MS || self.keeps_time_limit { 0 } else { now })
+        let read_at = machine.filter(|_| !self.keeps_time_limit).map(|machine| match self.has_many_clients {
+            true => machine.log_time(self.nodes[&id].now).0,
+            false => Some(machine.state().log_time().0).filter(|now| *now >= VALID_MS).unwrap_or(0),
+        });
+        LogTime(read_at.unwrap_or(0) + VALID_MS)
     }
 
     /// Sends a request of the client to a node.
@@ -98,6 +102,9 @@ impl Stage {
         let is_numbered = matches!(&op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close));
         self.numbers += u64::from(is_numbered);
         let mut session = self.session;
+        if self.has_many_clients {
+            session.id += self.requests.len() as u128 + 1;
+        }
         let op = match op {
             RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => {
                 RequestOp::WriteOnce { valid_until: self.valid_until(node), op }

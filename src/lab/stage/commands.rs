@@ -5,17 +5,21 @@
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
+//! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
+//!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
 //! cluster 3 version=4 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
 //! cluster 3 alpha=2 [machines=5]    members can change: version 3 with this α, PROGRESS every 100 ms, and promotion
 //!                              after a second; machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
 //! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
+//! start n1 [advertise=a:1] [join=on] [n2=b:1]    join: without --cluster; n2: the address that it is given for n2
+//! reach n1 a:1                 the dials of its peers have reached n1 at this address
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
 //! meet n1 n2                   the two nodes dial each other
 //! meet                         all nodes dial the peers that they want to reach
 //! open n1                      the client opens its session at n1
-//! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2
+//! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2, list n1, lease n1 list, nodes n1
 //!                              the client sends a request to a node
 //! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
 //! redis n1 RPUSH q a, LPOP q   the client sends a program; `WATCH key revision` first makes it one transaction
@@ -24,18 +28,21 @@
 //! again n2 [#2]                the client retries its last write (#2: the one before), with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
 //! keep-time-limit              the client's writes keep their first time limit, 5 s of log time, after it has passed
+//! many-clients                 each write comes from a new client, whose time limit follows from the node's log time
 //! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
-//! members n1 [add n4 n5] [replica n6] [remove n1], members n1 [cancel | leader n2 | prefer n2]
+//! members n1 [add n4 n5=a:1] [replica n6] [remove n1], members n1 [cancel | leader n2 | prefer n2]
 //!                              an operator who has seen the node's newest configuration sends a request
 //! deliver [[n1 ->] n2] [KIND]  delivers messages; each receiver processes its messages in one turn
 //! drop, repeat [[n1 ->] n2] [KIND] [#2]    loses or duplicates messages (#2: only the second match)
 //! keep [[n1 ->] n2] [KIND]     messages are received but not processed, so a crash of the sender does not lose them
 //! hold, release [[n1 ->] n2] [KIND]    delays messages, so that no command delivers them; ends the delay
+//! hold all [[n1 ->] n2] [KIND]    also delays later messages, until the next `release`
 //! settle                       delivers messages until the network is empty
 //! wait [n1] 600ms              time passes at all nodes or one node, without deliveries
 //! wait n1                      time passes until the node's next deadline
 //! timeout [n1]                 time passes at all nodes or one node, until one sends or reports something
 //! sleep n1 600ms               the machine is suspended: only its boot-time clock and its wall clock advance
+//! clock n1 [-]1h               the wall clock is wrong by so much
 //! run 2s                       time passes at all nodes, and messages are delivered immediately
 //! run until n1 proposes        the same until n1 has proposed a configuration; its ACCEPTs wait in the network
 //! campaign n1                  time passes at n1 until it starts an election
@@ -46,10 +53,14 @@
 //! finish-sync n1               syncs the waiting records, and keeps holding later ones
 //! acceptor n1 down|up          the acceptor fails; restarts
 //! room n1 1000000              sets the free space of the disk in bytes
+//! memory n1 1000000 900000     the node measures the limit of its memory, and how much is in use
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
 //! damage n1                    flips a bit in the newest snapshot
 //! corrupt n1                   changes the applied state without a log entry
 //! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
+//! show answers, hide answers   shows only answers, with their details, refused connections, shortages of memory,
+//!                              halts and `status`; ends this
+//! status n1 FACT…              shows version, upgrade, hello, keys, time, batches, quota, writable or addresses
 //! ```
 
 use super::arguments::{duration, first_nodes, node, nodes, number, set_options, settings};
@@ -58,7 +69,7 @@ use super::network::{MessageFilter, SentMessage};
 use super::{Stage, StageResult, words};
 use std::time::Duration;
 use synod_engine::kv::{Op, Range};
-use synod_engine::machine::Input;
+use synod_engine::machine::{Input, Memory};
 use synod_paxos::NodeId;
 use synod_proto::wire::{Record, RequestOp};
 
@@ -107,7 +118,7 @@ impl Stage {
             ("shutdown", [id]) => self.turn(self.running(id)?, vec![Input::Shutdown]),
             ("open", [id]) => self.send_request(self.running(id)?, RequestOp::Write(Op::Open)),
             ("finish-upgrade", [id]) => self.send_request(self.running(id)?, RequestOp::FinishUpgrade),
-            ("put" | "get" | "del" | "cas" | "expire" | "incr", [id, arguments @ ..]) => {
+            ("put" | "get" | "del" | "cas" | "expire" | "incr" | "list" | "lease", [id, arguments @ ..]) => {
                 self.request_from_text(self.running(id)?, verb, arguments)?
             }
             ("txn", [id, clauses @ ..]) => self.transaction(self.running(id)?, clauses)?,
@@ -120,6 +131,9 @@ impl Stage {
             ("again", [id]) => self.retry_write(self.running(id)?, 0)?,
             ("again", [id, "#2"]) => self.retry_write(self.running(id)?, 1)?,
             ("keep-time-limit", []) => self.keeps_time_limit = true,
+            ("many-clients", []) => self.has_many_clients = true,
+            ("nodes", [id]) => self.send_request(self.running(id)?, RequestOp::Nodes),
+            ("reach", [id, address]) => self.reach(self.running(id)?, address),
             ("decide", [id]) => self.settle_last_write(self.running(id)?)?,
             ("deliver", which) => {
                 let messages = MessageFilter::parse(which)?.take(&mut self.network);
@@ -130,8 +144,16 @@ impl Stage {
             }
             ("drop", which) => drop(MessageFilter::parse(which)?.take(&mut self.network)),
             ("keep", which) => self.keep(&MessageFilter::parse(which)?),
+            ("hold", ["all", which @ ..]) => {
+                self.charge(self.holds.len() as u64);
+                self.holds.push(MessageFilter::parse(which)?);
+                self.command("hold", which)?;
+            }
             ("hold", which) => self.delayed.extend(MessageFilter::parse(which)?.take(&mut self.network)),
-            ("release", which) => self.network.extend(MessageFilter::parse(which)?.take(&mut self.delayed)),
+            ("release", which) => {
+                self.holds.clear();
+                self.network.extend(MessageFilter::parse(which)?.take(&mut self.delayed));
+            }
             ("repeat", which) => self.repeat(&MessageFilter::parse(which)?),
             ("settle", []) => self.settle(),
             ("wait", [id]) if id.starts_with('n') => self.wait_for_deadline(&[self.running(id)?])?,
@@ -144,6 +166,10 @@ impl Stage {
             ("timeout", [id]) => self.fire_timeout(&[self.running(id)?])?,
             ("run", [span]) => self.advance_time(&self.ids(), duration(span)?, true),
             ("sleep", [id, span]) => self.node(self.known(id)?).slept += duration(span)?,
+            ("clock", [id, error]) => {
+                let (sign, span) = error.strip_prefix('-').map_or((1, *error), |span| (-1, span));
+                self.node(self.known(id)?).clock_error_ms = sign * duration(span)?.as_millis() as i64;
+            }
             ("campaign", [id]) => self.wait_for_role(self.running(id)?, "candidate", false)?,
             ("elect", [id]) => self.wait_for_role(self.running(id)?, "leader", true)?,
             ("cut", [id]) => {
@@ -180,11 +206,16 @@ impl Stage {
                 let bytes = number(bytes, 0..=1 << 62)?;
                 self.turn(self.running(id)?, vec![Input::FreeSpace { bytes }]);
             }
+            ("memory", [id, limit, used]) => {
+                let memory = Memory { limit: number(limit, 1..=1 << 40)?, used: number(used, 0..=1 << 40)? };
+                self.turn(self.running(id)?, vec![Input::Memory(memory)]);
+            }
             ("snapshot", [id]) => self.take_snapshot(self.running(id)?)?,
             ("damage", [id]) => self.damage_snapshot(self.known(id)?)?,
             ("corrupt", [id]) => self.turn(self.running(id)?, vec![Input::Corrupt]),
             ("status", []) => self.show_status(),
-            ("status", [id]) => self.say(self.status_line(self.known(id)?)),
+            ("status", [id]) => self.report(self.status_line(self.known(id)?)),
+            ("status", [id, facts @ ..]) => self.show_facts(self.running(id)?, facts)?,
             ("disk", [id]) => self.show_disk(self.known(id)?),
             ("waiting", []) => self.show_waiting(),
             ("show", [what]) => self.set_shown(what, true)?,
@@ -288,7 +319,7 @@ impl Stage {
     }
 
     fn show_status(&mut self) {
-        self.ids().into_iter().for_each(|id| self.say(self.status_line(id)));
+        self.ids().into_iter().for_each(|id| self.report(self.status_line(id)));
     }
 
     fn show_disk(&mut self, id: NodeId) {
@@ -312,6 +343,7 @@ impl Stage {
     fn set_shown(&mut self, what: &str, is_shown: bool) -> StageResult {
         match what {
             "all" => self.is_quiet = !is_shown,
+            "answers" => self.shown.answers = is_shown,
             "reports" => self.shown.reports = is_shown,
             "heartbeats" => self.shown.heartbeats = is_shown,
             "records" => self.shown.records = is_shown,

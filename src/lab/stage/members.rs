@@ -29,6 +29,12 @@ impl Stage {
         Ok(())
     }
 
+    pub(super) fn reach(&mut self, peer: NodeId, address: &str) {
+        for id in self.ids().into_iter().filter(|id| *id != peer) {
+            self.turn(id, vec![Input::Reached { peer, address: address.into() }]);
+        }
+    }
+
     /// Connects each pair of nodes of which one has the other in its dial list.
     pub(super) fn dial_wanted_peers(&mut self) {
         for (a, b) in
@@ -73,8 +79,8 @@ fn change(words: &[&str]) -> StageResult<MembersOp> {
             ("remove", _) => role = None,
             (id, None) => remove.push(node(id)?),
             (id, Some(role)) => {
-                let (node, address) = (node(id)?, format!("{id}:7001"));
-                add.push(NewMember { node, address, role });
+                let (id, address) = id.split_once('=').map_or((id, format!("{id}:7001")), |(id, at)| (id, at.into()));
+                add.push(NewMember { node: node(id)?, address, role });
             }
         }
     }

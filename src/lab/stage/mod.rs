@@ -6,7 +6,7 @@
 //! back. Nothing is random, so a script always has the same output.
 //!
 //! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `members`, `programs` and
-//!   `snapshots`. `words` formats the output.
+//!   `snapshots`. `words` and `facts` format the output.
 //! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` describes the
 //!   nodes, and `moves` lists what can happen next.
 //!
@@ -17,6 +17,7 @@ pub(crate) mod cards;
 mod client;
 mod commands;
 mod disk;
+mod facts;
 pub mod handshake;
 pub(crate) mod journal;
 mod members;
@@ -30,7 +31,7 @@ mod words;
 
 use disk::Disk;
 use journal::{Journal, Tone};
-use network::SentMessage;
+use network::{MessageFilter, SentMessage};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
@@ -60,6 +61,8 @@ struct Node {
     now: Time,
     /// Time that the machine was suspended, which only the boot-time clock and the wall clock include.
     slept: Duration,
+    /// How far its wall clock is ahead, in milliseconds.
+    clock_error_ms: i64,
     disk: Disk,
     /// Its snapshots.
     files: SimDisk,
@@ -96,6 +99,8 @@ struct Shown {
     records: bool,
     founding: bool,
     reports: bool,
+    /// Only answers, with their details, and what [`Stage::report`] gets.
+    answers: bool,
 }
 
 /// The state of a script.
@@ -105,6 +110,8 @@ pub struct Stage {
     network: Vec<SentMessage>,
     /// Messages that the script holds back. Crashes and cuts do not lose them.
     delayed: Vec<SentMessage>,
+    /// New messages that match one of these are held back.
+    holds: Vec<MessageFilter>,
     /// Directed pairs of nodes between which all messages are lost.
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Connections as pairs of nodes, with the dialling node first.
@@ -117,6 +124,8 @@ pub struct Stage {
     numbers: u64,
     /// The client does not renew the time limit of its writes.
     keeps_time_limit: bool,
+    /// Each write comes from a new client.
+    has_many_clients: bool,
     /// The revision up to which the client's watches have reported all changes.
     watched_upto: u64,
     /// Number of starts of all nodes, which makes each start's token unique.
@@ -174,8 +183,15 @@ impl Stage {
         self.show(Line::Told(line));
     }
 
-    fn show(&mut self, line: Line) {
+    /// Says what remains under `show answers`.
+    fn report(&mut self, line: String) {
         if !self.is_quiet && self.charge(1) {
+            self.lines.push(Line::Told(line));
+        }
+    }
+
+    fn show(&mut self, line: Line) {
+        if !self.is_quiet && !self.shown.answers && self.charge(1) {
             self.lines.push(line);
         }
     }
@@ -186,6 +202,7 @@ impl Stage {
             machine: None,
             now: Time::from_millis(1),
             slept: Duration::ZERO,
+            clock_error_ms: 0,
             disk: Disk::default(),
             files: SimDisk::new(1),
             transfer: SnapshotTransfer::default(),
@@ -302,7 +319,7 @@ impl Stage {
         }
         refusals.sort();
         refusals.dedup();
-        refusals.into_iter().for_each(|line| self.say(line));
+        refusals.into_iter().for_each(|line| self.report(line));
     }
 
     fn meet_all(&mut self) {
@@ -334,6 +351,7 @@ impl Stage {
             let real = node.now + node.slept;
             let clock = Boottime(real.0);
             let unix_ms = START_UNIX_MS + real.since(Time(0)).as_millis() as u64;
+            let unix_ms = unix_ms.saturating_add_signed(node.clock_error_ms);
             self.step(id, Input::Clock { clock, unix_ms });
         }
     }
@@ -457,14 +475,21 @@ impl Stage {
                     self.say(format!("{id} reads its promises and acceptances again from its log"));
                     self.next_inputs.push_back((id, Input::Reread { records, more: false }));
                 }
-                Effect::Refuse { peer, .. } => self.close_links(id, peer),
+                Effect::Refuse { peer, code, .. } => {
+                    if self.shown.answers {
+                        self.report(format!("{id} disconnects {peer}: {}", code.name()));
+                    }
+                    self.close_links(id, peer);
+                }
                 Effect::Note(note) => {
                     self.activity += 1;
-                    self.say(format!("{id} {}", words::of_note(note)));
+                    let is_of_memory = matches!(note, Note::MemoryShort { .. } | Note::MemoryAvailable);
+                    let say = if is_of_memory { Stage::report } else { Stage::say };
+                    say(self, format!("{id} {}", words::of_note(note)));
                 }
                 Effect::Halt { reason } => {
                     self.journal_event(id, &format!("halts: {reason}"), Tone::Bad);
-                    self.say(format!("{id} halts: {reason}"));
+                    self.report(format!("{id} halts: {reason}"));
                 }
                 Effect::Finished => {
                     self.say(format!("{id} has finished: its process may end"));

@@ -113,7 +113,8 @@ impl Stage {
         if self.network.len() + self.delayed.len() >= WAITING_MAX {
             self.fail(format!("more than {WAITING_MAX} messages are waiting"));
         } else if !is_lost {
-            self.network.push(message);
+            let is_held = self.holds.iter().any(|filter| filter.selector()(&message));
+            if is_held { &mut self.delayed } else { &mut self.network }.push(message);
         }
     }
 
