@@ -1,11 +1,8 @@
 //! Tests of a single machine, which the test steps by hand.
 
-mod addresses;
 mod chains;
 mod cluster;
 mod log_time;
-mod memory;
-mod node_list;
 mod programs;
 mod quota;
 mod read_txn;
@@ -14,7 +11,6 @@ mod serial;
 mod slow_units;
 mod undecodable;
 mod under_load;
-mod upgrade;
 mod uploads;
 
 use super::*;

@@ -1,8 +1,7 @@
 //! Changes that exceed one entry.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, others};
 use super::programs::{hold_votes, program, reply, write};
-use super::upgrade::others;
 use crate::kv::SessionRef;
 use crate::machine::{Input, Quota};
 use std::cell::RefCell;

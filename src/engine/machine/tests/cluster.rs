@@ -1,5 +1,6 @@
-//! Machines that exchange their messages at once, without sockets and files. A test stops them, starts them with another
-//! build, and cuts them off.
+//! Machines under loads that no script can hold: floods of requests, large replies, and programs that take time or panic.
+//!
+//! A schedule of a few requests is a golden script instead (`tests/scripts`).
 
 use crate::kv::{Op, SessionRef};
 use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
@@ -7,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, LogTime, NodeId, Slot, Start};
-use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Record, Reply, Request, RequestOp};
+use synod_proto::wire::{Record, Reply, Request, RequestOp};
 
 /// The true Unix time when a test begins, in milliseconds.
 pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
@@ -39,12 +39,6 @@ pub(super) struct Cluster {
     pub(super) connection: u64,
     /// Changes the settings of the nodes that start from now on.
     pub(super) adjust: fn(&mut Settings),
-    /// Where new links reach a node, if not at the address that it advertises.
-    pub(super) reached_at: BTreeMap<NodeId, String>,
-    /// Connections that were refused after their handshake: by whom, to whom, and why.
-    pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
-    /// Nodes that stopped at an entry, with the reason.
-    pub(super) halted: BTreeMap<NodeId, String>,
     /// The quotas for the next starts.
     pub(super) quotas: BTreeMap<NodeId, Quota>,
     replies: BTreeMap<u64, Reply>,
@@ -58,6 +52,11 @@ struct Node {
     appended: u64,
     /// The steps of its programs by which the clock has advanced.
     steps: u64,
+}
+
+/// The other two nodes of a cluster of three.
+pub(super) fn others(id: NodeId) -> [NodeId; 2] {
+    [[2, 3], [1, 3], [1, 2]][usize::from(id.0) - 1].map(NodeId)
 }
 
 impl Cluster {
@@ -78,9 +77,6 @@ impl Cluster {
             deadline_ms: 1_000,
             connection: 1,
             adjust: |_| {},
-            reached_at: BTreeMap::new(),
-            refusals: Vec::new(),
-            halted: BTreeMap::new(),
             quotas: BTreeMap::new(),
             replies: BTreeMap::new(),
             requests: 0,
@@ -91,14 +87,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node with its records, and connects it with all others that accept it.
+    /// Starts a node with its records, and connects it with all others.
     pub(super) fn start_node(&mut self, id: NodeId, version: u16) {
         let (records, starts) = self.disks.remove(&id).unwrap_or_default();
         let mut settings = Settings::new(id, self.ids.clone());
         settings.version = version;
         settings.quota = self.quotas.get(&id).copied().unwrap_or(Quota::NONE);
-        settings.advertise = format!("node-{}:7001", id.0);
-        settings.debug = format!("node-{}:7101", id.0);
         settings.start.counter = starts + 1;
         settings.start.token += starts;
         settings.past_starts = (1..=starts)
@@ -108,11 +102,7 @@ impl Cluster {
         let mut machine = Machine::new(settings);
         machine.set_executor(Box::new(super::programs::Words));
         for record in &records {
-            if let Err(reason) = machine.recover(record.clone()) {
-                self.halted.insert(id, reason);
-                self.disks.insert(id, (records, starts));
-                return;
-            }
+            machine.recover(record.clone()).expect("the node has written it");
         }
         let mut directives = Vec::new();
         machine.start(self.now, &mut directives);
@@ -139,31 +129,12 @@ impl Cluster {
         }
     }
 
-    /// A node goes on from the present state of another one, as after the transfer of a snapshot.
-    pub(super) fn install_snapshot(&mut self, from: NodeId, to: NodeId) {
-        let state = self.nodes[&from].machine.state().clone();
-        let node = self.nodes.get_mut(&to).expect("it runs");
-        let mut directives = Vec::new();
-        node.machine.install(self.now, state, &mut directives);
-        self.carry_out(to, directives);
-        self.sync(to);
-    }
-
-    /// The handshakes of two nodes, if both accept the other's HELLO.
     fn connect(&mut self, one: NodeId, other: NodeId) {
         let hello = |from, to| self.nodes[&from].machine.hello_to(Some(to));
         let (of_one, of_other) = (hello(one, other), hello(other, one));
-        let refused = |at: &NodeId, hello| self.nodes[at].machine.identity().check_hello(hello).err();
-        if let Some((code, _)) = refused(&other, &of_one).or(refused(&one, &of_other)) {
-            self.refusals.push((other, one, code));
-            return;
-        }
         for (at, from, hello) in [(one, other, of_other), (other, one, of_one)] {
             let dialled = true;
             self.inputs.push_back((at, Input::Hello { from, hello, dialled }));
-            let advertised = &self.nodes[&from].machine.settings.advertise;
-            let address = self.reached_at.get(&from).unwrap_or(advertised).clone();
-            self.inputs.push_back((at, Input::Reached { peer: from, address }));
             self.inputs.push_back((at, Input::LinkUp { peer: from }));
         }
     }
@@ -244,20 +215,8 @@ impl Cluster {
         self.turn(id, Input::FreeSpace { bytes });
     }
 
-    /// Returns the notes that the measurement causes.
-    pub(super) fn measure_memory(&mut self, id: NodeId, memory: Memory) -> Vec<String> {
-        let (now, mut directives) = (self.now, Vec::new());
-        self.machine_mut(id).step(now, Input::Memory(memory), &mut directives);
-        let text = |directive| match directive {
-            Directive::Note(note) => note.to_string(),
-            other => panic!("{other:?}"),
-        };
-        directives.into_iter().map(text).collect()
-    }
-
-    /// Why a node would refuse a write now.
-    pub(super) fn write_obstacle(&self, id: NodeId) -> Option<Code> {
-        self.machine(id).write_obstacle(self.now)
+    pub(super) fn measure_memory(&mut self, id: NodeId, memory: Memory) {
+        self.turn(id, Input::Memory(memory));
     }
 
     /// The reply to a request, if there is one by now.
@@ -366,11 +325,6 @@ impl Cluster {
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
-                    let known = self.nodes.get(&to).map(|node| node.machine.settings.version);
-                    assert!(
-                        known.is_none_or(|known| known >= request.op.version()),
-                        "send-only-known-features: {to} does not know {request:?}"
-                    );
                     self.send(from, to, Input::Forward { from, relay, request, heartbeat });
                 }
                 Directive::ForwardReply { to, relay, reply } => {
@@ -383,15 +337,7 @@ impl Cluster {
                     let entries = self.entries(from, first);
                     self.inputs.push_back((from, Input::ChosenRead { to, first, entries }));
                 }
-                Directive::Refuse { peer, code, .. } => {
-                    self.refusals.push((from, peer, code));
-                    self.inputs.push_back((from, Input::LinkDown { peer }));
-                    self.inputs.push_back((peer, Input::LinkDown { peer: from }));
-                }
-                Directive::Halt { reason } => {
-                    self.halted.insert(from, reason);
-                    return self.stop_node(from);
-                }
+                Directive::Refuse { .. } | Directive::Halt { .. } => panic!("{from}: {directive:?}"),
                 Directive::Reread { .. } | Directive::WatchReply { .. } | Directive::Note(_) | Directive::Finished => {}
             }
         }

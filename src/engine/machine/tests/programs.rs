@@ -1,7 +1,6 @@
 //! Programs in a cluster, with an executor of a few words.
 
-use super::cluster::Cluster;
-use super::upgrade::others;
+use super::cluster::{Cluster, others};
 use crate::kv::testing::put;
 use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef};
 use crate::machine::{Input, Quota};

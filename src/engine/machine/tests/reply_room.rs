@@ -1,7 +1,6 @@
 //! The room for kept replies, and the share of one user.
 
-use super::cluster::Cluster;
-use super::upgrade::others;
+use super::cluster::{Cluster, others};
 use crate::kv::{Action, Expect, Op, SessionRef, Txn};
 use crate::machine::reply_room::OTHERS_DETAIL;
 use crate::machine::{Memory, Quota};

@@ -1,8 +1,7 @@
 //! Clients beside faulty programs. The cluster's clock advances by the steps that programs take.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, others};
 use super::programs::{answer, hold_votes, program, reply, started};
-use super::upgrade::others;
 use crate::kv::testing::put;
 use crate::kv::{Answer, Op};
 use crate::machine::Input;

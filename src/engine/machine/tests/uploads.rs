@@ -1,8 +1,7 @@
 //! Writes that a follower forwards in parts, and large values.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, others};
 use super::programs::{answer, program, reply};
-use super::upgrade::others;
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::testing::put;
 use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
