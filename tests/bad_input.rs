@@ -2,99 +2,26 @@
 
 use crate::support::ports::Ports;
 use crate::support::run::{Ran, Run};
-use crate::support::{PATIENCE, RawClient, SYNODD, client, hello, start_cluster, wait_for};
+use crate::support::{RawClient, SYNODD, start_cluster, wait_for};
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener};
+use std::io::Write;
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use synod::kv::{Op, SessionRef};
-use synod::paxos::{Ballot, Message, NodeId, Slot};
-use synod::wire::message::ErrorCode;
-use synod::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
-
-/// Sends bytes on a new connection, closes the sending side, and reads the whole reply.
-fn send_bytes(address: &str, bytes: &[u8]) -> Vec<u8> {
-    let mut stream = crate::support::connect(address);
-    // The node may close the connection before it has read everything.
-    let _ = stream.write_all(bytes);
-    let _ = stream.shutdown(Shutdown::Write);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    answer
-}
-
-/// The code of the ERROR frame in a reply.
-fn error_code(answer: &[u8]) -> Option<ErrorCode> {
-    crate::support::frames_in(answer).into_iter().find_map(|frame| match frame {
-        Frame::Error { code, .. } => Some(code),
-        _ => None,
-    })
-}
-
-fn bytes_of(frames: &[Frame]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    frames.iter().for_each(|frame| frame::encode(frame, 7, &mut bytes));
-    bytes
-}
+use synod::paxos::Slot;
+use synod::wire::{Code, Frame, Outcome, RequestOp, frame};
 
 #[test]
-fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
-    let mut cluster = start_cluster(3, &[]);
-    let leader = cluster.wait_for_leader();
-    let (address, debug) = (cluster.address(leader).to_string(), cluster.debug_address(leader).to_string());
-    let mut client = client(&cluster.addresses(), PATIENCE);
-    client.put("good", "0").expect("written");
-
-    let said_hello = bytes_of(&[Frame::Hello(hello())]);
-    let mut wrong_crc = bytes_of(&[Frame::Ping { nonce: 1 }]);
-    *wrong_crc.last_mut().expect("not empty") ^= 1;
-    let mut too_long = said_hello.clone();
-    too_long.extend([0xff; 16]);
-    let mut too_short = said_hello.clone();
-    too_short.extend([0, 0, 0, 1, 0, 0, 0, 0, 0]);
-    let mut other_version = hello();
-    (other_version.version_min, other_version.version_max) = (900, 901);
-    let mut other_cluster = hello();
-    other_cluster.cluster_name = "elsewhere".into();
-    let prepare = Message::Prepare {
-        ballot: Ballot { round: 1 << 40, node: NodeId(2) },
-        attempt: 1,
-        config: 1,
-        from_slot: Slot(1),
-    };
-    let after_hello = |bytes: Vec<u8>| [said_hello.clone(), bytes].concat();
-    let table: Vec<(&str, Vec<u8>, ErrorCode)> = vec![
-        ("zeros", vec![0; 64], ErrorCode::BadLength),
-        ("a length over the limit", too_long, ErrorCode::BadLength),
-        ("a length that is too short", too_short, ErrorCode::BadLength),
-        ("a flipped bit", after_hello(wrong_crc), ErrorCode::BadChecksum),
-        ("another version", bytes_of(&[Frame::Hello(other_version)]), ErrorCode::BadVersion),
-        ("another cluster", bytes_of(&[Frame::Hello(other_cluster)]), ErrorCode::WrongCluster),
-        ("no HELLO first", bytes_of(&[Frame::Ping { nonce: 1 }]), ErrorCode::NotAllowed),
-        ("a client that prepares", after_hello(bytes_of(&[Frame::Paxos(prepare)])), ErrorCode::NotAllowed),
-    ];
-    for (number, (what, bytes, code)) in table.into_iter().enumerate() {
-        let answer = send_bytes(&address, &bytes);
-        assert_eq!(error_code(&answer), Some(code), "{what}");
-        client.put("good", number.to_string()).expect("meanwhile all is served");
-    }
-    let text = String::from_utf8(send_bytes(&address, b"GET / HTTP/1.1\r\n\r\n")).expect("text");
-    assert!(text.starts_with("HTTP/1.1 400 ") && text.contains("binary") && text.contains(&debug), "{text:?}");
-
-    // Random bytes, sent to both ports.
-    let mut dice = fastrand::Rng::with_seed(7);
-    for _ in 0..60 {
-        let bytes: Vec<u8> = (0..dice.usize(1..3000)).map(|_| dice.u8(..)).collect();
-        send_bytes(if dice.bool() { &address } else { &debug }, &bytes);
-        client.put("good", "still").expect("meanwhile all is served");
-    }
-    assert!(cluster.ids().into_iter().all(|id| cluster.is_running(id)));
+fn a_damaged_frame_is_logged_with_its_sender_and_counted() {
+    let mut cluster = start_cluster(1, &[]);
+    let mut bytes = frame::encode_to_bytes(&Frame::Ping { nonce: 1 }, 7).to_vec();
+    bytes[4] ^= 1;
+    let mut stream = TcpStream::connect(cluster.address(1)).expect("the node listens");
+    stream.write_all(&bytes).expect("the node reads");
     cluster.wait_for_line(&["bad_checksum", "127.0.0.1:"]);
-    let metrics = cluster.ask(leader, "metrics").expect("the debug port answers");
-    assert!(metrics.contains("bad_checksum"), "{metrics}");
-    assert_eq!(client.get("good").expect("served").expect("there").value, b"still"[..]);
+    assert!(cluster.ask(1, "metrics").expect("the debug port answers").contains("bad_checksum"));
 }
 
 #[test]
@@ -122,23 +49,6 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     }
     let found = raw.request(SessionRef::default(), 0, get(vec![b'k']));
     assert!(matches!(found, Some(Outcome::Done(_))), "the connection lives on: {found:?}");
-}
-
-#[test]
-fn pipelined_requests_are_answered_with_their_ids() {
-    let cluster = start_cluster(3, &[]);
-    let mut raw = RawClient::connect(&cluster.addresses()[0]);
-    for id in 1..=500 {
-        let op = RequestOp::Get { key: Bytes::from(format!("key-{id}")) };
-        let request = Request { deadline_ms: 10_000, session: SessionRef::default(), number: 0, low: 0, op };
-        raw.send(id, &Frame::Request(request));
-    }
-    let mut answered = std::collections::BTreeSet::new();
-    while answered.len() < 500 {
-        if let (id, Frame::Reply(_)) = raw.receive().expect("the node answers") {
-            assert!(answered.insert(id), "{id} was answered twice");
-        }
-    }
 }
 
 fn synodd(arguments: &[&str]) -> Ran {

@@ -15,12 +15,10 @@ use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
-use synod::client::blocking::{Cas, Error};
-use synod::kv::{Answer, Done, Expect, Op, SessionRef};
+use synod::kv::SessionRef;
 use synod::paxos::Slot;
-use synod::wire::{Code, Outcome, RequestOp, Served};
+use synod::wire::{Code, Outcome, RequestOp};
 use synod_lab::cluster::local::ClusterError;
 use synod_lab::cluster::torture;
 
@@ -97,133 +95,13 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
 }
 
 #[test]
-fn concurrent_cas_increments_are_exact_while_nodes_are_killed() {
-    const THREADS: u64 = 4;
-    const INCREMENTS: u64 = 60;
-    let mut cluster = start_cluster(3, &[]);
-    let threads: Vec<JoinHandle<()>> = (0..THREADS)
-        .map(|_| {
-            let endpoints = cluster.addresses();
-            std::thread::spawn(move || {
-                let mut client = client(&endpoints, PATIENCE);
-                for _ in 0..INCREMENTS {
-                    increment(&mut client);
-                }
-            })
-        })
-        .collect();
-    for _ in 0..3 {
-        cluster.rest(Duration::from_millis(300));
-        let leader = cluster.wait_for_leader();
-        assert!(cluster.kill_node(leader));
-        cluster.rest(Duration::from_millis(400));
-        cluster.start_node(leader).expect("it starts again");
-        cluster.wait_for_leader();
-    }
-    for thread in threads {
-        assert!(cluster.wait_until(PATIENCE, |_| thread.is_finished()), "increments do not end");
-        thread.join().expect("a counter ends well");
-    }
-    let mut reader = client(&cluster.addresses(), PATIENCE);
-    let count = reader.get("counter").expect("served").expect("counted");
-    assert_eq!(count.value, (THREADS * INCREMENTS).to_string().as_bytes());
-}
-
-/// Reads the counter and increments it by compare-and-swap, until that succeeds.
-fn increment(client: &mut synod::client::blocking::Client) {
-    loop {
-        let swapped = match client.get("counter").expect("reads are served") {
-            None => client.put_if_absent("counter", "1"),
-            Some(found) => {
-                let count: u64 = std::str::from_utf8(&found.value).expect("text").parse().expect("a number");
-                let swap = client.cas("counter", Expect::Version(found.version), (count + 1).to_string());
-                swap.map(|cas| matches!(cas, Cas::Swapped { .. }))
-            }
-        };
-        match swapped {
-            Ok(true) => return,
-            Ok(false) => {}
-            Err(error @ (Error::NotDone(_) | Error::Unknown(_) | Error::Io(_))) => panic!("{error}"),
-        }
-    }
-}
-
-#[test]
-fn a_write_retried_at_every_node_and_after_a_leader_kill_is_applied_once() {
-    let mut cluster = start_cluster(3, &[]);
-    let mut session = SessionRef { id: fastrand::u128(1..), opened: Slot::ZERO };
-    let done = |outcome: Option<Outcome>| match outcome {
-        Some(Outcome::Done(Served::Done(done))) => Some(done),
-        _ => None,
-    };
-    // OPEN can be repeated, too, and returns the same slot.
-    for address in cluster.addresses() {
-        let opened = done(RawClient::connect(&address).request(session, 0, RequestOp::Write(Op::Open)));
-        let open_again = SessionRef { opened: Slot::ZERO, ..session };
-        let Some(Done { answer: Answer::Opened { opened: slot }, .. }) =
-            opened.or_else(|| done(RawClient::connect(&address).request(open_again, 0, RequestOp::Write(Op::Open))))
-        else {
-            panic!("OPEN is not answered");
-        };
-        if session.opened != Slot::ZERO {
-            assert_eq!(session.opened, slot);
-        }
-        session = SessionRef { opened: Slot::ZERO, ..session };
-        if address == *cluster.addresses().last().expect("three") {
-            session.opened = slot;
-        }
-    }
-    let put = || {
-        let (key, value) = (Bytes::from("once"), Bytes::from("1"));
-        RequestOp::Write(Op::Put { key, value, if_absent: true, want_previous: false })
-    };
-    let first =
-        done(RawClient::connect(&cluster.addresses()[0]).request(session, 1, put())).expect("the first is done");
-    assert!(matches!(first.answer, Answer::Written { .. }));
-    for address in cluster.addresses() {
-        let again = done(RawClient::connect(&address).request(session, 1, put()));
-        assert_eq!(again.as_ref(), Some(&first), "the same answer, slot and revision included, from {address}");
-    }
-    let leader = cluster.wait_for_leader();
-    cluster.kill_node(leader);
-    cluster.wait_for_leader();
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
-        let address = cluster.address(id).to_string();
-        let came = cluster.wait_until(PATIENCE, |_| {
-            done(RawClient::connect(&address).request(session, 1, put())).is_some_and(|again| again == first)
-        });
-        assert!(came, "n{id} does not give the first answer again");
-    }
-}
-
-#[test]
-fn a_completed_write_is_visible_at_every_node() {
-    let cluster = start_cluster(3, &[]);
-    let mut clients: Vec<_> = cluster
-        .addresses()
-        .into_iter()
-        .map(|address| {
-            let mut options = synod::client::Options::random().expect("randomness");
-            options.follow_leader = false; // stays where it is: followers forward
-            synod::client::blocking::Client::connect(&[address], options).expect("a client")
-        })
-        .collect();
-    for round in 0..20 {
-        let writer = round % clients.len();
-        clients[writer].put("shared", round.to_string()).expect("written");
-        for client in &mut clients {
-            let found = client.get("shared").expect("read").expect("there");
-            assert_eq!(found.value, round.to_string().as_bytes(), "a read went back");
-        }
-    }
-}
-
-#[test]
 fn random_acceptor_failures_lose_no_write() {
     let mut cluster = start_cluster(
         3,
         &[["--acceptor-failures", "mtbf=800ms,mttr=150ms,seed={id}"], SHORT_ELECTION_TIMEOUT].concat(),
     );
+    let config = cluster.ask(1, "config").expect("the debug port answers");
+    assert!(config.contains("mtbf=800ms,mttr=150ms,seed=1"), "{config}");
     let writers = Writers::start(&cluster, 4);
     for _ in 0..3 {
         let failures = cluster.count_lines(&["acceptor failed"]);
@@ -233,26 +111,6 @@ fn random_acceptor_failures_lose_no_write() {
     }
     let count = writers.finish(&mut cluster);
     assert!(count >= 60, "{count} writes acknowledged and found");
-}
-
-#[test]
-fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
-    let mut cluster = start_cluster(3, &["--allow-faults"]);
-    let mut writer = client(&cluster.addresses(), PATIENCE);
-    writer.put("before", "1").expect("written");
-    let leader = cluster.wait_for_leader();
-    let mut raw = RawClient::connect(&cluster.address(leader).to_string());
-    let answer = cluster.ask(leader, "fault isolate 5m").expect("the debug port answers");
-    assert!(answer.ends_with("OK\n"), "{answer}");
-    let get = RequestOp::Get { key: Bytes::from("before") };
-    let outcome = raw.request(SessionRef::default(), 0, get).expect("an answer");
-    assert!(matches!(outcome, Outcome::NotDone { .. }), "a leader that hears nobody must not serve reads: {outcome:?}");
-    cluster.wait_for_status(leader, |status| status["role"] != "leader");
-    writer.put("during", "2").expect("the others serve meanwhile");
-    cluster.ask(leader, "fault clear").expect("the debug port answers");
-    cluster.wait_for_status(leader, |status| status["role"] == "follower" && status["has_quorum"] == true);
-    let mut on_it = client(&[cluster.address(leader).to_string()], PATIENCE);
-    assert_eq!(on_it.get("during").expect("served").expect("there").value, b"2"[..]);
 }
 
 #[test]

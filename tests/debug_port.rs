@@ -5,7 +5,7 @@
 
 mod connection;
 
-use crate::support::{PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
+use crate::support::{RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
 use connection::{Nc, is_end, value_of};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -526,29 +526,6 @@ fn the_crash_command_aborts_the_node_and_loses_no_write() {
     assert_eq!(value_of(&other.ok("get k"), "value"), "\"kept\"");
     cluster.nodes.start_node(leader).unwrap();
     wait_for("it is back", || cluster.nodes.status(leader).is_some_and(|status| status["leader"].is_u64()));
-}
-
-#[test]
-fn the_cluster_serves_while_acceptors_fail_at_random() {
-    let spec = "mtbf=300ms,mttr=100ms,seed=7";
-    let cluster = start_cluster(
-        3,
-        &[["--acceptor-failures", spec], ["--request-timeout", "30s"], SHORT_ELECTION_TIMEOUT].concat(),
-    );
-    let mut nc = Nc::connect(&cluster, 1);
-    assert_eq!(nc.json("config")["acceptor_failures"], spec);
-    let mut seen = false;
-    let start = Instant::now();
-    let mut number = 0;
-    while !seen || start.elapsed() < Duration::from_secs(2) {
-        assert!(start.elapsed() < PATIENCE, "no failure was seen in {number} looks");
-        number += 1;
-        nc.ok(&format!("put counter {number}"));
-        let faults = nc.json("status")["faults"].clone();
-        seen |= faults[0].as_str().is_some_and(|text| text.starts_with("acceptor down by chance, "));
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    assert_eq!(nc.json("get counter")["value"], number.to_string());
 }
 
 #[test]

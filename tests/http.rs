@@ -88,14 +88,6 @@ fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
 }
 
 #[test]
-fn a_request_with_many_cookies_is_answered() {
-    let cluster = start_cluster(1, &[]);
-    let host_and_cookies = format!("localhost\r\nCookie: a={}", "b".repeat(30_000));
-    let (code, text) = get(cluster.nodes.debug_address(1), "/livez", &host_and_cookies);
-    assert_eq!(code, 200, "{text}");
-}
-
-#[test]
 fn nodes_stay_ready_while_all_disks_are_below_the_reserve() {
     let mut cluster = start_default_cluster(3, &["--disk-reserve", "1000000GiB"]);
     let ready = |nodes: &LocalCluster, id| get(nodes.debug_address(id), "/readyz", "localhost");

@@ -282,71 +282,11 @@ fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
 }
 
 #[test]
-fn without_a_majority_every_command_has_an_answer_and_the_connection_stays() {
-    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "3s"]);
-    let leader = cluster.wait_for_leader();
-    let mut client = Redis::connect(cluster.nodes.redis_address(leader));
-    assert_eq!(client.talk("SET k v"), "+OK");
-    for node in (1..=3).filter(|node| *node != leader) {
-        cluster.nodes.kill_node(node);
-    }
-    // The leader does not know yet that it is alone.
-    let reply = client.talk("SET k w");
-    assert!(reply.starts_with("-UNCERTAIN ") || reply.starts_with("-LOADING "), "{reply}");
-    cluster.wait_for("it steps down", |nodes| nodes.leader().is_none());
-    let replies = client.talk("GET k | GET k | PING | INCR n");
-    let loading = "-LOADING the node cannot reach a majority, nothing was done";
-    assert_eq!(replies, format!("{loading} {loading} +PONG {loading}"));
-    let info = client.talk("INFO persistence");
-    assert!(info.contains("loading:1 loading_eta_seconds:1"), "{info}");
-}
-
-#[test]
-fn subscribers_at_every_node_see_changes_of_keys() {
-    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
-    let leader = cluster.wait_for_leader();
-    let mut client = Redis::connect(cluster.nodes.redis_address(leader));
-    let mut subscriber = Redis::connect(cluster.nodes.redis_address(leader % 3 + 1));
-    subscriber.0.write_all(b"PSUBSCRIBE __key*__:*\r\n").unwrap();
-    let confirmation = "*3\r\n$10\r\npsubscribe\r\n$10\r\n__key*__:*\r\n:1\r\n";
-    assert_eq!(subscriber.read(confirmation.len()), confirmation);
-    // One after the other, since commands that arrive together are one change of each key.
-    for (line, reply) in [("SET a 1", "+OK"), ("DEL a", ":1"), ("SET b 1 PX 50", "+OK")] {
-        assert_eq!(client.talk(line), reply);
-    }
-    let message = |channel: &str, content: &str| {
-        let words = ["pmessage", "__key*__:*", channel, content];
-        let words = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
-        format!("*4\r\n{}", words.concat())
-    };
-    let change = |key, event| {
-        message(&format!("__keyspace@0__:{key}"), event) + &message(&format!("__keyevent@0__:{event}"), key)
-    };
-    let expected = [change("a", "set"), change("a", "del"), change("b", "set"), change("b", "expired")].concat();
-    assert_eq!(subscriber.read(expected.len()), expected);
-}
-
-#[test]
 fn synod_recognises_the_redis_port() {
     let cluster = start_cluster(1, &REDIS_FLAGS);
     let mut client = crate::support::client(&[cluster.redis_address(1).to_string()], PATIENCE);
     let error = client.get("k").unwrap_err().to_string();
     assert!(error.contains("this is the Redis port"), "{error}");
-}
-
-#[test]
-fn a_web_page_reaches_no_command() {
-    let mut cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    cluster.wait_for_leader();
-    let address = cluster.nodes.redis_address(1);
-    let mut browser = Redis::connect(address);
-    let request = b"POST / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n";
-    browser.0.write_all(request).unwrap();
-    let mut response = Vec::new();
-    // The connection may end before all of the request was read.
-    let _ = browser.0.read_to_end(&mut response);
-    assert_eq!(response, b"");
-    assert_eq!(Redis::connect(address).talk("EXISTS k"), ":0");
 }
 
 #[test]

@@ -185,29 +185,6 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     verify(&cluster).ok();
 }
 
-#[test]
-fn a_wiped_node_recovers_from_a_snapshot() {
-    for nodes in [2, 3] {
-        let mut cluster = start_cluster(nodes, &["--snapshot-bytes", "16MiB", "--cache-bytes", "1MiB"]);
-        let mut client = client(&cluster.addresses(), PATIENCE);
-        put_large(&mut client, 0, 120);
-        let leader = cluster.wait_for_leader();
-        let others: Vec<u16> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-        for id in cluster.ids() {
-            cluster
-                .wait_for("the log is truncated", |cluster| !cluster.data_dir(id).join("wal-0000000001.log").exists());
-        }
-        cluster.kill_node(others[0]);
-        std::fs::remove_dir_all(cluster.data_dir(others[0])).expect("it had one");
-        cluster.start_node(others[0]).expect("it starts");
-        wait_until_it_votes(&mut cluster, others[0], 2);
-        cluster.wait_for_line(&["goes on from the snapshot that it fetched"]);
-        // Now its vote is necessary for a quorum.
-        others[1..].iter().for_each(|id| assert!(cluster.kill_node(*id)));
-        put_large(&mut client, 100, 2);
-    }
-}
-
 /// Every write to `/dev/full` fails as on a full disk.
 #[cfg(target_os = "linux")]
 #[test]

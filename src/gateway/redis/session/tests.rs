@@ -352,6 +352,17 @@ fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
     }
     store.plan = [Some(no_leader())].into();
     assert_eq!(client.talk(&mut store, "MULTI | INCR n | EXEC"), format!("+OK +QUEUED {loading}"));
+    store.plan = [Some(self::not_done(Code::NoQuorum, ""))].into();
+    assert_eq!(client.talk(&mut store, "GET n"), "-LOADING the node cannot reach a majority, nothing was done");
+    client.node.is_starting = true;
+    assert!(client.talk(&mut store, "INFO persistence").contains("loading:1 loading_eta_seconds:1"));
+}
+
+#[test]
+fn a_web_page_reaches_no_command() {
+    let mut store = Store::new();
+    assert_eq!(Client::new().send(&mut store, b"POST / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n"), b"");
+    assert_eq!(store.requests, 0);
 }
 
 #[test]

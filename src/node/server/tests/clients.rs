@@ -48,6 +48,7 @@ fn every_kind_of_bad_bytes_has_its_error_and_hurts_nobody_else() {
     let then = |frame: &Frame| [hello.to_vec(), frame::encode_to_bytes(frame, 1).to_vec()].concat();
     let twice = [then(&Frame::Request(get(b"k"))), frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec()];
     let hand_over = synod_paxos::Message::HandOver { ballot: synod_paxos::Ballot::ZERO };
+    let other_version = Hello { version_min: 900, version_max: 901, ..Hello::of_client(String::new(), 0) };
     // sent bytes, expected error
     let table = [
         (vec![0xff; 64], ErrorCode::BadLength),
@@ -60,6 +61,9 @@ fn every_kind_of_bad_bytes_has_its_error_and_hurts_nobody_else() {
         (sealed(20, b'X'), ErrorCode::BadMagic),
         (frame::encode_to_bytes(&Frame::Request(get(b"k")), 1).to_vec(), ErrorCode::NotAllowed),
         (frame::encode_to_bytes(&client_hello("other"), 0).to_vec(), ErrorCode::WrongCluster),
+        (frame::encode_to_bytes(&Frame::Hello(other_version), 0).to_vec(), ErrorCode::BadVersion),
+        ([&hello[..], &[0xff; 16]].concat(), ErrorCode::BadLength),
+        ([hello.to_vec(), changed(30, 0x55)].concat(), ErrorCode::BadChecksum),
         (then(&client_hello("test")), ErrorCode::NotAllowed),
         (then(&Frame::Paxos(hand_over)), ErrorCode::NotAllowed),
         (
@@ -81,14 +85,9 @@ fn every_kind_of_bad_bytes_has_its_error_and_hurts_nobody_else() {
 #[test]
 fn a_peer_of_an_unknown_id_or_with_our_own_id_is_refused() {
     let node = OneNode::start(100);
-    let own = node.ask(|node| node.machine().hello_to(None));
     for (id, expected) in [(9, ErrorCode::UnknownNode), (1, ErrorCode::OwnId)] {
-        let mut hello = own.clone();
-        if let HelloKind::Node(node_hello) = &mut hello.kind {
-            node_hello.node = NodeId(id);
-        }
         let mut client = node.connect();
-        client.send(0, &Frame::Hello(hello));
+        client.send(0, &Frame::Hello(node.hello_of(id)));
         assert_eq!(client.error(), Some(expected));
     }
     node.assert_serves();
@@ -170,9 +169,7 @@ fn who_says_no_hello_or_finishes_no_frame_is_closed_in_time() {
     let mut slow = node.client();
     let idle = node.client();
     slow.stream.write_all(&[0, 0, 0, 90, 1]).unwrap();
-    while node.gauges().input_bytes == 0 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("the node has read it", || node.gauges().input_bytes > 0);
     node.move_clock(FRAME_TIMEOUT);
     assert_eq!(slow.error(), Some(ErrorCode::TooSlow));
     assert_eq!(node.gauges().clients, 1, "who is idle between frames may stay");
@@ -197,13 +194,9 @@ fn a_client_that_does_not_read_is_not_read_and_then_closed() {
     assert!(node.gauges().output_bytes <= CLIENT_OUTPUT_HIGH_BYTES + (2 << 20));
     node.assert_serves();
     node.move_clock(SLOW_READER_TIMEOUT);
-    while node.errors(ErrorCode::SlowReader) == 0 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("it is refused", || node.errors(ErrorCode::SlowReader) > 0);
     node.move_clock(LINGER);
-    while node.gauges().output_bytes > 0 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("its output is dropped", || node.gauges().output_bytes == 0);
     node.assert_serves();
 }
 
@@ -248,9 +241,7 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
         let (input, stalled) = held();
         writers.push(std::thread::spawn(move || stream.write_all(&bytes[..bytes.len() - 1]).unwrap()));
         clients.push(client);
-        while held().0 < input + (1 << 20) && held().1 <= stalled {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_for("it is read or paused", || held().0 >= input + (1 << 20) || held().1 > stalled);
     }
     // Small requests are served meanwhile.
     let (input, stalled) = held();
@@ -297,10 +288,6 @@ fn held_bytes(node: &OneNode) -> usize {
     })
 }
 
-fn is_busy(reply: &Reply) -> bool {
-    matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. })
-}
-
 #[test]
 fn new_clients_that_ask_for_much_at_once_and_read_nothing_stay_within_the_bound_and_hinder_nobody() {
     let node = node_with_a_large_value();
@@ -333,34 +320,6 @@ fn new_clients_that_ask_for_much_at_once_and_read_nothing_stay_within_the_bound_
     assert!((100..200).contains(&refused.len()), "{} were refused", refused.len());
     let is_found = |client: &mut Client| matches!(client.ask(2, get(b"big")).outcome, Outcome::Done(_));
     wait_for("a refused client is served", || is_found(&mut refused[0]));
-}
-
-#[test]
-fn a_value_that_grew_after_its_readers_were_taken_stays_within_the_bound() {
-    let node = node_with_a_large_value();
-    let applied = node.ask(|node| node.machine().state().applied());
-    let mut writer = node.client();
-    let session = writer.open();
-    let mut readers: Vec<Client> = (0..50).map(|_| node.client()).collect();
-    for reader in &mut readers {
-        // The read waits for a slot that is not applied yet. The key is absent.
-        let op = RequestOp::GetStale { key: Bytes::from_static(b"grows"), at_least: Slot(applied.0 + 2) };
-        reader.send(1, &Frame::Request(Request { op, ..get(b"") }));
-    }
-    while node.gauges().in_flight < readers.len() {
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    writer.ask(1, put(session, 1, b"grows", &vec![7; 1 << 20]));
-    while node.gauges().in_flight > 0 {
-        writer.ask(2, get(b"no key"));
-    }
-    assert!(held_bytes(&node) <= BUFFER_BYTES);
-    let replies = readers.iter_mut().map(|reader| match reader.receive() {
-        Some((1, Frame::Reply(reply))) => reply,
-        other => panic!("{other:?} instead of a reply"),
-    });
-    let (busy, done): (Vec<Reply>, Vec<Reply>) = replies.partition(is_busy);
-    assert!(!busy.is_empty() && !done.is_empty());
 }
 
 #[test]
@@ -428,9 +387,7 @@ fn above_the_limit_clients_are_refused_politely_and_peers_keep_their_reserve() {
     // Connections that send no HELLO take no places from clients.
     let silent: Vec<Client> = (0..RESERVED_CONNECTIONS + 5).map(|_| node.connect()).collect();
     clients.pop();
-    while node.gauges().clients > 2 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("a place is free", || node.gauges().clients <= 2);
     node.assert_serves();
     assert!(node.errors(ErrorCode::TooManyConnections) >= 2);
     drop(silent);

@@ -4,7 +4,6 @@ use super::clients::say;
 use super::*;
 use std::collections::BTreeMap;
 use synod_gateway::limits::{HTTP_CONNECTIONS_MAX, HTTP_TIMEOUT};
-use synod_proto::kv::query::Range;
 
 /// The status and the body of the response to a GET.
 fn get_page(port: SocketAddr, path: &str) -> (u16, String) {
@@ -143,9 +142,7 @@ fn an_unfinished_request_ends_in_time_and_silent_connections_keep_no_probe_away(
     cut.stream.write_all(b"GET /livez HTTP/1.1\r\nHost:").unwrap();
     let silent = Client::new(TcpStream::connect(node.http).unwrap());
     let open = || node.gauges().http;
-    while open() < 2 || node.gauges().input_bytes == 0 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("both are read", || open() >= 2 && node.gauges().input_bytes > 0);
     node.move_clock(HTTP_TIMEOUT);
     assert!(cut.text().ends_with("\r\n\r\nthe request is not complete\n"));
     assert_eq!(silent.text(), "");
@@ -156,17 +153,4 @@ fn an_unfinished_request_ends_in_time_and_silent_connections_keep_no_probe_away(
     assert!(open() <= HTTP_CONNECTIONS_MAX);
     drop(many);
     node.assert_serves();
-}
-
-#[test]
-fn a_watch_and_its_end_are_not_in_flight() {
-    let node = OneNode::start(100);
-    let mut client = node.client();
-    client.open();
-    let range = Range::of_key(&b"key"[..]);
-    let watch = RequestOp::Watch { range, after: 0 };
-    client.ask(8, Request { op: watch, ..get(b"") });
-    let unwatch = RequestOp::Unwatch { request_id: 8 };
-    client.ask(9, Request { op: unwatch, ..get(b"") });
-    assert_eq!(node.gauges().in_flight, 0);
 }

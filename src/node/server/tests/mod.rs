@@ -145,12 +145,28 @@ impl OneNode {
         Client::new(TcpStream::connect(self.address).unwrap())
     }
 
-    /// Connects a client and completes its handshake.
-    fn client(&self) -> Client {
+    /// The HELLO of another node of the cluster, before it has met any node.
+    fn hello_of(&self, id: u16) -> Hello {
+        let mut hello = self.ask(|node| node.machine().hello_to(None));
+        if let HelloKind::Node(own) = &mut hello.kind {
+            own.node = NodeId(id);
+            own.incarnation.token ^= 1;
+            own.start.token ^= 1;
+        }
+        hello
+    }
+
+    /// Connects, and completes the handshake with this HELLO.
+    fn greet(&self, hello: Hello) -> Client {
         let mut client = self.connect();
-        client.send(0, &client_hello("test"));
+        client.send(0, &Frame::Hello(hello));
         assert!(matches!(client.receive(), Some((0, Frame::Hello(_)))));
         client
+    }
+
+    /// Connects a client and completes its handshake.
+    fn client(&self) -> Client {
+        self.greet(Hello::of_client("test".into(), 0))
     }
 
     /// Checks that a client that follows the protocol can write and read.
@@ -277,14 +293,7 @@ impl Client {
 }
 
 fn client_hello(cluster_name: &str) -> Frame {
-    Frame::Hello(Hello {
-        version_min: hello::PROTOCOL_VERSION_MIN,
-        version_max: hello::PROTOCOL_VERSION_MAX,
-        features: 0,
-        kind: HelloKind::Client { secret: None },
-        cluster_name: cluster_name.into(),
-        cluster_id: 0,
-    })
+    Frame::Hello(Hello::of_client(cluster_name.into(), 0))
 }
 
 fn get(key: &'static [u8]) -> Request {

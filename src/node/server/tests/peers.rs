@@ -19,17 +19,6 @@ fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
     (OneNode::start_among(100, others.into()), listener)
 }
 
-/// The HELLO of node 2 before it has met any node.
-fn hello_of_two(node: &OneNode) -> Frame {
-    let mut hello = node.ask(|node| node.machine().hello_to(None));
-    if let HelloKind::Node(own) = &mut hello.kind {
-        own.node = NodeId(2);
-        own.incarnation.token ^= 1;
-        own.start.token ^= 1;
-    }
-    Frame::Hello(hello)
-}
-
 /// Accepts the connection that the node opens to node 2, and completes its handshake.
 fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
     take_dialled_with(node, listener, FEATURES)
@@ -39,12 +28,8 @@ fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
 fn take_dialled_with(node: &OneNode, listener: &std::net::TcpListener, features: u64) -> Client {
     let mut link = Client::new(listener.accept().unwrap().0);
     assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))), "the dialler speaks first");
-    let Frame::Hello(mut hello) = hello_of_two(node) else { unreachable!() };
-    hello.features = features;
-    link.send(0, &Frame::Hello(hello));
-    while !node.ask(|node| node.server().connections.peers()[&NodeId(2)].is_up()) {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    link.send(0, &Frame::Hello(Hello { features, ..node.hello_of(2) }));
+    wait_for("the link is up", || node.ask(|node| node.server().connections.peers()[&NodeId(2)].is_up()));
     link
 }
 
@@ -90,18 +75,8 @@ fn both_sides_give_a_frame_the_same_number() {
 #[test]
 fn a_peers_newer_connection_replaces_its_older_one() {
     let (node, _listener) = node_with_a_played_peer();
-    let hello = hello_of_two(&node);
-    let mut links: Vec<Client> = (0..2)
-        .map(|_| {
-            let mut link = node.connect();
-            link.send(0, &hello);
-            assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
-            link
-        })
-        .collect();
-    let newer = links.pop().unwrap();
-    assert_eq!(links.pop().unwrap().error(), Some(ErrorCode::Replaced));
-    let mut newer = newer;
+    let [older, mut newer] = [(); 2].map(|()| node.greet(node.hello_of(2)));
+    assert_eq!(older.error(), Some(ErrorCode::Replaced));
     newer.send(0, &Frame::Ping { nonce: 77 });
     assert_eq!(newer.receive_past_pings(), Some((0, Frame::Pong { nonce: 77 })), "pong on the same connection");
 }
@@ -115,11 +90,7 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         Frame::Paxos(Message::Nack { ballot, promised })
     };
     for (features, round) in [(FEATURES, 7), (FEATURES & !hello::FEATURE_ANSWERS, 8)] {
-        let Frame::Hello(mut hello) = hello_of_two(&node) else { unreachable!() };
-        hello.features = features;
-        let mut accepted = node.connect();
-        accepted.send(0, &Frame::Hello(hello));
-        assert!(matches!(accepted.receive(), Some((_, Frame::Hello(_)))));
+        let mut accepted = node.greet(Hello { features, ..node.hello_of(2) });
         let answer = promised(round);
         node.ask(move |node| node.server_mut().send(NodeId(2), 0, answer));
         let asked_on = if round == 7 { &mut accepted } else { &mut dialled };
@@ -164,16 +135,13 @@ fn a_peer_that_answers_no_ping_is_dialled_anew() {
 fn a_dialled_node_that_is_another_or_refuses_does_not_come_up() {
     let (node, listener) = node_with_a_played_peer();
     let mut wrong = Client::new(listener.accept().unwrap().0);
-    let Frame::Hello(mut hello) = hello_of_two(&node) else { unreachable!() };
-    if let HelloKind::Node(of_two) = &mut hello.kind {
-        of_two.node = NodeId(3);
-    }
-    wrong.send(0, &Frame::Hello(hello));
+    wrong.send(0, &Frame::Hello(node.hello_of(3)));
     assert_eq!(wrong.error(), Some(ErrorCode::UnknownNode));
 
     let mut refusing = Client::new(listener.accept().unwrap().0);
     let refusal = Frame::Error { code: ErrorCode::WrongIncarnation, detail: "you have lost your memory".into() };
-    let words = [frame::encode_to_bytes(&hello_of_two(&node), 0), frame::encode_to_bytes(&refusal, 0)].concat();
+    let words =
+        [frame::encode_to_bytes(&Frame::Hello(node.hello_of(2)), 0), frame::encode_to_bytes(&refusal, 0)].concat();
     refusing.stream.write_all(&words).unwrap();
     let _next = listener.accept().unwrap();
     assert!(!happened(&node, Event::LinkUp(NodeId(2))), "a refused link was taken for up");
@@ -354,10 +322,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
 #[test]
 fn a_peer_may_ask_for_a_few_commands_only() {
     let (node, _listener) = node_with_a_played_peer();
-    let hello = hello_of_two(&node);
-    let mut link = node.connect();
-    link.send(0, &hello);
-    assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
+    let mut link = node.greet(node.hello_of(2));
     for (line, end) in [
         ("json status", "}\nOK\n"),
         ("slots", "slots none\nOK\n"),
@@ -388,10 +353,7 @@ fn a_report_for_another_node_has_as_much_as_fits() {
         let op = RequestOp::Get { key: key.clone() };
         client.ask(request, Request { op, ..get(b"") });
     }
-    let hello = hello_of_two(&node);
-    let mut link = node.connect();
-    link.send(0, &hello);
-    assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
+    let mut link = node.greet(node.hello_of(2));
     let line = Bytes::from_static(b"json report 4096");
     link.send(7, &Frame::Debug { line });
     let Some((7, Frame::DebugReply { text })) = link.receive() else { panic!("no reply") };

@@ -47,13 +47,7 @@ impl Played {
     }
 
     fn hello_of(&self, id: u16) -> Frame {
-        let mut hello = self.node.ask(|node| node.machine().hello_to(None));
-        if let HelloKind::Node(own) = &mut hello.kind {
-            own.node = NodeId(id);
-            own.incarnation.token ^= 1;
-            own.start.token ^= 1;
-        }
-        Frame::Hello(hello)
+        Frame::Hello(self.node.hello_of(id))
     }
 
     fn has_link(&self) -> bool {
@@ -114,9 +108,7 @@ fn nobody_answers_the_dial_to_a_node_without_its_certificate() {
     peer.tls = Some(session);
     assert!(matches!(peer.receive(), Some((_, Frame::Hello(_)))));
     peer.send(0, &played.hello_of(2));
-    while !played.has_link() {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("the link is up", || played.has_link());
     assert_eq!(played.failure(), "");
 }
 
@@ -128,9 +120,7 @@ fn a_node_that_allows_both_dials_again_without_tls() {
     let mut link = Client::new(played.two.accept().unwrap().0);
     assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
     link.send(0, &played.hello_of(2));
-    while !played.has_link() {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("the link is up", || played.has_link());
     assert_eq!(played.failure(), "the other side speaks no TLS");
     let status = played.node.security();
     assert_eq!((status.mode, status.plain_links), ("allow", 1));
@@ -263,9 +253,7 @@ fn members_shake_hands_while_strangers_wait() {
     }
     let alice = played.authority.credentials("synod://test/user/alice");
     let any = || Expected::AnyNode { cluster: String::new() };
-    while played.node.ask(|node| node.server().tls.handshakes()) < HANDSHAKES_MAX {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_for("all have begun", || played.node.ask(|node| node.server().tls.handshakes()) >= HANDSHAKES_MAX);
     let mut waiting = stranger();
     let mut session = Session::dial(&alice, any());
     session.flush(&mut waiting).unwrap();

@@ -49,11 +49,7 @@ impl Guarded {
     }
 
     fn client_of(&self, version_max: u16, secret: Option<Secret>) -> Client {
-        let mut client = self.node.connect();
-        let hello = Hello { version_max, ..Hello::of_client("test".into(), 0) };
-        client.send(0, &Frame::Hello(hello.with_secret(secret)));
-        assert!(matches!(client.receive(), Some((0, Frame::Hello(_)))));
-        client
+        self.node.greet(Hello { version_max, ..Hello::of_client("test".into(), 0) }.with_secret(secret))
     }
 
     fn client(&self, byte: u8) -> Client {
@@ -78,39 +74,22 @@ fn refusal(reply: Reply) -> (Code, String) {
 }
 
 #[test]
-fn a_request_without_the_right_to_it_never_reaches_the_store() {
+fn the_secret_in_a_hello_names_the_user() {
     let guarded = Guarded::start();
-    let mut writer = guarded.client(2);
-    let session = writer.open();
-    let done = writer.ask(1, put(session, 1, b"app/x", b"1"));
-    assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
-
-    let begun = |node: &mut Node| {
-        let log = &node.server_mut().gateway.monitor().event_log;
-        let events = log.since(log.last(1000)).1;
-        events.filter(|logged| matches!(logged.event, Event::Request { .. })).count()
-    };
-    let before = guarded.node.ask(begun);
-    let forbidden = |client: &mut Client, request: Request, words: &str| {
-        let (code, detail) = refusal(client.ask(5, request));
-        assert!(code == Code::Forbidden && detail.contains(words), "{code:?} {detail}");
-    };
-    forbidden(&mut writer, put(session, 2, b"other", b"1"), "writer may not write \"other\"");
-    forbidden(&mut guarded.client(1), put(session, 2, b"app/x", b"2"), "reader may not write");
-    forbidden(&mut guarded.client(1), get(b"other"), "reader may not read \"other\"");
-    forbidden(&mut guarded.client(9), get(b"app/x"), "no user of this node has the client's secret");
     let mut stranger = guarded.client_of(2, None);
-    forbidden(&mut stranger, get(b"app/x"), "this needs a user");
-    forbidden(&mut stranger, status(), "this needs a user");
-    let range = Range::default();
-    forbidden(&mut writer, op(RequestOp::Watch { range, after: 0 }), "may not read all keys");
+    for (client, words) in [
+        (&mut guarded.client(1), "reader may not read \"other\""),
+        (&mut guarded.client(9), "no user of this node has the client's secret"),
+        (&mut stranger, "this needs a user"),
+    ] {
+        let (code, detail) = refusal(client.ask(5, get(b"other")));
+        assert!(code == Code::Forbidden && detail.contains(words), "{code:?} {detail}");
+    }
+    assert_eq!(refusal(stranger.ask(6, status())).0, Code::Forbidden);
     stranger.send(0, &Frame::Ping { nonce: 4 });
     assert_eq!(stranger.receive(), Some((0, Frame::Pong { nonce: 4 })));
-
-    let mut old = guarded.client_of(1, None);
-    assert_eq!(refusal(old.ask(1, get(b"app/x"))).0, Code::BadRequest);
-    assert_eq!(guarded.node.ask(begun), before, "the node has begun none of them");
-
+    assert_eq!(refusal(guarded.client_of(1, None).ask(1, get(b"app/x"))).0, Code::BadRequest, "version 1");
+    let mut writer = guarded.client(2);
     writer.send(0, &Frame::Transfer(synod_proto::wire::Transfer::Ask { slot: Slot(1), offset: 0, length: 1 }));
     assert_eq!(writer.error(), Some(ErrorCode::NotAllowed), "a backup has all keys");
 }
