@@ -4,7 +4,7 @@
 //! * `connection`: admission and retries for a connection of the Redis or the Sentinel port.
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
-//! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`] and [`scripts`].
+//! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
 //! * `port`: the figures of the node, and when the ports are open.
@@ -28,6 +28,7 @@ pub mod session;
 pub mod shared;
 mod slow_log;
 pub mod subscribers;
+mod trackers;
 mod waiters;
 
 pub use synod_redis::lua::Clocks;

@@ -4,9 +4,11 @@ use super::error::Error;
 use super::keyspace::Cursors;
 use super::questions::Question;
 use super::request_memory::RequestMemory;
+use super::resp::Reply;
 use super::run::Runner;
 use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
+use super::trackers::Trackers;
 use super::waiters::Waiters;
 use crate::monitor::unit_limits::Refusal;
 use bytes::Bytes;
@@ -54,6 +56,9 @@ pub struct Shared {
     pub(super) slow_log: SlowLog,
     /// The units that were refused at a limit in this step of a connection. The owner takes them out.
     pub(super) refusals: Vec<Refusal>,
+    pub(super) trackers: Trackers,
+    /// The connections whose tracking is on.
+    pub(super) tracking: BTreeSet<u64>,
     /// For INFO, as of the last command.
     pub(super) key_counts: KeyCounts,
     /// The connections that have a blocked command.
@@ -69,16 +74,18 @@ pub struct Shared {
 }
 
 /// Something that has happened to a connection outside its own steps.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) enum Signal {
     /// CLIENT UNBLOCK, with the error that the client gets instead of a timeout.
     Unblock(Option<Error>),
     /// The port has closed, so the connection ends as soon as its blocked command has no attempt.
     Dismiss,
-    /// Its subscriptions cannot go on, for this reason.
+    /// Its subscriptions and its tracking cannot go on, for this reason.
     EndSubscriptions(&'static str),
     /// The rights for its subscriptions may have changed.
     CheckRights,
+    /// Another connection has redirected an invalidation of these keys here.
+    Invalidate(Reply),
 }
 
 /// Totals since the start.
@@ -131,6 +138,7 @@ impl Shared {
         !self.signals.is_empty()
             || !self.killed.is_empty()
             || self.subscribers.is_behind(state)
+            || self.trackers.is_behind(state)
             || self.waiters.is_due(state)
     }
 
@@ -145,6 +153,7 @@ impl Shared {
             self.end_subscriptions("this node has missed messages");
             Vec::new()
         });
+        noticed.extend(self.trackers.advance(state));
         if self.waiters.is_due(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }
@@ -163,7 +172,8 @@ impl Shared {
         self.signal_subscribers(&Signal::CheckRights);
     }
 
-    /// Disconnects all subscribers, so that they subscribe at another node.
+    /// Disconnects all subscribers, so that they subscribe at another node, and all clients that cache, so that they drop
+    /// their caches.
     pub fn end_subscriptions(&mut self, why: &'static str) {
         self.signal_subscribers(&Signal::EndSubscriptions(why));
     }
@@ -194,7 +204,7 @@ impl Shared {
     }
 
     fn signal_subscribers(&mut self, signal: &Signal) {
-        for connection in self.subscribers.connections() {
+        for connection in &self.subscribers.connections() | &self.tracking {
             self.signal(connection, signal.clone());
         }
     }

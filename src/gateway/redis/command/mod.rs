@@ -1,7 +1,7 @@
 //! The commands that concern a connection or a node, with their arguments checked.
 //!
 //! * [`table`]: each command with its arity, the right that it needs, and its parser.
-//! * `connection`, `clients`, `server`: the parsers. `catalog`: the replies of COMMAND.
+//! * `connection`, `clients`, `server`, `tracking`: the parsers. `catalog`: the replies of COMMAND.
 //!
 //! Not here: data commands, which have [their own table](synod_redis::table).
 
@@ -10,6 +10,9 @@ mod clients;
 mod connection;
 mod server;
 pub mod table;
+mod tracking;
+
+pub(super) use tracking::NO_TARGET;
 
 use super::channels::Channel;
 use super::error::Error;
@@ -109,6 +112,7 @@ pub enum ConnectionCommand {
         /// The client gets an error instead of the reply of a timeout.
         is_error: bool,
     },
+    Tracking(TrackingCommand),
     ScriptLoad {
         text: Bytes,
     },
@@ -134,6 +138,32 @@ pub struct KillFilter {
     pub includes_caller: bool,
     /// The old form, with only an address. Its reply is OK or an error, and not a number.
     pub is_old_form: bool,
+}
+
+/// A command that concerns the client's cache.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TrackingCommand {
+    /// CLIENT TRACKING ON.
+    On(TrackingOptions),
+    /// CLIENT TRACKING OFF.
+    Off,
+    /// CLIENT CACHING YES or NO.
+    Caching(bool),
+    /// CLIENT GETREDIR.
+    GetRedirect,
+    /// CLIENT TRACKINGINFO.
+    Info,
+}
+
+/// The options of CLIENT TRACKING ON.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrackingOptions {
+    pub(super) is_broadcast: bool,
+    pub(super) is_opt_in: bool,
+    pub(super) is_opt_out: bool,
+    pub(super) is_no_loop: bool,
+    pub(super) prefixes: Vec<Bytes>,
+    pub(super) redirect: Option<u64>,
 }
 
 /// The user and the password of AUTH.

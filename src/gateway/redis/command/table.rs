@@ -1,6 +1,6 @@
 //! The table of connection commands, from which requests are parsed, and the descriptions of all commands for COMMAND.
 
-use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server};
+use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server, tracking};
 use crate::redis::error::Error;
 use crate::redis::run::RedisCommand;
 use Needs::{Channels, Nothing, Read, User};
@@ -92,7 +92,9 @@ static UNLISTED: Spec = spec("", 1, Nothing, "", connection::ping, "");
 #[rustfmt::skip]
 pub static TABLE: &[Spec] = &[
     spec("auth", -2, Nothing, "connection", connection::auth, "Authenticates the connection"),
+    spec("client|caching", 3, Nothing, "connection", tracking::caching, "Sets whether the keys of the next command are tracked"),
     spec("client|getname", 2, Nothing, "connection", clients::client_getname, "Returns the name of the connection"),
+    spec("client|getredir", 2, Nothing, "connection", tracking::getredir, "Returns the connection that gets the invalidations"),
     spec("client|id", 2, Nothing, "connection", clients::client_id, "Returns the id of the connection"),
     spec("client|info", 2, User, "connection", clients::client_info, "Describes the connection"),
     spec("client|kill", -3, User, "connection", clients::client_kill, "Closes connections of this node"),
@@ -102,6 +104,8 @@ pub static TABLE: &[Spec] = &[
     spec("client|reply", 3, Nothing, "connection", clients::client_reply, "Turns replies on or off, or skips one"),
     spec("client|setinfo", 4, Nothing, "connection", clients::client_setinfo, "Names the client's library"),
     spec("client|setname", 3, Nothing, "connection", clients::client_setname, "Names the connection"),
+    spec("client|tracking", -3, User, "connection", tracking::tracking, "Turns invalidations for client-side caching on or off"),
+    spec("client|trackinginfo", 2, Nothing, "connection", tracking::info, "Describes the tracking of the connection"),
     spec("client|unblock", -3, User, "connection", clients::client_unblock, "Ends the wait of a blocked connection of this node"),
     spec("command", -1, User, "server", server::command, "Describes all commands"),
     spec("command|count", 2, User, "server", server::command_count, "Counts the commands"),

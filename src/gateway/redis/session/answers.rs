@@ -70,6 +70,7 @@ impl Session {
             ConnectionCommand::Reset => {
                 self.reset();
                 self.subscriptions.clear(self.id, context.shared);
+                self.end_tracking(context.shared);
                 // A certificate stays valid.
                 if matches!(context.identity, Identity::Secret(_)) {
                     *context.identity = Identity::Nobody;
@@ -109,6 +110,7 @@ impl Session {
             ConnectionCommand::SlowLog(command) => command.reply(&context.shared.slow_log, std::iter::empty()),
             ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context),
             ConnectionCommand::ClientUnblock { id, is_error } => self.unblock_client(id, is_error, context),
+            ConnectionCommand::Tracking(command) => self.track(command, context).unwrap_or_else(Reply::Error),
             ConnectionCommand::Help { container } => help(container),
             ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX)),
             ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),

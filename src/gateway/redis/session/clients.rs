@@ -18,6 +18,11 @@ impl Session {
         clients
     }
 
+    /// Whether a connection is open at this node, and the user may see it.
+    pub(super) fn sees(&self, id: u64, context: &Context<'_>) -> bool {
+        self.visible_clients(context).iter().any(|other| other.id == id)
+    }
+
     pub(super) fn list_clients(&self, ids: Option<&[u64]>, flag: Option<&str>, context: &Context<'_>) -> Reply {
         let mut clients = self.visible_clients(context);
         clients.retain(|client| ids.is_none_or(|ids| ids.contains(&client.id)));
@@ -53,8 +58,7 @@ impl Session {
     }
 
     pub(super) fn unblock_client(&self, id: u64, is_error: bool, context: &mut Context<'_>) -> Reply {
-        let is_visible = || context.is_admin() || self.visible_clients(context).iter().any(|other| other.id == id);
-        let is_blocked = context.shared.blocked.contains(&id) && is_visible();
+        let is_blocked = context.shared.blocked.contains(&id) && (context.is_admin() || self.sees(id, context));
         if is_blocked {
             let error = is_error.then(|| Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
             context.shared.signal(id, Signal::Unblock(error));

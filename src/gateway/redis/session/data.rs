@@ -8,7 +8,7 @@ use crate::redis::resp::Reply;
 use crate::redis::run::{Ended, Failure, Next, RedisCommand, Split};
 use bytes::Bytes;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
-use synod_proto::wire::{Code, Outcome};
+use synod_proto::wire::{Code, Outcome, Served};
 use synod_redis::program;
 
 /// Maximum number of replies that wait for one batch, including each QUEUED.
@@ -65,6 +65,12 @@ impl Session {
         if let Err(error) = scripts::resolve(&mut command, context) {
             return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
         }
+        if let Some(tracking) = &mut self.tracking
+            && self.transaction.is_none()
+            && !blocking::may_block(&command)
+        {
+            tracking.on_command(&command, self.db, context);
+        }
         if self.transaction.is_some() {
             self.queue_data(command, context);
         } else if keyspace::is_paged(&command) {
@@ -97,6 +103,9 @@ impl Session {
     pub(super) fn on_batch(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
         if let Some(blocked) = &mut self.blocked {
             blocked.note_revision(&outcome);
+        }
+        if let (Some(tracking), Outcome::Done(Served::Done(done))) = (&mut self.tracking, &outcome) {
+            tracking.revision_seen = tracking.revision_seen.max(done.revision);
         }
         let unix_ms = context.unix_ms();
         let next = self.batch.receive(outcome, &mut context.shared.runner, unix_ms);

@@ -6,6 +6,7 @@
 //!
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
 //! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
+//! * `tracking`: the keys that the client has cached.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
 //! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
@@ -25,6 +26,7 @@ mod scripts;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod tracking;
 mod transaction;
 mod upgrade;
 
@@ -32,7 +34,7 @@ pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
 
 use super::command::table::{self, Spec};
-use super::command::{Command, ConnectionCommand, ReplyMode};
+use super::command::{Command, ConnectionCommand, ReplyMode, TrackingCommand};
 use super::error::{self, Error};
 use super::keyspace::Task;
 use super::questions::Question;
@@ -55,6 +57,7 @@ use synod_paxos::time::Time;
 use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALID_MS_MAX};
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
+use tracking::Tracking;
 use transaction::{Transaction, Watching};
 
 /// Longest time for a request. A write is valid for a second beyond its deadline, and for a minute at most. A repeat after
@@ -101,6 +104,7 @@ pub struct Session {
     transaction: Option<Transaction>,
     watched: Vec<Watched>,
     subscriptions: Subscriptions,
+    tracking: Option<Box<Tracking>>,
     /// A command has seen that a watched key has changed.
     is_watch_broken: bool,
     /// A WATCH has failed, so some keys that the client relies on are not watched.
@@ -176,6 +180,7 @@ impl Session {
             transaction: None,
             watched: Vec::new(),
             subscriptions: Subscriptions::default(),
+            tracking: None,
             is_watch_broken: false,
             has_failed_watch: false,
             has_met_collection: false,
@@ -218,7 +223,7 @@ impl Session {
         self.protocol
     }
 
-    /// Bytes of subscriptions, and of the commands that wait for EXEC or are in progress.
+    /// Bytes of subscriptions and tracked keys, and of the commands that wait for EXEC or are in progress.
     pub fn held_bytes(&self) -> usize {
         let of_task = match &self.work {
             Work::Keyspace(task) => task.held_bytes(),
@@ -228,6 +233,7 @@ impl Session {
             + self.command_bytes()
             + self.pending.front().map_or(0, Pending::held_bytes)
             + self.subscriptions.bytes()
+            + self.tracking.as_ref().map_or(0, |tracking| tracking.bytes())
     }
 
     /// Bytes of the commands that wait for EXEC or are in progress, and of a large one that is arriving.
@@ -304,6 +310,7 @@ impl Session {
                 None
             }
         };
+        self.invalidate(context);
         self.count_commands(context.shared);
         ask
     }
@@ -339,9 +346,11 @@ impl Session {
                 Signal::Dismiss => self.has_ended = true,
                 Signal::EndSubscriptions(why) => self.end_subscriptions(why, context),
                 Signal::CheckRights => self.check_subscriptions(context),
+                Signal::Invalidate(keys) => self.push_invalidation(keys, context),
             }
         }
         self.deliver(context);
+        self.invalidate(context);
         self.count_commands(context.shared);
         ask
     }
@@ -349,6 +358,8 @@ impl Session {
     /// The connection has closed.
     pub fn close(&mut self, shared: &mut Shared) {
         self.subscriptions.clear(self.id, shared);
+        self.end_tracking(shared);
+        shared.trackers.targets.remove(&self.id);
         self.end_block(shared);
         shared.requests.update(&mut self.reservation, 0);
     }
@@ -369,6 +380,10 @@ impl Session {
         self.prepared = Prepared::default();
         self.request_bytes = words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
         let item = Item::of(words);
+        // CLIENT CACHING holds for one command or transaction.
+        if let Some(tracking) = &mut self.tracking {
+            tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
+        }
         self.last = (item.name(), context.now);
         Some(item)
     }
@@ -382,6 +397,7 @@ impl Session {
                 Item::Broken(_) => false,
                 Item::Data(command) => self.transaction.is_some() || self.data_joins_batch(command, context),
                 Item::Command(_, Command::Transaction(command)) => self.transaction_joins_batch(command),
+                Item::Command(_, Command::Connection(ConnectionCommand::Tracking(TrackingCommand::Caching(_)))) => true,
                 Item::Command(_, command) => self.transaction.is_some() && !answers::is_immediate(command),
             }
     }

@@ -1,20 +1,27 @@
-//! SUBSCRIBE and its family: confirmations, and the delivery of messages.
+//! Push messages: those of SUBSCRIBE and its family, and the invalidations of CLIENT TRACKING.
 //!
 //! A subscriber gets every message after its confirmation. If that is impossible, because it reads too slowly or the node
 //! has missed messages, is cut off or shuts down, the connection ends: clients then connect and subscribe again.
 //!
 //! Not here: which connections get a message (`redis::subscribers`).
 
+use super::tracking::Tracking;
 use super::{Context, Session};
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Channel;
+use crate::redis::command::{NO_TARGET, TrackingCommand};
 use crate::redis::error::Error;
+use crate::redis::resp::reply::OK;
 use crate::redis::resp::{Protocol, Reply};
+use crate::redis::shared::{Shared, Signal};
 use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
 
 /// A subscriber with more unread bytes, beside its largest burst, is disconnected.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
+
+/// Where RESP2 clients get redirected invalidations.
+const INVALIDATIONS: &str = "__redis__:invalidate";
 
 impl Session {
     pub(super) fn subscribe(&mut self, channels: Vec<Channel>, context: &mut Context<'_>) {
@@ -52,20 +59,82 @@ impl Session {
             // `large-entry-ends-no-watch`: nobody can read the messages of one unit before all of them are written.
             let burst_bytes = (context.unread_bytes() - unread_before).min(context.shared.burst_bytes_max);
             self.burst_bytes = self.burst_bytes.max(burst_bytes);
-            if self.has_ended {
-                return;
-            }
-            // At the node's memory limit, only subscribers that keep up get more, and only a little.
-            let is_over_budget = context.is_memory_full && context.unread_bytes() + message.len() > SMALL_ANSWER_BYTES;
-            if is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX + self.burst_bytes {
-                // It would not read an error either.
-                context.shared.killed.push(self.id);
-                self.has_ended = true;
+            if !self.keeps_up(message.len(), context) {
                 return;
             }
             let kind = Reply::Bulk(if pattern.is_some() { "pmessage" } else { "message" }.into());
             let parts = pattern.into_iter().chain([channel, message]).map(Reply::Bulk);
             self.push(&Reply::Push([kind].into_iter().chain(parts).collect()), context);
+        }
+    }
+
+    /// Whether the connection takes another message. One that is too far behind is closed.
+    fn keeps_up(&mut self, message_bytes: usize, context: &mut Context<'_>) -> bool {
+        // At the node's memory limit, only clients that keep up get more, and only a little.
+        let is_over_budget = context.is_memory_full && context.unread_bytes() + message_bytes > SMALL_ANSWER_BYTES;
+        if !self.has_ended && (is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX + self.burst_bytes) {
+            // It would not read an error either.
+            context.shared.killed.push(self.id);
+            self.has_ended = true;
+        }
+        !self.has_ended
+    }
+
+    pub(super) fn track(&mut self, command: TrackingCommand, context: &mut Context<'_>) -> Result<Reply, Error> {
+        match command {
+            TrackingCommand::On(options) => {
+                if options.redirect.is_some_and(|id| !self.sees(id, context)) {
+                    return Err(NO_TARGET);
+                }
+                Tracking::turn_on(&mut self.tracking, self.id, options, context)?;
+            }
+            TrackingCommand::Off => self.end_tracking(context.shared),
+            TrackingCommand::Caching(is_yes) => {
+                Tracking::check_caching(self.tracking.as_deref(), is_yes)?;
+                self.tracking.iter_mut().for_each(|tracking| tracking.is_exception = true);
+            }
+            TrackingCommand::GetRedirect => return Ok(Tracking::redirect_number(self.tracking.as_deref())),
+            TrackingCommand::Info => return Ok(Tracking::describe(self.tracking.as_deref(), context.shared)),
+        }
+        Ok(OK)
+    }
+
+    pub(super) fn end_tracking(&mut self, shared: &mut Shared) {
+        if let Some(tracking) = self.tracking.take() {
+            tracking.turn_off(shared);
+        }
+    }
+
+    /// Tells the client which cached keys have changed, unless the reply to a read may still be due.
+    pub(super) fn invalidate(&mut self, context: &mut Context<'_>) {
+        let Some(tracking) = self.tracking.as_mut().filter(|_| self.batch.is_empty() || self.blocked.is_some()) else {
+            return;
+        };
+        let Some(keys) = tracking.take_stale(context) else { return };
+        match tracking.redirect().filter(|target| *target != self.id) {
+            Some(target) if context.shared.trackers.targets.contains(&target) => {
+                context.shared.signal(target, Signal::Invalidate(keys));
+            }
+            _ if self.protocol == Protocol::Resp2 => {}
+            Some(target) if self.keeps_up(0, context) => {
+                self.push(
+                    &Reply::Push(vec![Reply::text("tracking-redir-broken"), Reply::Number(target as i64)]),
+                    context,
+                );
+            }
+            _ => self.push_invalidation(keys, context),
+        }
+    }
+
+    /// An older client can take one only while it expects messages.
+    pub(super) fn push_invalidation(&mut self, keys: Reply, context: &mut Context<'_>) {
+        let message = match self.protocol {
+            Protocol::Resp3 => vec![Reply::text("invalidate"), keys],
+            Protocol::Resp2 if self.subscriptions.is_empty() => return,
+            Protocol::Resp2 => vec![Reply::text("message"), Reply::text(INVALIDATIONS), keys],
+        };
+        if self.keeps_up(0, context) {
+            self.push(&Reply::Push(message), context);
         }
     }
 
@@ -78,8 +147,15 @@ impl Session {
         }
     }
 
-    /// Ends the connection, because it would miss messages.
+    /// Ends the connection, because it would miss messages or invalidations.
     pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut Context<'_>) {
+        if let Some(tracking) = &self.tracking {
+            if let Some(target) = tracking.redirect() {
+                context.shared.signal(target, Signal::Invalidate(Reply::Null));
+            }
+            self.end_tracking(context.shared);
+            self.has_ended = true;
+        }
         if self.subscriptions.is_empty() {
             return;
         }

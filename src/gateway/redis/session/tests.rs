@@ -9,6 +9,7 @@ mod newer;
 mod programs;
 mod pubsub;
 mod rights;
+mod tracking;
 
 use super::*;
 use crate::access::{Identity, SecretHash};

@@ -1,8 +1,9 @@
 //! MULTI, EXEC and WATCH.
 
 use super::data::{self, Pending};
+use super::tracking::Tracking;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
-use crate::redis::command::{ConnectionCommand, TransactionCommand};
+use crate::redis::command::{ConnectionCommand, TrackingCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
 use crate::redis::run::{Failure, RedisCommand, Watched};
@@ -126,7 +127,9 @@ impl Session {
             return;
         };
         let reply = match command {
-            ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => {
+            ConnectionCommand::Subscribe { .. }
+            | ConnectionCommand::Unsubscribe { .. }
+            | ConnectionCommand::Tracking(TrackingCommand::On(_)) => {
                 transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
             }
             ConnectionCommand::Select(db) if context.node.has_programs() => {
@@ -144,6 +147,15 @@ impl Session {
                 let spec = synod_redis::table::find(&words).expect("programs know TIME");
                 let script = None;
                 transaction.queue(Slot::Data, Some(RedisCommand { spec, words, script }), self.request_bytes)
+            }
+            // Tracking too much is safe: YES counts for the whole transaction, and NO for none of it.
+            ConnectionCommand::Tracking(TrackingCommand::Caching(is_yes)) => {
+                let checked = Tracking::check_caching(self.tracking.as_deref(), is_yes);
+                if let Some(tracking) = &mut self.tracking {
+                    tracking.is_exception |= is_yes && checked.is_ok();
+                }
+                let answered = checked.map_or_else(ConnectionCommand::Invalid, |()| ConnectionCommand::Accepted);
+                transaction.queue(Slot::Local(Box::new(answered)), None, self.request_bytes)
             }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
@@ -303,6 +315,9 @@ impl Session {
             let reply = self.committed(slots, Vec::new(), context);
             self.reply(&reply, context);
         } else {
+            if let Some(tracking) = &mut self.tracking {
+                tracking.on_transaction(&commands, self.db, context);
+            }
             self.batch.push_transaction(self.db, commands, &self.watched);
             self.pending.push_back(Pending::Transaction(slots));
             if is_watching || has_local_commands {

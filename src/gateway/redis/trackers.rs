@@ -1,0 +1,184 @@
+//! The keys that the clients of a node have cached (CLIENT TRACKING), and which of them have changed.
+//!
+//! Every node applies every change, so a client hears of writes through all nodes and ports. If the node has forgotten a
+//! change, for instance because it installed a snapshot, all clients must drop their whole caches.
+//!
+//! Not here: which reads are tracked, and when a connection is told (`session::tracking`).
+
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use synod_engine::kv::State;
+use synod_redis::database;
+
+/// A turn goes on to no further change after this many look-ups and matches.
+const TURN_WORK_MAX: usize = 50_000;
+/// With more bytes of changed keys, a connection is told to drop its whole cache.
+const STALE_BYTES_MAX: usize = 1 << 20;
+
+/// What a client must drop from its cache.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Stale {
+    /// These stored keys, and the memory that they take here.
+    Keys(BTreeSet<Bytes>, usize),
+    Everything,
+}
+
+/// What a connection wants to hear of.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Interest {
+    /// A stored key.
+    Key(Bytes),
+    /// The names that begin with this, in any database.
+    Prefix(Bytes),
+}
+
+/// The connections with one interest, each with the last revision that does not concern it.
+type Connections = BTreeMap<u64, u64>;
+
+/// The interests of all connections.
+#[derive(Debug, Default)]
+pub(super) struct Trackers {
+    keys: BTreeMap<Bytes, Connections>,
+    prefixes: BTreeMap<Bytes, Connections>,
+    /// The changes up to this revision were handled, and this many after it.
+    position: (u64, usize),
+    stale: BTreeMap<u64, Stale>,
+    /// The open connections that were named by REDIRECT.
+    pub(super) targets: BTreeSet<u64>,
+}
+
+impl Stale {
+    fn add(&mut self, key: &[u8]) {
+        if let Stale::Keys(keys, bytes) = self
+            && !keys.contains(key)
+        {
+            keys.insert(Bytes::copy_from_slice(key));
+            *bytes += size_of::<Bytes>() + key.len();
+            if *bytes > STALE_BYTES_MAX {
+                *self = Stale::Everything;
+            }
+        }
+    }
+}
+
+impl Default for Stale {
+    fn default() -> Stale {
+        Stale::Keys(BTreeSet::new(), 0)
+    }
+}
+
+impl Trackers {
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.prefixes.is_empty()
+    }
+
+    fn table<'a>(&mut self, interest: &'a Interest) -> (&mut BTreeMap<Bytes, Connections>, &'a Bytes) {
+        match interest {
+            Interest::Key(key) => (&mut self.keys, key),
+            Interest::Prefix(prefix) => (&mut self.prefixes, prefix),
+        }
+    }
+
+    /// Reports the changes after the revision `since`, which is not before what the node has `applied`.
+    pub(super) fn add(&mut self, connection: u64, interest: &Interest, since: u64, applied: u64) {
+        if self.is_empty() {
+            self.position = (applied, 0);
+        }
+        let (table, name) = self.table(interest);
+        table.entry(name.clone()).or_default().insert(connection, since);
+    }
+
+    pub(super) fn remove(&mut self, connection: u64, interest: &Interest) {
+        let (table, name) = self.table(interest);
+        if let Some(connections) = table.get_mut(name)
+            && connections.remove(&connection).is_some()
+            && connections.is_empty()
+        {
+            table.remove(name);
+        }
+    }
+
+    /// Notes a key that is stale, or will be by the time that the connection is told.
+    pub(super) fn invalidate(&mut self, connection: u64, key: &[u8]) {
+        self.stale.entry(connection).or_default().add(key);
+    }
+
+    pub(super) fn invalidate_all(&mut self, connection: u64) {
+        self.stale.insert(connection, Stale::Everything);
+    }
+
+    /// Takes what the connection has yet to be told.
+    pub(super) fn take(&mut self, connection: u64) -> Option<Stale> {
+        self.stale.remove(&connection)
+    }
+
+    /// Whether the state may have changes that were not handled.
+    pub(super) fn is_behind(&self, state: &State) -> bool {
+        !self.is_empty() && self.position.0 != state.revision()
+    }
+
+    /// Handles the next changes, and returns the connections that must [`take`](Self::take) something.
+    pub(super) fn advance(&mut self, state: &State) -> Vec<u64> {
+        if !self.is_behind(state) {
+            return Vec::new();
+        }
+        let (after, handled) = std::mem::replace(&mut self.position, (state.revision(), 0));
+        let Some(changes) = state.changes_after(after) else {
+            let all = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
+            self.stale.extend(all.map(|connection| (*connection, Stale::Everything)));
+            return self.stale.keys().copied().collect();
+        };
+        // One revision can have any number of changes, so a turn may end within it.
+        let (mut work, mut position, mut revision) = (0, (after, handled), None);
+        for change in changes.skip(handled) {
+            if let Some(last) = revision.replace(change.revision()).filter(|last| *last < change.revision()) {
+                position = (last, 0);
+            }
+            if work > TURN_WORK_MAX {
+                self.position = position;
+                break;
+            }
+            let by_prefix = matching(&self.prefixes, database::split(change.key()).1);
+            for (connection, since) in self.keys.get(change.key()).into_iter().chain(by_prefix).flatten() {
+                if change.revision() > *since {
+                    self.stale.entry(*connection).or_default().add(change.key());
+                }
+                work += 1;
+            }
+            (work, position.1) = (work + 1, position.1 + 1);
+        }
+        self.stale.keys().copied().collect()
+    }
+}
+
+/// The entries whose names are prefixes of `name`, in at most one search for each of its bytes.
+fn matching<'a, T>(prefixes: &'a BTreeMap<Bytes, T>, name: &'a [u8]) -> impl Iterator<Item = &'a T> {
+    let mut end = Bound::Included(name);
+    std::iter::from_fn(move || {
+        loop {
+            let (prefix, found) = prefixes.range::<[u8], _>((Bound::Unbounded, end)).next_back()?;
+            let common = prefix.iter().zip(name).take_while(|(one, other)| one == other).count();
+            if common == prefix.len() {
+                end = Bound::Excluded(&name[..common]);
+                return Some(found);
+            }
+            end = Bound::Included(&name[..common]);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_prefixes_of_a_name_are_found_among_their_neighbours() {
+        let all = ["", "a", "aa", "ab", "aba", "abc", "abcd", "abd", "b"];
+        let prefixes = BTreeMap::from(all.map(|prefix| (Bytes::from(prefix), prefix)));
+        for name in ["", "a", "abc", "abb", "abce", "ac", "c"] {
+            let expected: Vec<&str> = all.into_iter().rev().filter(|prefix| name.starts_with(prefix)).collect();
+            assert_eq!(matching(&prefixes, name.as_bytes()).copied().collect::<Vec<_>>(), expected);
+        }
+    }
+}
