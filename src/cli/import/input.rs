@@ -71,10 +71,11 @@ impl Input {
         }
     }
 
-    /// What the entries so far had that Synod does not keep, and whether their export was incomplete.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    /// What the entries so far had that Synod does not keep, and whether their export was incomplete. `is_whole`: as in
+    /// [`Dump::warnings`].
+    pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
         if let Format::Dump(dump) = &self.format {
-            return dump.warnings();
+            return dump.warnings(is_whole);
         }
         let is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
         let cut = is_cut.then(|| "etcd has more keys than this export, which was made with --limit".to_owned());
@@ -211,7 +212,7 @@ mod tests {
             found.push(format!("{number} {}={}", key.escape_ascii(), value.escape_ascii()));
         }
         assert!(!input.would_wait(), "a file never waits");
-        Ok([found, input.warnings()].concat())
+        Ok([found, input.warnings(false)].concat())
     }
 
     fn wide(text: &str) -> Vec<u8> {

@@ -39,7 +39,7 @@ use writer::Writer;
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct ImportArgs {
-    /// The export file; `-` reads standard input
+    /// The export file, or an append-only directory of Redis; `-` reads standard input
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
     /// Do not overwrite existing keys
@@ -112,7 +112,7 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         }
     };
     if writer.written() > 0 || stopped.is_none() {
-        input.warnings().iter().for_each(|warning| print_error(warning));
+        input.warnings(args.file.is_dir()).iter().for_each(|warning| print_error(warning));
     }
     let code = conclude(global, args, &writer, unit, stopped);
     writer.close();
@@ -123,6 +123,7 @@ fn open(path: &Path) -> io::Result<File> {
     match path == Path::new("-") {
         // Without the buffer of `io::stdin`, `Input` can tell whether more is there.
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false if path.is_dir() => File::open(rdb::whole_base(path).map_err(io::Error::other)?),
         false => File::open(path),
     }
 }

@@ -100,6 +100,20 @@ impl Listpack {
     }
 }
 
+/// The encoding of hashes before Redis 2.6.
+pub(super) fn zipmap(mut bytes: &[u8]) -> Option<Words> {
+    let (rest, mut words) = (&mut bytes, Vec::new());
+    take(rest, 1)?; // the count
+    while **rest != [END] {
+        let length = unsigned(rest, 1).and_then(|short| if short == 0xfe { unsigned(rest, 4) } else { Some(short) })?;
+        let is_value = words.len() % 2 == 1;
+        let unused = unsigned(rest, is_value.into())?;
+        words.push(text(rest, length)?);
+        take(rest, unused as usize)?;
+    }
+    Some(words)
+}
+
 /// The encoding before Redis 7.
 pub(super) fn ziplist(mut bytes: &[u8]) -> Option<Words> {
     let (rest, mut words) = (&mut bytes, Vec::new());

@@ -31,6 +31,8 @@ pub struct Source<R> {
     steps_max: u64,
     /// Why Synod cannot store the value that is being read. Reading goes on, to find the next one.
     unsupported: Option<String>,
+    /// Valkey and Redis give one tag different meanings.
+    pub(super) is_valkey: bool,
 }
 
 /// A length, or in its place the number of a special encoding of a string.
@@ -42,7 +44,12 @@ enum Length {
 impl<R: BufRead> Source<R> {
     /// Reading fails after `steps_max`.
     pub fn new(reader: R, steps_max: u64) -> Source<R> {
-        Source { reader, checksum: CHECKSUM.digest(), steps: 0, steps_max, unsupported: None }
+        Source { reader, checksum: CHECKSUM.digest(), steps: 0, steps_max, unsupported: None, is_valkey: true }
+    }
+
+    /// Sets whether Valkey may have written the bytes, which is the default.
+    pub fn set_valkey(&mut self, is_valkey: bool) {
+        self.is_valkey = is_valkey;
     }
 
     /// The reader.
@@ -174,7 +181,7 @@ impl<R: BufRead> Source<R> {
             [] => Ok(()),
             mark if mark.len() == END_MARK_BYTES && mark.iter().all(u8::is_ascii_hexdigit) => Ok(()),
             [b'*', ..] => {
-                Err("commands follow the dump, so this is an append-only file; use `redis-cli --rdb dump.rdb`".into())
+                Err("commands follow the dump, so this is an append-only file; start redis-server on it, and use `redis-cli --rdb dump.rdb`".into())
             }
             _ => Err(damaged("it has bytes after its end")),
         }

@@ -35,6 +35,8 @@ enum Encoding {
     Packed(Unpack),
     /// A count of packed strings. From Redis 7 on, each follows its kind.
     Nodes { has_kinds: bool },
+    /// Fields with values and TTLs.
+    ExpiringFields,
     /// A stream of Redis 5 (1), 7.0 (2), 7.2 (3), 8.6 (4) or 8.8 (5).
     Stream { version: u8 },
 }
@@ -45,7 +47,7 @@ pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<
         0 => Ok(Content::String(source.string()?.into())),
         6 => return Err(MODULE.into()), // only the module knows where it ends
         7 => skip_module_data(source).map(|()| Err(MODULE.into()))?,
-        22 | 24 | 25 => skip_expiring_fields(source, tag).map(|()| Err(FIELD_TTLS.into()))?,
+        28 => skip_array(source).map(|()| Err("the value is an array, a type that Synod does not have".into()))?,
         _ => read_collection(source, tag)?,
     };
     Ok(match (source.take_unsupported(), content) {
@@ -74,22 +76,46 @@ pub fn skip_module_data<R: BufRead>(source: &mut Source<R>) -> Result<(), String
     Ok(())
 }
 
-/// Reads past a hash of Valkey 9 (22) or Redis 7.4 (24, 25) whose fields have TTLs.
-fn skip_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<(), String> {
-    if tag != 22 {
-        source.time_ms()?; // the earliest expiry
-    }
-    if tag == 25 {
-        return source.string().map(drop);
-    }
-    for _ in 0..source.length()? {
-        source.skip_lengths(usize::from(tag == 24))?;
-        _ = (source.string()?, source.string()?);
-        if tag == 22 {
-            source.time_ms()?;
+/// Reads past an array of Redis 8.8.
+fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
+    let (count, has_cursor) = (source.length()?, source.length()? != 0);
+    source.skip_lengths(has_cursor.into())?;
+    for _ in 0..count {
+        source.skip_lengths(1)?; // the index
+        match source.length()? {
+            0 | 3 => _ = source.string()?,
+            1 | 2 => _ = source.array::<8>()?,
+            _ => return Err(damaged("an array is malformed")),
         }
     }
     Ok(())
+}
+
+/// Reads a hash of Valkey 9 (22), Redis 7.4 (24, 25) or its release candidates (22, 23) whose fields can have TTLs. It keeps
+/// this encoding when they have none any more.
+fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &mut Builder) -> Result<(), String> {
+    if tag >= 24 {
+        source.time_ms()?; // the earliest expiry
+    }
+    let mut add_field = |source: &mut Source<R>, field: &[u8], value: &[u8], expiry: u64| {
+        if expiry != 0 {
+            source.note_unsupported(FIELD_TTLS.into());
+        }
+        add(source, builder, &Element::Field(field, value))
+    };
+    if tag == 23 || tag == 25 {
+        return words(source, packed::listpack)?.chunks(3).try_for_each(|words| {
+            let expiry = number(words.get(2))?;
+            add_field(source, &words[0], &words[1], expiry)
+        });
+    }
+    let is_expiry_last = tag == 22 && source.is_valkey;
+    (0..source.length()?).try_for_each(|_| {
+        let expiry = (!is_expiry_last).then(|| source.length()).transpose()?;
+        let (field, value) = (source.string()?, source.string()?);
+        let expiry = expiry.map_or_else(|| source.time_ms(), Ok)?;
+        add_field(source, &field, &value, expiry)
+    })
 }
 
 fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
@@ -98,6 +124,7 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         2 => (Kind::Set, Encoding::Plain),
         3 | 5 => (Kind::SortedSet, Encoding::Scores { is_binary: tag == 5 }),
         4 => (Kind::Hash, Encoding::Plain),
+        9 => (Kind::Hash, Encoding::Packed(packed::zipmap)),
         10 => (Kind::List, Encoding::Packed(packed::ziplist)),
         11 => (Kind::Set, Encoding::Packed(packed::intset)),
         12 => (Kind::SortedSet, Encoding::Packed(packed::ziplist)),
@@ -109,15 +136,17 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         19 => (Kind::Stream, Encoding::Stream { version: 2 }),
         20 => (Kind::Set, Encoding::Packed(packed::listpack)),
         21 => (Kind::Stream, Encoding::Stream { version: 3 }),
+        22..=25 => (Kind::Hash, Encoding::ExpiringFields),
         26 => (Kind::Stream, Encoding::Stream { version: 4 }),
         27 => (Kind::Stream, Encoding::Stream { version: 5 }),
         _ => {
-            return Err(format!("the Redis dump is damaged, or has a type that Synod does not know ({tag})"));
+            return Err(format!("the Redis dump has a type that Synod does not know ({tag}) and so cannot read past, or is damaged; delete this key in Redis"));
         }
     };
     let mut builder = Builder::new(kind);
     match encoding {
         Encoding::Packed(unpack) => words(source, unpack).and_then(|words| add_words(source, &mut builder, &words))?,
+        Encoding::ExpiringFields => read_expiring_fields(source, tag, &mut builder)?,
         Encoding::Stream { version } => read_stream(source, version, &mut builder)?,
         counted => (0..source.length()?).try_for_each(|_| read_part(source, &counted, &mut builder))?,
     }

@@ -2,8 +2,11 @@
 //!
 //! Not here: the encodings of values ([`synod_redis::rdb`]).
 
+mod append_only;
 #[cfg(test)]
 mod tests;
+
+pub(super) use append_only::whole_base;
 
 use super::entry::Entry;
 use std::io::BufRead;
@@ -49,6 +52,8 @@ pub(super) struct Dump<R> {
     skips_unsupported: bool,
     /// The number of keys that were left out as unsupported, and a warning for each of the first ones.
     skipped: (u64, Vec<String>),
+    /// It is the base of an append-only directory, which may have later commands.
+    is_base: bool,
     has_ended: bool,
 }
 
@@ -57,6 +62,7 @@ impl<R: BufRead> Dump<R> {
     pub(super) fn new(reader: R, now_unix_ms: u64, skips_unsupported: bool) -> Result<Dump<R>, String> {
         let mut source = Source::new(reader, u64::MAX);
         let head: [u8; 9] = source.array()?;
+        source.set_valkey(head.starts_with(b"VALKEY"));
         let digits = head.strip_prefix(b"VALKEY").unwrap_or(&head[5..]);
         let version = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
         Ok(Dump {
@@ -70,6 +76,7 @@ impl<R: BufRead> Dump<R> {
             modules: 0,
             skips_unsupported,
             skipped: (0, Vec::new()),
+            is_base: false,
             has_ended: false,
         })
     }
@@ -78,7 +85,8 @@ impl<R: BufRead> Dump<R> {
         self.source.get_ref()
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    /// `is_whole`: it is known that no commands follow a base.
+    pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
         let left_out = [
             (self.expired, "key", "had expired"),
             (self.functions, "Redis function set", "cannot run here"),
@@ -87,7 +95,14 @@ impl<R: BufRead> Dump<R> {
         ];
         let left_out = left_out.into_iter().filter(|(count, ..)| *count > 0);
         let left_out = left_out.map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)));
-        self.skipped.1.iter().cloned().chain(left_out).collect()
+        let later = (self.is_base && !is_whole).then(|| {
+            format!(
+                "this is the base of an append-only directory: left out the later writes in its incr.aof files; for all \
+                 data, {}",
+                append_only::REMEDY
+            )
+        });
+        self.skipped.1.iter().cloned().chain(left_out).chain(later).collect()
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
@@ -121,6 +136,9 @@ impl<R: BufRead> Dump<R> {
     fn entry(&self, name: &[u8], content: Content, expires_ms: Option<u64>) -> Result<Entry, String> {
         let db = u8::try_from(self.db).ok().filter(|db| *db < database::COUNT);
         let db = db.ok_or_else(|| format!("it is in database {}, and Synod has {}", self.db, database::COUNT))?;
+        if let (0, other @ 1..) = (db, database::split(name).0) {
+            return Err(format!("it is in database 0, but Synod keeps the keys of database {other} under such names"));
+        }
         let entry = Entry {
             // An empty name is refused, and must not become the prefix of its database.
             key: [if name.is_empty() { b"" } else { database::prefix(db) }, name].concat().into(),
@@ -143,7 +161,7 @@ impl<R: BufRead> Dump<R> {
                 TABLE_SIZES => source.skip_lengths(2)?,
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
-                METADATA => _ = (source.string()?, source.string()?),
+                METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
                 FUNCTION => self.functions += source.string().map(|_| 1)?,
                 MODULE_DATA => self.modules += rdb::skip_module_data(source).map(|()| 1)?,
                 END => {

@@ -19,7 +19,7 @@ fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> 
     while let Some((_, entry)) = dump.next()? {
         entries.push(entry);
     }
-    Ok((entries, dump.warnings()))
+    Ok((entries, dump.warnings(false)))
 }
 
 /// Each key with its string, or with its type and elements as `export` writes them.
@@ -45,6 +45,31 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
 
 fn dump_of(body: &[u8]) -> Vec<u8> {
     [b"REDIS0011", body, b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+#[test]
+fn hashes_in_rare_encodings_are_read_unless_a_field_has_a_ttl() {
+    let persisted = b"\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x00\x01\xff";
+    let of_valkey = |expiry: i64| {
+        [&b"VALKEY080\x16\x01k\x01\x01f\x01v"[..], &expiry.to_le_bytes(), b"\xff\0\0\0\0\0\0\0\0"].concat()
+    };
+    for dump in [
+        dump_of(b"\x09\x01k\x09\x01\x01f\x01\x02v..\xff"),
+        dump_of(b"\x16\x01k\x01\x00\x01f\x01v"),
+        dump_of(&[&b"\x17\x01k"[..], persisted].concat()),
+        dump_of(&[&b"\x19\x01k\x09\0\0\0\0\0\0\0"[..], persisted].concat()),
+        of_valkey(-1),
+    ] {
+        assert_eq!(shown(&dump)["k"], "hash [[f,v]]");
+    }
+    assert!(entries(&of_valkey(9), 0).unwrap_err().contains("HPERSIST"));
+}
+
+#[test]
+fn the_base_of_an_append_only_directory_says_what_it_lacks() {
+    let warnings = |flag: &[u8]| entries(&dump_of(&[b"\xfa\x08aof-base\xc0", flag].concat()), 0).unwrap().1;
+    assert!(warnings(b"\x00").is_empty());
+    assert!(warnings(b"\x01")[0].contains("left out the later writes"));
 }
 
 #[test]
@@ -169,9 +194,11 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
-        (b"\x16\x01k\x01\x01f\x01v\0\0\0\0\0\0\0\0", "HPERSIST"),
+        (b"\x16\x01k\x01\x09\x01f\x01v", "HPERSIST"),
         (b"\x18\x01k\0\0\0\0\0\0\0\0\x01\x01\x01f\x01v", "HPERSIST"),
-        (b"\x19\x01k\0\0\0\0\0\0\0\0\x01x", "HPERSIST"),
+        (b"\x19\x01k\0\0\0\0\0\0\0\0\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x09\x01\xff", "HPERSIST"),
+        (b"\x1c\x01k\x03\x01\x02\x00\x03\x01x\x01\x01\x0c\0\0\0\0\0\0\0\x43\xe8\x00\x01y", "an array"),
+        (b"\x00\x09__db1__:a\x01v", "database 1 under such names"),
     ] {
         let dump = dump_of(&[key, b"\xfe\x00\x00\x04next\x01v"].concat());
         let said = entries(&dump, 0).unwrap_err();
