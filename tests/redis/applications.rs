@@ -31,6 +31,7 @@ impl Application {
         let mut command = match file.rsplit('.').next() {
             Some("py") => program("PYTHON", "python3"),
             Some("rb") => program("RUBY", "ruby"),
+            Some("php") => program("PHP", "php"),
             _ => program("NODE", "node"),
         };
         command.arg(Path::new(APPS).join(file)).process_group(0).stdin(Stdio::null());
@@ -86,6 +87,24 @@ fn django_redis() {
 #[ignore = "needs Sidekiq: make test-clients"]
 fn sidekiq() {
     run("sidekiq_app.rb");
+}
+
+#[test]
+#[ignore = "needs Laravel: make test-clients"]
+fn laravel_with_a_backlog() {
+    run("laravel_app.php");
+}
+
+#[test]
+#[ignore = "needs redis-py: make test-clients"]
+fn redis_py_caches_and_sends_large_requests() {
+    run("redis_py_app.py");
+}
+
+#[test]
+#[ignore = "needs node-redis: make test-clients"]
+fn node_redis_caches() {
+    run("node_redis_app.mjs");
 }
 
 #[test]

@@ -33,6 +33,7 @@ def main():
         assert chord(add.s(n, 1) for n in range(10))(total.s()).get(PATIENCE_SECONDS) == 55
         assert chain(add.s(1, 2), add.s(3))().get(PATIENCE_SECONDS) == 6
         assert add.apply_async((1, 1), countdown=1, priority=5).get(PATIENCE_SECONDS) == 2
+        assert add.delay("x" * 800_000, "y").get(PATIENCE_SECONDS) == "x" * 800_000 + "y"
         assert flaky.delay().get(PATIENCE_SECONDS) == 2
         assert isinstance(add.delay(1, "a").get(PATIENCE_SECONDS, propagate=False), TypeError)
         wait_until("the worker answers a broadcast", app.control.ping)
