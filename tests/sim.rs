@@ -41,6 +41,7 @@ const EVENTS: &[&str] = &[
     "keys expired while idle",
     "keys expired after a lull",
     "Redis rounds checked",
+    "cached reads invalidated",
     "Redis transactions",
     "Redis aborts, two WATCHes",
     "Redis LOADING",

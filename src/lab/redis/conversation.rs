@@ -1,6 +1,6 @@
 //! One script on one connection: which bytes to send when, and which replies have arrived.
 
-use super::command::{Command, key_name};
+use super::command::{Command, Key, key_name};
 use super::reply::{ParseError, Reply};
 use super::script::Script;
 use super::{LINEARIZABLE, WrongReply};
@@ -191,17 +191,23 @@ impl Conversation {
                 Err(ParseError::Incomplete) if self.input.len() <= REPLY_BYTES_MAX => return Ok(()),
                 Err(_) => return Err(self.wrong(LINEARIZABLE, &format!("{:?} is not a reply", self.input))),
             };
-            let next = self.requests.get_mut(self.answered);
-            let Some(request) = next.filter(|request| request.sent.is_some()) else {
-                return Err(self.wrong(LINEARIZABLE, &format!("{reply} answers no command")));
-            };
-            if request.command == Command::Ping && reply.is_not_done() {
-                self.chunks.clear();
-            }
-            request.reply = Some((reply, now));
-            self.answered += 1;
             self.input = rest.into();
+            self.accept(reply, now)?;
         }
+    }
+
+    /// Takes the next reply, and returns the command that it answers.
+    pub(super) fn accept(&mut self, reply: Reply, now: Time) -> Result<Command, WrongReply> {
+        let next = self.requests.get_mut(self.answered);
+        let Some(request) = next.filter(|request| request.sent.is_some()) else {
+            return Err(self.wrong(LINEARIZABLE, &format!("{reply} answers no command")));
+        };
+        if request.command == Command::Ping && reply.is_not_done() {
+            self.chunks.clear();
+        }
+        request.reply = Some((reply, now));
+        self.answered += 1;
+        Ok(request.command.clone())
     }
 
     /// Whether there is nothing more to send or to wait for.
@@ -228,7 +234,11 @@ impl Conversation {
 
     /// The name of the first key of its round.
     pub fn first_key(&self) -> String {
-        key_name(&self.prefix, 0)
+        self.key_name(0)
+    }
+
+    pub(super) fn key_name(&self, key: Key) -> String {
+        key_name(&self.prefix, key)
     }
 
     /// One request with its reply, as text.

@@ -9,14 +9,16 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `command`, `reply` | the commands that clients use, and RESP2 |
+//! | `command`, `reply` | the commands that clients use, and RESP |
 //! | `script` | random sequences of commands |
 //! | `conversation` | one script on one connection, cut into chunks at random places |
+//! | `cache` | a client that caches its reads, with CLIENT TRACKING |
 //! | `claims` | what each reply claims, according to `docs/redis.md` |
 //! | `model` | what commands do to keys and watches |
 //! | `search` | an order of all commands in which the model gives the same replies |
 //! | `history` | the rounds of a run |
 
+mod cache;
 mod claims;
 mod command;
 mod conversation;
@@ -28,6 +30,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use cache::Cache;
 pub use conversation::{Conversation, Outcome};
 pub use history::History;
 

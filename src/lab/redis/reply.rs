@@ -1,4 +1,4 @@
-//! RESP2 replies.
+//! Replies in RESP2, and what RESP3 adds for the same commands. Its maps and pushes become arrays.
 
 use std::fmt;
 
@@ -42,7 +42,7 @@ impl Reply {
             ("+", _) => Reply::Status(text.into()),
             ("-", _) => Reply::Error(text.into()),
             (":", Ok(number)) => Reply::Number(number),
-            ("$" | "*", Ok(-1)) => Reply::Null,
+            ("$" | "*", Ok(-1)) | ("_", _) => Reply::Null,
             ("$", Ok(length)) => {
                 let value;
                 (value, rest) = rest.split_once("\r\n").ok_or(ParseError::Incomplete)?;
@@ -51,9 +51,9 @@ impl Reply {
                 }
                 Reply::Bulk(value.into())
             }
-            ("*", Ok(count @ 0..)) if depth < DEPTH_MAX => {
+            ("*" | ">" | "%", Ok(count @ 0..)) if depth < DEPTH_MAX => {
                 let mut items = Vec::new();
-                for _ in 0..count {
+                for _ in 0..count.saturating_mul(if kind == "%" { 2 } else { 1 }) {
                     let item;
                     (item, rest) = Reply::parse_nested(rest, depth + 1)?;
                     items.push(item);

@@ -58,7 +58,7 @@ impl World {
         }
         self.finish_watches()?;
         self.clients.lockers = Lockers::default(); // nobody writes any more
-        let checked = self.check_quiet_expiry();
+        let checked = self.check_quiet_expiry().and_then(|()| self.clients.redis.check_caches(&self.cluster));
         self.cluster.shared.checks.borrow().unless_ignored(checked)?;
         match self.cluster.options.has_service_phase() {
             true => service::check(self),

@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 72] = [
+pub const RULES: [(&str, &str); 73] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -327,6 +327,7 @@ pub const RULES: [(&str, &str); 72] = [
     ("send-only-known-features", "an older version closes a connection on a frame that it does not know"),
     ("hello-before-messages", "a node of another cluster or version must not take part in agreement"),
     ("node-shows-its-certificate", "whoever could speak as a node could vote in its name and forward writes"),
+    ("cached-read-is-invalidated", "a Redis client uses a cached value until it is told that the key has changed"),
     (
         "redis-linearizable",
         "a Redis client relies on each command having run once, never or at most once, as its reply says",

@@ -16,7 +16,7 @@ use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
-use crate::redis::{Conversation, History, Outcome, WrongReply};
+use crate::redis::{Cache, Conversation, History, Outcome, WrongReply};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -46,6 +46,8 @@ const CUT_PERCENT: u8 = 1;
 const CUT_AFTER_EXEC_PERCENT: u8 = 40;
 /// Percentage of conversations that start a gap.
 const GAP_PERCENT: u8 = 2;
+/// The index of the client that caches its reads.
+const CACHING_CLIENT: usize = 1;
 /// Conversations of each client that must be served after the faults have ended.
 const LAST_CONVERSATIONS: u32 = 3;
 
@@ -69,6 +71,8 @@ struct RedisClient {
     /// The node that it uses, or tries next.
     node: usize,
     conversation: Option<Conversation>,
+    /// That of its last connection, if it is the [`CACHING_CLIENT`].
+    cache: Option<Cache>,
     /// Whether the conversation started after the faults had ended.
     must_be_served: bool,
     /// A number below 100, drawn with the conversation, that decides whether it cuts its node off.
@@ -148,7 +152,12 @@ impl RedisClients {
         event: ClientEvent,
     ) -> Result<(), Violation> {
         match event {
-            ClientEvent::Connected => self.continue_conversation(cluster, client),
+            ClientEvent::Connected => {
+                if let Some(connection) = cluster.connection_of(client).filter(|_| self.get(client).cache.is_some()) {
+                    cluster.send(connection, Host::Client(client), Cache::GREETING.into(), cluster.now);
+                }
+                self.continue_conversation(cluster, client)
+            }
             ClientEvent::Bytes(bytes) => self.on_bytes(cluster, client, &bytes),
             ClientEvent::Refused | ClientEvent::Lost => self.end_conversation(cluster, client),
         }
@@ -162,6 +171,7 @@ impl RedisClients {
                 index,
                 node: rng.usize(..) % cluster.nodes.len(),
                 conversation: None,
+                cache: None,
                 must_be_served: false,
                 cut_draw: None,
                 conversations: 0,
@@ -205,7 +215,17 @@ impl RedisClients {
 
     /// Bytes arrive from the node.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
-        let Some(conversation) = &mut self.get(client).conversation else {
+        let state = self.get(client);
+        if let Some(cache) = &mut state.cache {
+            cache.receive(bytes, state.conversation.as_mut(), cluster.now)?;
+            cluster
+                .shared
+                .counts
+                .borrow_mut()
+                .marks("cached reads invalidated", std::mem::take(&mut cache.invalidated));
+            return self.continue_conversation(cluster, client);
+        }
+        let Some(conversation) = &mut state.conversation else {
             return Err(Violation {
                 rule: "redis-linearizable",
                 text: format!("\"{}\" answers no command", bytes.escape_ascii()),
@@ -270,6 +290,21 @@ impl RedisClients {
         cluster.shared.checks.borrow().unless_ignored(permitted.and(checked))
     }
 
+    /// Checks that no client of a healthy node has an outdated value in its cache, after a time without writes.
+    pub(super) fn check_caches(&self, cluster: &Cluster) -> Result<(), Violation> {
+        for (client, RedisClient { cache, node, .. }) in &self.clients {
+            let is_connected = cluster.connection_of(*client).is_some_and(|connection| cluster.is_intact(connection));
+            if let (Some(cache), Some(machine)) = (cache, cluster.nodes[*node].machine())
+                && is_connected
+                && cluster.majority().contains(node)
+            {
+                let stored = |key: &str| machine.state().get(key.as_bytes());
+                cache.check(|key| stored(key).map(|found| String::from_utf8_lossy(&found.value).into()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the remaining replies, and counts what happened.
     pub(super) fn finish(&mut self, cluster: &Cluster) -> Result<(), Violation> {
         let checked = self.history.finish();
@@ -295,6 +330,7 @@ impl RedisClients {
         if is_connected {
             return self.continue_conversation(cluster, client);
         }
+        state.cache = (state.index == CACHING_CLIENT).then(Cache::default);
         let node = state.node;
         cluster.connect(client, node, (node, Port::Redis));
         self.set_timer(cluster, client, DIAL_TIMEOUT, Timer::DialTimeout);

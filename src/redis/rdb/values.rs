@@ -140,7 +140,9 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         26 => (Kind::Stream, Encoding::Stream { version: 4 }),
         27 => (Kind::Stream, Encoding::Stream { version: 5 }),
         _ => {
-            return Err(format!("the Redis dump has a type that Synod does not know ({tag}) and so cannot read past, or is damaged; delete this key in Redis"));
+            return Err(format!(
+                "the Redis dump has a type that Synod does not know ({tag}) and so cannot read past, or is damaged; delete this key in Redis"
+            ));
         }
     };
     let mut builder = Builder::new(kind);

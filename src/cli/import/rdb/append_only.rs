@@ -16,9 +16,12 @@ pub(super) const REMEDY: &str = "run redis-server with `--appendonly yes` on a c
 pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, String> {
     let failed = |path: &Path, error: std::io::Error| format!("{}: {error}", text::name(path));
     let entries = fs::read_dir(directory).map_err(|error| error.to_string())?.flatten().map(|entry| entry.path());
-    let manifests: Vec<PathBuf> = entries.filter(|path| path.extension().is_some_and(|end| end == "manifest")).collect();
+    let manifests: Vec<PathBuf> =
+        entries.filter(|path| path.extension().is_some_and(|end| end == "manifest")).collect();
     let [manifest] = &manifests[..] else {
-        return Err("this is a directory, and not one of Redis' append-only directories, which have one manifest".into());
+        return Err(
+            "this is a directory, and not one of Redis' append-only directories, which have one manifest".into()
+        );
     };
     let mut lines = String::new();
     let read = File::open(manifest).and_then(|file| file.take(MANIFEST_BYTES_MAX).read_to_string(&mut lines));
@@ -56,7 +59,8 @@ mod tests {
         let write = |name: &str, bytes: &str| fs::write(directory.path().join(name), bytes).unwrap();
         let said = || whole_base(directory.path()).unwrap_err();
         assert!(said().contains("this is a directory"));
-        let lines = "file old.aof seq 1 type h\r\nfile \"a b.2.base.rdb\" seq 2 type b\n\nfile a.2.incr.aof seq 2 type i\n";
+        let lines =
+            "file old.aof seq 1 type h\r\nfile \"a b.2.base.rdb\" seq 2 type b\n\nfile a.2.incr.aof seq 2 type i\n";
         write("a.manifest", lines);
         assert!(said().contains("a.2.incr.aof: No such file"), "{}", said());
         write("a.2.incr.aof", "");
