@@ -158,7 +158,7 @@ fn of_effects(effects: &Effects) -> String {
             Effect::Create { key, .. } => ("create", key),
             Effect::Insert { key, .. } => ("insert", key),
             Effect::Cut { key, .. } => ("cut", key),
-            Effect::Publish { channel, .. } => ("publish", channel),
+            Effect::Publish { channel, .. } | Effect::ShardPublish { channel, .. } => ("publish", channel),
             Effect::Event { .. } => return None,
         };
         Some(format!("{name} {}", key.escape_ascii()))

@@ -369,7 +369,7 @@ impl Context<'_> {
         }
         if let Some(user) = &self.program.user {
             match effect {
-                Effect::Publish { channel, .. } => user.may_publish(channel)?,
+                Effect::Publish { channel, .. } | Effect::ShardPublish { channel, .. } => user.may_publish(channel)?,
                 _ => effect.changed_key().map_or(Ok(()), |key| user.may_write(key))?,
             }
         }

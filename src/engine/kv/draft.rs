@@ -127,6 +127,7 @@ pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
             | Effect::Event { .. },
             _,
         ) => {}

@@ -31,7 +31,7 @@ impl Footprint {
         match effect {
             Effect::Write { .. } | Effect::Copy { .. } | Effect::SetDeadline { .. } => self.bytes += string_bytes,
             Effect::Insert { .. } | Effect::Cut { .. } => self.element_changes += 1,
-            Effect::Publish { .. } | Effect::Event { .. } => self.bytes += NOTICE_BYTES,
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => self.bytes += NOTICE_BYTES,
             Effect::Put { .. } | Effect::Remove { .. } | Effect::Create { .. } => {}
         }
     }

@@ -36,6 +36,8 @@ pub enum What {
     Message { channel: Bytes, message: Bytes },
     /// See [`Effect::Event`].
     Event { key: Key, code: u8 },
+    /// See [`Effect::ShardPublish`].
+    ShardMessage { channel: Bytes, message: Bytes },
 }
 
 /// Recent notices in the order of the log.
@@ -63,6 +65,9 @@ impl Notices {
         let copy = Bytes::copy_from_slice;
         let what = match effect {
             Effect::Publish { channel, message } => What::Message { channel: copy(channel), message: copy(message) },
+            Effect::ShardPublish { channel, message } => {
+                What::ShardMessage { channel: copy(channel), message: copy(message) }
+            }
             Effect::Event { key, code } => What::Event { key: key.into(), code },
             _ => return,
         };
@@ -120,7 +125,9 @@ impl Notice {
     fn bytes(&self) -> usize {
         size_of::<Notice>()
             + match &self.what {
-                What::Message { channel, message } => channel.len() + message.len(),
+                What::Message { channel, message } | What::ShardMessage { channel, message } => {
+                    channel.len() + message.len()
+                }
                 What::Event { key, .. } => key.len(),
             }
     }

@@ -21,6 +21,7 @@ use std::ops::Bound;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::EffectError;
 use synod_proto::wire::effect::EffectWriter;
+use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
 const UNIT_COST: u64 = 50;
@@ -411,6 +412,9 @@ impl View for Run<'_> {
         effect.check().map_err(Stop::Invalid)?;
         if effect.is_large() && !self.keys.state.takes_large_values() {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
+        }
+        if matches!(effect, Effect::ShardPublish { .. }) && self.keys.state.version() < VERSION_WITH_CHAINS {
+            return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
         }
         if let Effect::Copy { from, .. } = effect {
             self.touch(from, 0)?;

@@ -8,6 +8,7 @@
 use crate::access::Right;
 use bytes::Bytes;
 use synod_proto::kv::Range;
+use synod_redis::subscribers::Kind;
 use synod_redis::{database, glob};
 
 const KEYSPACE: &[u8] = b"__keyspace@";
@@ -21,6 +22,26 @@ pub struct Channel {
     pub is_pattern: bool,
     /// The name or the pattern.
     pub name: Bytes,
+}
+
+/// What a subscription is for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Topic {
+    pub(super) kind: Kind,
+    pub(super) name: Bytes,
+}
+
+impl Topic {
+    /// The channel or pattern of the same name, which needs the same rights.
+    pub(super) fn channel(&self) -> Channel {
+        Channel { is_pattern: self.kind == Kind::Pattern, name: self.name.clone() }
+    }
+}
+
+impl From<Channel> for Topic {
+    fn from(Channel { is_pattern, name }: Channel) -> Topic {
+        Topic { kind: if is_pattern { Kind::Pattern } else { Kind::Channel }, name }
+    }
 }
 
 impl Channel {

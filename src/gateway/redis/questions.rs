@@ -16,6 +16,7 @@ use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
 use synod_redis::glob;
 use synod_redis::slow_log::SlowLog;
+use synod_redis::subscribers::Kind;
 
 /// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
@@ -42,6 +43,10 @@ pub enum Question {
     SlowLog(SlowLogCommand),
     /// Leave elements to these waiters. Nobody awaits the answer.
     Claims(ClaimList),
+    /// [`Question::Channels`] for shard channels.
+    ShardChannels(Bytes),
+    /// [`Question::Subscribers`] for shard channels.
+    ShardSubscribers(Vec<Bytes>),
 }
 
 impl Question {
@@ -57,11 +62,23 @@ impl Question {
             Question::SlowLog(SlowLogCommand::Reset) => ("reset-slow-log", &[][..]),
             Question::SlowLog(_) => ("slow-log", &[][..]),
             Question::Claims(list) => ("claims", &[list.encode()][..]),
+            Question::ShardChannels(pattern) => ("shard-channels", std::slice::from_ref(pattern)),
+            Question::ShardSubscribers(channels) => ("shard-subscribers", &channels[..]),
         };
         let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
         match line.len() <= DEBUG_LINE_BYTES_MAX {
             true => line,
+            false if self.kind() == Kind::Shard => Question::ShardChannels("*".into()).line(),
             false => Question::Channels("*".into()).line(),
+        }
+    }
+
+    /// The kind of the subscriptions that it counts, if it counts any.
+    fn kind(&self) -> Kind {
+        match self {
+            Question::ShardChannels(_) | Question::ShardSubscribers(_) => Kind::Shard,
+            Question::Patterns => Kind::Pattern,
+            _ => Kind::Channel,
         }
     }
 
@@ -81,6 +98,8 @@ impl Question {
             (b"slow-log", []) => Question::SlowLog(SlowLogCommand::Len),
             (b"reset-slow-log", []) => Question::SlowLog(SlowLogCommand::Reset),
             (b"claims", [list]) => Question::Claims(ClaimList::decode(list)?),
+            (b"shard-channels", [pattern]) => Question::ShardChannels(pattern.clone()),
+            (b"shard-subscribers", _) => Question::ShardSubscribers(names),
             _ => return None,
         })
     }
@@ -94,7 +113,7 @@ impl Question {
             Question::Claims(_) => {} // the waiters take them
             Question::SlowLog(command) => answer.extend_from_slice(command.answer(slow_log).as_bytes()),
             Question::Notify(flags) => subscribers.set_flags(*flags),
-            Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
+            _ => {
                 let Some(counts) = self.own_counts(subscribers) else {
                     return TOO_LONG.into();
                 };
@@ -110,18 +129,20 @@ impl Question {
     fn own_counts(&self, subscribers: &Subscribers) -> Option<BTreeMap<Bytes, usize>> {
         let owned = |(name, count): (&Bytes, usize)| (name.clone(), count);
         Some(match self {
-            Question::Channels(pattern) => {
+            Question::Channels(pattern) | Question::ShardChannels(pattern) => {
                 let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
                 let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
-                for (name, count) in subscribers.counts(false) {
+                for (name, count) in subscribers.counts(self.kind()) {
                     if glob::matches_within(pattern, name, &mut spend).ok()? {
                         matching.insert(name.clone(), count);
                     }
                 }
                 matching
             }
-            Question::Subscribers(names) => names.iter().map(|name| (name.clone(), subscribers.count(name))).collect(),
-            Question::Patterns => subscribers.counts(true).map(owned).collect(),
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                names.iter().map(|name| (name.clone(), subscribers.count(self.kind(), name))).collect()
+            }
+            Question::Patterns => subscribers.counts(self.kind()).map(owned).collect(),
             Question::Script(_)
             | Question::FlushScripts
             | Question::Notify(_)
@@ -168,6 +189,8 @@ mod tests {
             Question::Patterns,
             Question::SlowLog(SlowLogCommand::Reset),
             Question::Claims(ClaimList { node: synod_paxos::NodeId(2), claims: vec![(7, 30); 256] }),
+            Question::ShardChannels("*".into()),
+            Question::ShardSubscribers(vec!["x".into()]),
         ] {
             assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
         }

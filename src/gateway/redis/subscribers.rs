@@ -8,13 +8,13 @@
 //!
 //! Not here: writing them to a connection (`session::pubsub`).
 
-use super::channels::Channel;
+use super::channels::{Channel, Topic};
 use super::notifications::{Event, Flags};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::{Notice, Recorded, State, What};
 use synod_paxos::Slot;
-use synod_redis::subscribers::SubscriberCounts;
+use synod_redis::subscribers::{Kind, SubscriberCounts};
 
 /// A turn goes on to no further entry after this many matches and deliveries.
 const TURN_WORK_MAX: usize = 50_000;
@@ -33,8 +33,8 @@ pub struct Position {
 /// A message for one connection.
 #[derive(Debug)]
 pub(super) struct Delivery {
-    /// The pattern that it matches; `None`: the connection has subscribed to the channel.
-    pub(super) pattern: Option<Bytes>,
+    /// The subscription that it matches.
+    pub(super) to: Topic,
     pub(super) channel: Bytes,
     pub(super) message: Bytes,
 }
@@ -45,8 +45,7 @@ type Connections = BTreeMap<u64, Position>;
 /// All subscriptions.
 #[derive(Debug, Default)]
 pub struct Subscribers {
-    channels: BTreeMap<Bytes, Connections>,
-    patterns: BTreeMap<Bytes, Connections>,
+    by_kind: [BTreeMap<Bytes, Connections>; 3],
     /// The number of channels and patterns on which keyspace notifications may arrive.
     keyspace_channels: usize,
     lock_channels: BTreeSet<Channel>,
@@ -73,23 +72,26 @@ impl Position {
 
 impl Subscribers {
     fn is_empty(&self) -> bool {
-        self.channels.is_empty() && self.patterns.is_empty()
+        self.by_kind.iter().all(BTreeMap::is_empty)
     }
 
-    /// The channels or the patterns, with their numbers of subscribers.
-    pub(super) fn counts(&self, is_pattern: bool) -> impl ExactSizeIterator<Item = (&Bytes, usize)> {
-        let all = if is_pattern { &self.patterns } else { &self.channels };
-        all.iter().map(|(name, connections)| (name, connections.len()))
+    fn of_kind(&self, kind: Kind) -> &BTreeMap<Bytes, Connections> {
+        &self.by_kind[kind as usize]
     }
 
-    /// The subscribers of a channel, without patterns.
-    pub(super) fn count(&self, channel: &[u8]) -> usize {
-        self.channels.get(channel).map_or(0, Connections::len)
+    /// The names of one kind, with their numbers of subscribers.
+    pub(super) fn counts(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&Bytes, usize)> {
+        self.of_kind(kind).iter().map(|(name, connections)| (name, connections.len()))
+    }
+
+    /// The subscribers of exactly this name.
+    pub(super) fn count(&self, kind: Kind, name: &[u8]) -> usize {
+        self.shared_counts.count(kind, name)
     }
 
     /// How many deliveries a message on this channel has.
-    pub(super) fn receivers(&self, channel: &[u8]) -> usize {
-        self.shared_counts.receivers(channel)
+    pub(super) fn receivers(&self, channel: &Topic) -> usize {
+        self.shared_counts.receivers(channel.kind, &channel.name)
     }
 
     /// The numbers of subscribers, which stay up to date.
@@ -105,47 +107,38 @@ impl Subscribers {
 
     /// All connections that have a subscription.
     pub(super) fn connections(&self) -> BTreeSet<u64> {
-        let all = self.channels.values().chain(self.patterns.values());
-        all.flat_map(Connections::keys).copied().collect()
+        self.by_kind.iter().flat_map(BTreeMap::values).flat_map(Connections::keys).copied().collect()
     }
 
     /// Begins a subscription to the messages after `since`, which is not before what the node has `applied`.
-    pub(super) fn add(&mut self, connection: u64, channel: &Channel, since: Position, applied: Position) {
+    pub(super) fn add(&mut self, connection: u64, topic: &Topic, since: Position, applied: Position) {
         if self.is_empty() {
             self.position = applied;
         }
-        let connections = self.of_kind(channel).entry(channel.name.clone()).or_default();
+        let connections = self.by_kind[topic.kind as usize].entry(topic.name.clone()).or_default();
         connections.insert(connection, since);
-        let count = connections.len();
-        self.shared_counts.set(&channel.name, channel.is_pattern, count);
-        if count == 1 {
+        self.shared_counts.set(topic.kind, &topic.name, connections.len());
+        if connections.len() == 1 && topic.kind != Kind::Shard {
+            let channel = topic.channel();
             self.keyspace_channels += usize::from(channel.is_keyspace());
-            self.lock_channels.extend(channel.is_of_locks().then(|| channel.clone()));
+            self.lock_channels.extend(Some(channel).filter(Channel::is_of_locks));
         }
     }
 
     /// Ends a subscription that was added.
-    pub(super) fn remove(&mut self, connection: u64, channel: &Channel) {
-        let Some(connections) = self.of_kind(channel).get_mut(&channel.name) else {
+    pub(super) fn remove(&mut self, connection: u64, topic: &Topic) {
+        let all = &mut self.by_kind[topic.kind as usize];
+        let Some(connections) = all.get_mut(&topic.name) else {
             return;
         };
         connections.remove(&connection);
-        let count = connections.len();
-        self.shared_counts.set(&channel.name, channel.is_pattern, count);
-        if count == 0 {
-            self.of_kind(channel).remove(&channel.name);
-            self.keyspace_channels -= usize::from(channel.is_keyspace());
-            self.lock_channels.remove(channel);
+        self.shared_counts.set(topic.kind, &topic.name, connections.len());
+        if connections.is_empty() && all.remove(&topic.name).is_some() && topic.kind != Kind::Shard {
+            self.keyspace_channels -= usize::from(topic.channel().is_keyspace());
+            self.lock_channels.remove(&topic.channel());
         }
         let left = self.keyspace_channels + self.lock_channels.len();
         assert!(!self.is_empty() || left == 0, "totals-match-contents: {left} channels without a subscriber");
-    }
-
-    fn of_kind(&mut self, channel: &Channel) -> &mut BTreeMap<Bytes, Connections> {
-        match channel.is_pattern {
-            true => &mut self.patterns,
-            false => &mut self.channels,
-        }
     }
 
     /// Takes the messages for a connection.
@@ -230,7 +223,7 @@ impl Subscribers {
         if !has_publish && event != Event::SET {
             let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));
             for (lock, channel) in self.lock_channels.iter().filter_map(release).collect::<Vec<_>>() {
-                self.deliver(&lock, &channel, &Bytes::copy_from_slice(change.key()), &is_new);
+                self.deliver(&lock.into(), &channel, &Bytes::copy_from_slice(change.key()), &is_new);
             }
         }
     }
@@ -240,6 +233,9 @@ impl Subscribers {
         self.work += 1;
         let (key, code) = match &notice.what {
             What::Message { channel, message } => return self.publish(channel, message, &is_new),
+            What::ShardMessage { channel, message } => {
+                return self.deliver(&Topic { kind: Kind::Shard, name: channel.clone() }, channel, message, &is_new);
+            }
             What::Event { key, code } => (key, *code),
         };
         let Some(event) = event_of(code) else { return };
@@ -249,7 +245,7 @@ impl Subscribers {
         // SET with a TTL has two events, but was always one `set`.
         let follows_set = |previous: &Notice| match &previous.what {
             What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
-            What::Message { .. } => false,
+            What::Message { .. } | What::ShardMessage { .. } => false,
         };
         let is_same_program = |previous: &&Notice| previous.revision == notice.revision;
         if event.name != "expire" || !previous.filter(is_same_program).is_some_and(follows_set) {
@@ -267,24 +263,21 @@ impl Subscribers {
     }
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
-        self.work += self.patterns.len() * (1 + channel.len() / BYTES_PER_WORK);
-        let matching = self.patterns.keys().filter(|pattern| synod_redis::glob::matches(pattern, channel));
-        let matching: Vec<Bytes> = matching.cloned().collect();
-        let subscriptions = matching.into_iter().map(|name| (true, name));
-        for (is_pattern, name) in std::iter::once((false, channel.clone())).chain(subscriptions) {
-            self.deliver(&Channel { is_pattern, name }, channel, message, is_new);
+        let patterns = self.of_kind(Kind::Pattern);
+        let matching = patterns.keys().filter(|pattern| synod_redis::glob::matches(pattern, channel));
+        let matching: Vec<Topic> = matching.map(|name| Topic { kind: Kind::Pattern, name: name.clone() }).collect();
+        self.work += patterns.len() * (1 + channel.len() / BYTES_PER_WORK);
+        for topic in std::iter::once(Topic { kind: Kind::Channel, name: channel.clone() }).chain(matching) {
+            self.deliver(&topic, channel, message, is_new);
         }
     }
 
-    fn deliver(&mut self, to: &Channel, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
-        let all = if to.is_pattern { &self.patterns } else { &self.channels };
-        for (connection, _) in all.get(&to.name).into_iter().flatten().filter(|(_, since)| is_new(since)) {
+    fn deliver(&mut self, to: &Topic, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
+        let connections = self.by_kind[to.kind as usize].get(&to.name);
+        for (connection, _) in connections.into_iter().flatten().filter(|(_, since)| is_new(since)) {
             self.work += 1 + message.len() / BYTES_PER_WORK;
-            self.inboxes.entry(*connection).or_default().push(Delivery {
-                pattern: to.is_pattern.then(|| to.name.clone()),
-                channel: channel.clone(),
-                message: message.clone(),
-            });
+            let delivery = Delivery { to: to.clone(), channel: channel.clone(), message: message.clone() };
+            self.inboxes.entry(*connection).or_default().push(delivery);
         }
     }
 }

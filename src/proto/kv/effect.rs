@@ -60,6 +60,8 @@ pub enum Effect<'a> {
     Publish { channel: &'a [u8], message: &'a [u8] },
     /// Reports to the subscribers at every node what happened to a key. Changes nothing. `code` is the program's.
     Event { key: &'a [u8], code: u8 },
+    /// [`Effect::Publish`] in a second namespace of channels (version 4).
+    ShardPublish { channel: &'a [u8], message: &'a [u8] },
 }
 
 /// What a program did. `B`: as in [`Command`](super::Command).
@@ -111,7 +113,7 @@ impl<'a> Effect<'a> {
             | Effect::Create { key, .. }
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
-            Effect::Publish { .. } | Effect::Event { .. } => None,
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => None,
         }
     }
 
@@ -138,7 +140,9 @@ impl<'a> Effect<'a> {
             Effect::Insert { subkey, value, .. } if subkey.len() + value.len() > ELEMENT_BYTES_MAX => {
                 Err(EffectError::ElementTooLong)
             }
-            Effect::Publish { channel, message } => check_value(channel.len().max(message.len())),
+            Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
+                check_value(channel.len().max(message.len()))
+            }
             Effect::Insert { .. } | Effect::Remove { .. } | Effect::Create { .. } | Effect::Cut { .. } => Ok(()),
         }
     }

@@ -20,6 +20,7 @@ const TAG_INSERT: u8 = 7;
 const TAG_CUT: u8 = 8;
 const TAG_PUBLISH: u8 = 9;
 const TAG_EVENT: u8 = 10;
+const TAG_SHARD_PUBLISH: u8 = 11;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
@@ -87,9 +88,9 @@ impl EffectWriter {
                 out.u64(rank);
                 out.u64(count);
             }
-            Effect::Publish { channel, message } => {
+            Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
                 let mut out = Writer::new(&mut self.bytes);
-                out.u8(TAG_PUBLISH);
+                out.u8(if matches!(effect, Effect::Publish { .. }) { TAG_PUBLISH } else { TAG_SHARD_PUBLISH });
                 put_value(channel, &mut out);
                 put_value(message, &mut out);
             }
@@ -124,7 +125,7 @@ impl<'a> EffectReader<'a> {
     fn take_effect(&mut self) -> Result<Effect<'a>, DecodeError> {
         let from = &mut self.from;
         let tag = from.u8("effect")?;
-        if tag != TAG_PUBLISH
+        if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH)
             && let key @ [_, ..] = take_key::<&[u8]>(from)?
         {
             self.last_key = key;
@@ -143,6 +144,9 @@ impl<'a> EffectReader<'a> {
             TAG_CUT => Effect::Cut { key, rank: from.u64("rank")?, count: from.u64("count")? },
             TAG_PUBLISH => {
                 Effect::Publish { channel: take_value(from, "channel")?, message: take_value(from, "message")? }
+            }
+            TAG_SHARD_PUBLISH => {
+                Effect::ShardPublish { channel: take_value(from, "channel")?, message: take_value(from, "message")? }
             }
             TAG_EVENT => Effect::Event { key, code: from.u8("event")? },
             byte => return Err(DecodeError::Unknown { field: "effect", byte }),

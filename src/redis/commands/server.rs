@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::info;
 use crate::reply::{OK, Protocol, Reply};
 use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
+use crate::subscribers::Kind::{self, Channel, Shard};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
 
@@ -15,11 +16,15 @@ const CHANNEL_BYTES_MAX: usize = 4096;
 const CHANNEL_STEPS: u64 = 5;
 const INFO_STEPS: u64 = 100;
 
+#[rustfmt::skip]
 pub(crate) static PUBSUB: &[Spec] = &[
-    spec("publish", 3, WRITE, NO_KEY, publish, "Sends a message to the subscribers at all nodes"),
-    spec("pubsub|channels", -2, READ, NO_KEY, channels, "Lists the channels that have subscribers"),
+    spec("publish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Channel), "Sends a message to the subscribers at all nodes"),
+    spec("pubsub|channels", -2, READ, NO_KEY, |cx, args| channels(cx, args, Channel), "Lists the channels that have subscribers"),
     spec("pubsub|numpat", 2, READ, NO_KEY, numpat, "Counts the patterns that have subscribers"),
-    spec("pubsub|numsub", -2, READ, NO_KEY, numsub, "Counts the subscribers of channels"),
+    spec("pubsub|numsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Channel), "Counts the subscribers of channels"),
+    spec("pubsub|shardchannels", -2, READ, NO_KEY, |cx, args| channels(cx, args, Shard), "Lists the shard channels that have subscribers"),
+    spec("pubsub|shardnumsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Shard), "Counts the subscribers of shard channels"),
+    spec("spublish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel"),
 ];
 
 pub(crate) static SERVER: &[Spec] = &[spec("info", -1, READ, NO_KEY, describe, "Describes the server")];
@@ -32,14 +37,18 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("time", 1, READ, NO_KEY, time, "Returns the current time"),
 ];
 
-fn publish(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn publish(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     let (channel, message) = (&args[0], &args[1]);
     if channel.len() > CHANNEL_BYTES_MAX {
         return Err(Error::new(format!("ERR a channel name has at most {CHANNEL_BYTES_MAX} bytes")));
     }
     cx.spend(cx.options.subscribers.patterns() as u64 * (1 + channel.len() as u64 / 8))?;
-    cx.emit(Effect::Publish { channel, message })?;
-    Ok(Reply::count(cx.options.subscribers.receivers(channel)))
+    cx.emit(if kind == Shard {
+        Effect::ShardPublish { channel, message }
+    } else {
+        Effect::Publish { channel, message }
+    })?;
+    Ok(Reply::count(cx.options.subscribers.receivers(kind, channel)))
 }
 
 /// Rights treat a channel as a key.
@@ -47,12 +56,12 @@ fn may_read(cx: &Context<'_>, channel: &[u8]) -> Result<(), Error> {
     cx.program().user.as_ref().map_or(Ok(()), |user| user.may_read(channel))
 }
 
-fn channels(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn channels(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     if args.len() > 1 {
-        return Err(Error::subcommand_syntax("PUBSUB", "channels"));
+        return Err(Error::subcommand_syntax("PUBSUB", if kind == Shard { "shardchannels" } else { "channels" }));
     }
     let (pattern, mut names) = (args.first().map_or(&b"*"[..], |pattern| pattern), Vec::new());
-    for name in cx.options.subscribers.channels() {
+    for name in cx.options.subscribers.names(kind) {
         cx.spend(CHANNEL_STEPS)?;
         if cx.matches(pattern, &name)? && may_read(cx, &name).is_ok() {
             names.push(cx.bulk(&name)?);
@@ -65,11 +74,11 @@ fn numpat(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(cx.options.subscribers.patterns()))
 }
 
-fn numsub(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn numsub(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     let mut items = Vec::new();
     for name in args {
         may_read(cx, name)?;
-        items.extend([cx.bulk(name)?, Reply::count(cx.options.subscribers.count(name))]);
+        items.extend([cx.bulk(name)?, Reply::count(cx.options.subscribers.count(kind, name))]);
     }
     Ok(Reply::Array(items))
 }

@@ -199,6 +199,9 @@ fn effect(of: Effect<'_>) -> Value {
         Effect::Publish { channel, message } => {
             ("publish", vec![("channel", channel), ("message", message)], json!({}))
         }
+        Effect::ShardPublish { channel, message } => {
+            ("shard_publish", vec![("channel", channel), ("message", message)], json!({}))
+        }
         Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
     };
     let mut fields = as_object(json!({ "effect": name }));

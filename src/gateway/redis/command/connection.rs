@@ -99,6 +99,14 @@ pub(super) fn punsubscribe(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
 }
 
+pub(super) fn ssubscribe(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::ShardSubscribe { names: words.to_vec() }.into())
+}
+
+pub(super) fn sunsubscribe(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::ShardUnsubscribe { names: words.to_vec() }.into())
+}
+
 pub(super) fn multi(_: Words<'_>) -> Parsed {
     Ok(TransactionCommand::Multi.into())
 }

@@ -75,7 +75,7 @@ pub enum ConnectionCommand {
     },
     /// CONFIG SET with notify-keyspace-events.
     SetNotifications(Flags),
-    /// PUBSUB CHANNELS, NUMSUB and NUMPAT.
+    /// The subcommands of PUBSUB.
     Pubsub(Question),
     Subscribe {
         channels: Vec<Channel>,
@@ -84,6 +84,12 @@ pub enum ConnectionCommand {
     Unsubscribe {
         names: Vec<Bytes>,
         is_pattern: bool,
+    },
+    ShardSubscribe {
+        names: Vec<Bytes>,
+    },
+    ShardUnsubscribe {
+        names: Vec<Bytes>,
     },
     /// The subcommands of this command.
     Help {

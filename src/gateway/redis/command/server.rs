@@ -110,18 +110,28 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
 }
 
 pub(super) fn pubsub_channels(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Pubsub(Question::Channels(channel_pattern(words, "channels")?)).into())
+}
+
+pub(super) fn pubsub_shardchannels(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Pubsub(Question::ShardChannels(channel_pattern(words, "shardchannels")?)).into())
+}
+
+fn channel_pattern(words: Words<'_>, subcommand: &str) -> Parsed<Bytes> {
     match words {
         // It must fit into the question to the other nodes.
         [pattern] if pattern.len() > 2048 => Err(Error::new("ERR the pattern has at most 2048 bytes")),
-        [] | [_] => {
-            Ok(ConnectionCommand::Pubsub(Question::Channels(words.first().cloned().unwrap_or("*".into()))).into())
-        }
-        _ => Err(Error::subcommand_syntax("PUBSUB", "channels")),
+        [] | [_] => Ok(words.first().cloned().unwrap_or("*".into())),
+        _ => Err(Error::subcommand_syntax("PUBSUB", subcommand)),
     }
 }
 
 pub(super) fn pubsub_numsub(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Pubsub(Question::Subscribers(words.to_vec())).into())
+}
+
+pub(super) fn pubsub_shardnumsub(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Pubsub(Question::ShardSubscribers(words.to_vec())).into())
 }
 
 pub(super) fn pubsub_numpat(_: Words<'_>) -> Parsed {

@@ -81,7 +81,7 @@ pub const ENCODING_SETTINGS: [(&str, &str); 16] = [
 /// Commands of this table whose second word names a subcommand.
 const CONTAINERS: [&str; 6] = ["client", "command", "config", "pubsub", "script", "slowlog"];
 /// Commands of Redis' cluster mode.
-const CLUSTER: [&str; 7] = ["asking", "cluster", "readonly", "readwrite", "spublish", "ssubscribe", "sunsubscribe"];
+const CLUSTER: [&str; 4] = ["asking", "cluster", "readonly", "readwrite"];
 /// Ends the error for an unknown command.
 pub(crate) const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
 
@@ -127,6 +127,8 @@ pub static TABLE: &[Spec] = &[
     spec("pubsub|channels", -2, User, "pubsub", server::pubsub_channels, "Lists the channels that have subscribers at any node"),
     spec("pubsub|numpat", 2, User, "pubsub", server::pubsub_numpat, "Counts the patterns that have subscribers at any node"),
     spec("pubsub|numsub", -2, User, "pubsub", server::pubsub_numsub, "Counts the subscribers of channels at all nodes"),
+    spec("pubsub|shardchannels", -2, User, "pubsub", server::pubsub_shardchannels, "Lists the shard channels that have subscribers at any node"),
+    spec("pubsub|shardnumsub", -2, User, "pubsub", server::pubsub_shardnumsub, "Counts the subscribers of shard channels at all nodes"),
     spec("punsubscribe", -1, Nothing, "pubsub", connection::punsubscribe, "Ends subscriptions to patterns"),
     spec("quit", -1, Nothing, "connection", connection::quit, "Closes the connection"),
     spec("reset", 1, Nothing, "connection", connection::reset, "Resets the connection"),
@@ -139,7 +141,9 @@ pub static TABLE: &[Spec] = &[
     spec("slowlog|get", -2, User, "server", server::slowlog_get, "Returns the latest slow commands of all nodes"),
     spec("slowlog|len", 2, User, "server", server::slowlog_len, "Counts the slow commands that the nodes remember"),
     spec("slowlog|reset", 2, User, "server", server::slowlog_reset, "Forgets the slow commands of all nodes"),
+    spec("ssubscribe", -2, Channels, "pubsub", connection::ssubscribe, "Subscribes to shard channels"),
     spec("subscribe", -2, Channels, "pubsub", connection::subscribe, "Subscribes to channels"),
+    spec("sunsubscribe", -1, Nothing, "pubsub", connection::sunsubscribe, "Ends subscriptions to shard channels"),
     spec("time", 1, User, "server", server::time, "Returns the clock of the node"),
     spec("unsubscribe", -1, Nothing, "pubsub", connection::unsubscribe, "Ends subscriptions to channels"),
     spec("unwatch", 1, Nothing, "transactions", connection::unwatch, "Forgets the watched keys"),

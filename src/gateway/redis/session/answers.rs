@@ -133,7 +133,10 @@ impl Session {
             }
             ConnectionCommand::ClientReply(_) => OK, // it runs at once
             // They have replies of their own.
-            ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => OK,
+            ConnectionCommand::Subscribe { .. }
+            | ConnectionCommand::Unsubscribe { .. }
+            | ConnectionCommand::ShardSubscribe { .. }
+            | ConnectionCommand::ShardUnsubscribe { .. } => OK,
             ConnectionCommand::ScriptLoad { text } => {
                 scripts::load(&text, context).map_or_else(Reply::Error, Reply::Bulk)
             }

@@ -8,6 +8,7 @@ use crate::redis::error::Error;
 use crate::redis::resp::reply::{OK, Reply};
 use crate::redis::shared::Signal;
 use synod_paxos::time::Time;
+use synod_redis::subscribers::Kind;
 
 impl Session {
     /// The connections that the user may see.
@@ -84,12 +85,13 @@ impl Session {
             (.., Some(_)) => "x",
             _ => "N",
         };
-        let [channels, patterns] = [false, true].map(|is_pattern| self.subscriptions.count(is_pattern));
+        let [channels, patterns, shards] =
+            [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.subscriptions.count(kind));
         let (Session { id, address, db, .. }, (command, active)) = (self, self.last);
         let local = self.local_address.map(|local| local.to_string()).unwrap_or_default();
         format!(
             "id={id} addr={address} laddr={local} name={name} age={} idle={} flags={flags} db={db} sub={channels} \
-             psub={patterns} multi={queued} watch={} cmd={command} resp={} user={user} lib-name={library} \
+             psub={patterns} ssub={shards} multi={queued} watch={} cmd={command} resp={} user={user} lib-name={library} \
              lib-ver={version}",
             now.since(self.begun).as_secs(),
             now.since(active).as_secs(),

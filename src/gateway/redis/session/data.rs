@@ -2,14 +2,15 @@
 
 use super::transaction::Slot;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
+use crate::redis::channels::Topic;
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
 use crate::redis::run::{Ended, Failure, Next, RedisCommand, Split};
-use bytes::Bytes;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, Served};
 use synod_redis::program;
+use synod_redis::subscribers::Kind;
 
 /// Maximum number of replies that wait for one batch, including each QUEUED.
 const PENDING_MAX: usize = 8192;
@@ -20,7 +21,7 @@ pub(super) enum Pending {
     Ready(Reply),
     Command,
     /// PUBLISH on this channel. Its reply is the number of subscribers at this node.
-    Publish(Bytes),
+    Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
     /// A command that runs as several units.
@@ -38,13 +39,18 @@ impl Pending {
     }
 }
 
-/// The channel, if the command is PUBLISH.
-pub(super) fn published(command: &RedisCommand) -> Option<Bytes> {
-    (command.spec.name == "publish").then(|| command.words[1].clone())
+/// The channel, if the command is PUBLISH or SPUBLISH.
+pub(super) fn published(command: &RedisCommand) -> Option<Topic> {
+    let kind = match command.spec.name {
+        "publish" => Kind::Channel,
+        "spublish" => Kind::Shard,
+        _ => return None,
+    };
+    Some(Topic { kind, name: command.words[1].clone() })
 }
 
 /// The reply to PUBLISH, unless that has failed.
-pub(super) fn receivers(channel: &[u8], reply: &[u8], context: &Context<'_>) -> Option<Reply> {
+pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) -> Option<Reply> {
     reply.starts_with(b":").then(|| Reply::count(context.shared.subscribers.receivers(channel)))
 }
 

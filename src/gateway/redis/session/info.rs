@@ -7,6 +7,7 @@ use crate::redis::resp::Reply;
 use bytes::Bytes;
 use std::fmt::Write as _;
 use synod_redis::info::{self, chosen_sections};
+use synod_redis::subscribers::Kind;
 
 /// All sections, or those with these names.
 pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
@@ -77,8 +78,9 @@ fn stats(facts: &Facts, context: &Context<'_>) -> String {
         ("rejected_connections", counts.rejected_connections),
         ("expired_keys", facts.expired_keys),
         ("evicted_keys", 0),
-        ("pubsub_channels", subscribers.counts(false).len() as u64),
-        ("pubsub_patterns", subscribers.counts(true).len() as u64),
+        ("pubsub_channels", subscribers.counts(Kind::Channel).len() as u64),
+        ("pubsub_patterns", subscribers.counts(Kind::Pattern).len() as u64),
+        ("pubsubshard_channels", subscribers.counts(Kind::Shard).len() as u64),
         ("total_error_replies", counts.errors.iter().sum()),
     ];
     figures.map(|(name, value)| format!("{name}:{value}\n")).concat()

@@ -33,6 +33,7 @@ mod upgrade;
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
 
+use super::channels::Topic;
 use super::command::table::{self, Spec};
 use super::command::{Command, ConnectionCommand, ReplyMode, TrackingCommand};
 use super::error::{self, Error};
@@ -57,6 +58,7 @@ use synod_paxos::time::Time;
 use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALID_MS_MAX};
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
+use synod_redis::subscribers::Kind;
 use tracking::Tracking;
 use transaction::{Transaction, Watching};
 
@@ -458,8 +460,14 @@ impl Session {
         match command {
             _ if self.transaction.is_some() && !is_immediate => self.queue_local(command, context),
             ConnectionCommand::ClientReply(mode) => self.set_reply_mode(mode, context),
-            ConnectionCommand::Subscribe { channels } => self.subscribe(channels, context),
-            ConnectionCommand::Unsubscribe { names, is_pattern } => self.unsubscribe(names, is_pattern, context),
+            ConnectionCommand::Subscribe { channels } => self.subscribe(channels.into_iter().map(Topic::from), context),
+            ConnectionCommand::ShardSubscribe { names } => {
+                self.subscribe(names.into_iter().map(|name| Topic { kind: Kind::Shard, name }), context)
+            }
+            ConnectionCommand::ShardUnsubscribe { names } => self.unsubscribe(names, Kind::Shard, context),
+            ConnectionCommand::Unsubscribe { names, is_pattern } => {
+                self.unsubscribe(names, if is_pattern { Kind::Pattern } else { Kind::Channel }, context)
+            }
             command => match answers::question(&command, context) {
                 Some(question) => return Some(self.ask_peers(question)),
                 None => {

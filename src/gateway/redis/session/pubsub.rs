@@ -8,7 +8,7 @@
 use super::tracking::Tracking;
 use super::{Context, Session};
 use crate::limits::SMALL_ANSWER_BYTES;
-use crate::redis::channels::Channel;
+use crate::redis::channels::Topic;
 use crate::redis::command::{NO_TARGET, TrackingCommand};
 use crate::redis::error::Error;
 use crate::redis::resp::reply::OK;
@@ -16,6 +16,7 @@ use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::{Shared, Signal};
 use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
+use synod_redis::subscribers::Kind;
 
 /// A subscriber with more unread bytes, beside its largest burst, is disconnected.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
@@ -24,28 +25,28 @@ const UNREAD_BYTES_MAX: usize = 32 << 20;
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
 impl Session {
-    pub(super) fn subscribe(&mut self, channels: Vec<Channel>, context: &mut Context<'_>) {
+    pub(super) fn subscribe(&mut self, topics: impl Iterator<Item = Topic>, context: &mut Context<'_>) {
         let since = context.node.position().max(self.prepared.cluster_position.unwrap_or_default());
-        for channel in channels {
-            match self.subscriptions.add(self.id, &channel, since, context) {
-                Ok(()) => self.confirm("subscribe", channel.is_pattern, Reply::Bulk(channel.name), context),
+        for topic in topics {
+            match self.subscriptions.add(self.id, &topic, since, context) {
+                Ok(()) => self.confirm("subscribe", topic.kind, Reply::Bulk(topic.name), context),
                 Err(error) => self.push(&error.into(), context),
             }
         }
     }
 
     /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
-    pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, is_pattern: bool, context: &mut Context<'_>) {
-        let channels: Vec<Channel> = match names.is_empty() {
-            true => self.subscriptions.iter().filter(|channel| channel.is_pattern == is_pattern).cloned().collect(),
-            false => names.into_iter().map(|name| Channel { is_pattern, name }).collect(),
+    pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, kind: Kind, context: &mut Context<'_>) {
+        let topics: Vec<Topic> = match names.is_empty() {
+            true => self.subscriptions.iter().filter(|topic| topic.kind == kind).cloned().collect(),
+            false => names.into_iter().map(|name| Topic { kind, name }).collect(),
         };
-        if channels.is_empty() {
-            return self.confirm("unsubscribe", is_pattern, Reply::Null, context);
+        if topics.is_empty() {
+            return self.confirm("unsubscribe", kind, Reply::Null, context);
         }
-        for channel in channels {
-            self.subscriptions.remove(self.id, &channel, context.shared);
-            self.confirm("unsubscribe", is_pattern, Reply::Bulk(channel.name), context);
+        for topic in topics {
+            self.subscriptions.remove(self.id, &topic, context.shared);
+            self.confirm("unsubscribe", kind, Reply::Bulk(topic.name), context);
         }
     }
 
@@ -55,16 +56,16 @@ impl Session {
         if unread_before == 0 {
             self.burst_bytes = 0;
         }
-        for Delivery { pattern, channel, message } in context.shared.subscribers.take(self.id) {
+        for Delivery { to, channel, message } in context.shared.subscribers.take(self.id) {
             // `large-entry-ends-no-watch`: nobody can read the messages of one unit before all of them are written.
             let burst_bytes = (context.unread_bytes() - unread_before).min(context.shared.burst_bytes_max);
             self.burst_bytes = self.burst_bytes.max(burst_bytes);
             if !self.keeps_up(message.len(), context) {
                 return;
             }
-            let kind = Reply::Bulk(if pattern.is_some() { "pmessage" } else { "message" }.into());
+            let pattern = (to.kind == Kind::Pattern).then_some(to.name);
             let parts = pattern.into_iter().chain([channel, message]).map(Reply::Bulk);
-            self.push(&Reply::Push([kind].into_iter().chain(parts).collect()), context);
+            self.push(&Reply::Push([word(to.kind, "message")].into_iter().chain(parts).collect()), context);
         }
     }
 
@@ -141,7 +142,7 @@ impl Session {
     /// Ends the connection if its user has lost the right for a subscription (`permit-by-present-file`).
     pub(super) fn check_subscriptions(&mut self, context: &mut Context<'_>) {
         let is_denied =
-            |channel: &Channel| channel.judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
+            |topic: &Topic| topic.channel().judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
         if context.node.users().is_some() && self.subscriptions.iter().any(is_denied) {
             self.end_subscriptions("its user may not read these keys any more", context);
         }
@@ -167,10 +168,14 @@ impl Session {
         }
     }
 
-    fn confirm(&mut self, what: &str, is_pattern: bool, name: Reply, context: &mut Context<'_>) {
-        let kind = if is_pattern { format!("p{what}") } else { what.to_string() };
-        let count = Reply::count(self.subscriptions.len());
-        self.push(&Reply::Push(vec![Reply::text(kind), name, count]), context);
+    fn confirm(&mut self, what: &str, kind: Kind, name: Reply, context: &mut Context<'_>) {
+        let count = match kind {
+            Kind::Channel | Kind::Pattern => {
+                self.subscriptions.count(Kind::Channel) + self.subscriptions.count(Kind::Pattern)
+            }
+            Kind::Shard => self.subscriptions.count(Kind::Shard),
+        };
+        self.push(&Reply::Push(vec![word(kind, what), name, Reply::count(count)]), context);
     }
 
     /// Writes a push message. CLIENT REPLY OFF does not suppress these.
@@ -181,8 +186,9 @@ impl Session {
     /// Why a command may not run while the connection has subscriptions. Older clients could not tell its reply from a
     /// message.
     pub(super) fn subscriber_refusal(&self, name: &str) -> Option<Error> {
-        const ALLOWED: [&str; 7] = ["subscribe", "psubscribe", "unsubscribe", "punsubscribe", "ping", "quit", "reset"];
-        let is_refused = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty() && !ALLOWED.contains(&name);
+        const ALLOWED: [&str; 3] = ["ping", "quit", "reset"];
+        let is_allowed = || name.ends_with("subscribe") || ALLOWED.contains(&name);
+        let is_refused = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty() && !is_allowed();
         is_refused.then(|| {
             Error::new(format!(
                 "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
@@ -200,4 +206,14 @@ impl Session {
             (false, None) => Reply::Status("PONG"),
         }
     }
+}
+
+/// The first word of a push message, such as `psubscribe`.
+fn word(kind: Kind, what: &str) -> Reply {
+    let prefix = match kind {
+        Kind::Channel => "",
+        Kind::Pattern => "p",
+        Kind::Shard => "s",
+    };
+    Reply::text([prefix, what].concat())
 }

@@ -5,6 +5,7 @@
 
 use super::{Context, Item, OUTPUT_BYTES_MAX, Session};
 use crate::access::{Denied, Grant, Right};
+use crate::redis::channels::Channel;
 use crate::redis::command::table::Needs;
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
@@ -56,9 +57,15 @@ impl Session {
             Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => {
                 channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
             }
-            Item::Command(_, Command::Connection(ConnectionCommand::Pubsub(Question::Subscribers(channels)))) => {
-                channels.iter().try_for_each(|channel| judge(Right::Read(channel)))
+            Item::Command(_, Command::Connection(ConnectionCommand::ShardSubscribe { names })) => {
+                names.iter().try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(true, judge))
             }
+            Item::Command(
+                _,
+                Command::Connection(ConnectionCommand::Pubsub(
+                    Question::Subscribers(channels) | Question::ShardSubscribers(channels),
+                )),
+            ) => channels.iter().try_for_each(|channel| judge(Right::Read(channel))),
             // It shows the commands of all users.
             Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Admin),
             // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.

@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use crate::access::Right;
-use crate::redis::channels::Channel;
+use crate::redis::channels::Topic;
 use crate::redis::error::Error;
 use crate::redis::questions::Question;
 use crate::redis::resp::Reply;
@@ -10,6 +10,7 @@ use crate::redis::shared::Shared;
 use crate::redis::subscribers::Position;
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use synod_redis::subscribers::Kind;
 
 /// Maximum memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
 const BYTES_MAX: usize = 32 << 20;
@@ -25,8 +26,8 @@ const STARRED_BYTES_MAX: usize = 16 << 10;
 /// The channels and patterns of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    all: BTreeSet<Channel>,
-    patterns: usize,
+    all: BTreeSet<Topic>,
+    counts: [usize; 3],
     starred_bytes: usize,
     bytes: usize,
 }
@@ -40,36 +41,32 @@ impl Subscriptions {
         self.bytes
     }
 
-    /// Number of channels, or of patterns.
-    pub(super) fn count(&self, is_pattern: bool) -> usize {
-        if is_pattern { self.patterns } else { self.all.len() - self.patterns }
+    pub(super) fn count(&self, kind: Kind) -> usize {
+        self.counts[kind as usize]
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Channel> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Topic> {
         self.all.iter()
-    }
-
-    /// Number of channels and patterns together.
-    pub(super) fn len(&self) -> usize {
-        self.all.len()
     }
 
     pub(super) fn add(
         &mut self,
         connection: u64,
-        channel: &Channel,
+        topic: &Topic,
         since: Position,
         context: &mut Context<'_>,
     ) -> Result<(), Error> {
-        let bytes = SUBSCRIPTION_BYTES + channel.name.len();
-        if self.all.contains(channel) {
+        let bytes = SUBSCRIPTION_BYTES + topic.name.len();
+        if self.all.contains(topic) {
             return Ok(());
         }
-        if channel.name.len() > NAME_BYTES_MAX {
+        if topic.name.len() > NAME_BYTES_MAX {
             return Err(Error::new("ERR a channel name or pattern has at most 4096 bytes"));
         }
-        let starred_bytes = self.starred_bytes + starred_bytes(channel);
-        if channel.is_pattern && (self.patterns == PATTERNS_MAX || starred_bytes > STARRED_BYTES_MAX) {
+        let starred_bytes = self.starred_bytes + starred_bytes(topic);
+        if topic.kind == Kind::Pattern
+            && (self.count(Kind::Pattern) == PATTERNS_MAX || starred_bytes > STARRED_BYTES_MAX)
+        {
             return Err(Error::new(
                 "ERR too many subscriptions: at most 1024 patterns, with 16 KiB after their first stars",
             ));
@@ -78,34 +75,34 @@ impl Subscriptions {
             return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
         }
         // The name must not keep the memory of all input that came with it.
-        let channel = Channel { name: Bytes::copy_from_slice(&channel.name), ..*channel };
-        context.shared.subscribers.add(connection, &channel, since, context.node.position());
-        self.patterns += usize::from(channel.is_pattern);
+        let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };
+        context.shared.subscribers.add(connection, &topic, since, context.node.position());
+        self.counts[topic.kind as usize] += 1;
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;
-        self.all.insert(channel);
+        self.all.insert(topic);
         Ok(())
     }
 
-    pub(super) fn remove(&mut self, connection: u64, channel: &Channel, shared: &mut Shared) {
-        if self.all.remove(channel) {
-            shared.subscribers.remove(connection, channel);
-            self.patterns -= usize::from(channel.is_pattern);
-            self.starred_bytes -= starred_bytes(channel);
-            self.bytes -= SUBSCRIPTION_BYTES + channel.name.len();
+    pub(super) fn remove(&mut self, connection: u64, topic: &Topic, shared: &mut Shared) {
+        if self.all.remove(topic) {
+            shared.subscribers.remove(connection, topic);
+            self.counts[topic.kind as usize] -= 1;
+            self.starred_bytes -= starred_bytes(topic);
+            self.bytes -= SUBSCRIPTION_BYTES + topic.name.len();
         }
     }
 
     pub(super) fn clear(&mut self, connection: u64, shared: &mut Shared) {
-        for channel in std::mem::take(self).all {
-            shared.subscribers.remove(connection, &channel);
+        for topic in std::mem::take(self).all {
+            shared.subscribers.remove(connection, &topic);
         }
     }
 }
 
-fn starred_bytes(channel: &Channel) -> usize {
-    let star = channel.name.iter().position(|byte| *byte == b'*').filter(|_| channel.is_pattern);
-    star.map_or(0, |star| channel.name.len() - star)
+fn starred_bytes(topic: &Topic) -> usize {
+    let star = topic.name.iter().position(|byte| *byte == b'*').filter(|_| topic.kind == Kind::Pattern);
+    star.map_or(0, |star| topic.name.len() - star)
 }
 
 /// The reply to PUBSUB, from the subscribers of this node and the answers of its peers.
@@ -115,11 +112,11 @@ pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context
         Err(error) => return error.into(),
     };
     match question {
-        Question::Channels(_) => {
+        Question::Channels(_) | Question::ShardChannels(_) => {
             let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
             Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
         }
-        Question::Subscribers(names) => {
+        Question::Subscribers(names) | Question::ShardSubscribers(names) => {
             let pair = |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
             Reply::Array(names.iter().flat_map(pair).collect())
         }

@@ -3,6 +3,7 @@
 use super::data::{self, Pending};
 use super::tracking::Tracking;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
+use crate::redis::channels::Topic;
 use crate::redis::command::{ConnectionCommand, TrackingCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
@@ -38,7 +39,7 @@ pub(super) struct Transaction {
 pub(super) enum Slot {
     Data,
     /// As [`Pending::Publish`].
-    Publish(Bytes),
+    Publish(Topic),
     /// SELECT or HELLO, which runs both in the unit and in the session.
     Both(Box<ConnectionCommand>),
     /// The node answers it after the unit has run.
@@ -129,6 +130,8 @@ impl Session {
         let reply = match command {
             ConnectionCommand::Subscribe { .. }
             | ConnectionCommand::Unsubscribe { .. }
+            | ConnectionCommand::ShardSubscribe { .. }
+            | ConnectionCommand::ShardUnsubscribe { .. }
             | ConnectionCommand::Tracking(TrackingCommand::On(_)) => {
                 transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
             }

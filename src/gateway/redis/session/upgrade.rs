@@ -17,7 +17,7 @@ const NEEDS_VERSION_4: Error =
 /// Whether a leader of version 3 lacks the command. It would run the rest of a transaction without it.
 fn is_of_version_4(command: &RedisCommand) -> bool {
     match command.spec.name {
-        "pfadd" | "pfcount" | "pfmerge" => true,
+        "pfadd" | "pfcount" | "pfmerge" | "spublish" => true,
         "zrank" | "zrevrank" => command.words.len() > 3,
         _ => false,
     }
@@ -48,9 +48,10 @@ impl Session {
         let is_unsure = || !context.node.facts().has_had_leader || context.node.position().revision == 0;
         match item {
             // Otherwise a subscriber could get messages from before its subscription.
-            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {
-                (has_programs || is_unsure()) && self.transaction.is_none()
-            }
+            Item::Command(
+                _,
+                Command::Connection(ConnectionCommand::Subscribe { .. } | ConnectionCommand::ShardSubscribe { .. }),
+            ) => (has_programs || is_unsure()) && self.transaction.is_none(),
             // These and scripts always ask, because the upgrade may have ended just now.
             _ if self.upgrade_refusal(item, context).is_some() => true,
             _ if has_programs => false,

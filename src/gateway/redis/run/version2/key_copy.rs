@@ -185,7 +185,7 @@ impl View for KeyCopy {
                 self.change(to, Some(value), deadline.into())
             }
             Effect::Create { .. } | Effect::Insert { .. } | Effect::Cut { .. } => Err(ONLY_STRINGS),
-            Effect::Publish { .. } | Effect::Event { .. } => Ok(()),
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => Ok(()),
         }
     }
 

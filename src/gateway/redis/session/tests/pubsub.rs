@@ -41,6 +41,28 @@ fn a_message_reaches_the_subscribers_that_were_there_before_it() {
 }
 
 #[test]
+fn shard_channels_have_names_of_their_own() {
+    let (mut store, mut publisher, mut client) = (Store::new(), Client::new(), Client::numbered(2));
+    let replies = client.talk(&mut store, "PSUBSCRIBE n* | SSUBSCRIBE news");
+    assert_eq!(replies, "*3 $10 psubscribe $2 n* :1 *3 $10 ssubscribe $4 news :1");
+    let replies =
+        publisher.talk(&mut store, "SPUBLISH news a | PUBLISH news b | PUBSUB SHARDNUMSUB news | PUBSUB CHANNELS");
+    assert_eq!(replies, ":1 :1 *2 $4 news :1 *0");
+    assert_eq!(client.listen(&mut store), "*3 $8 smessage $4 news $1 a *4 $8 pmessage $2 n* $4 news $1 b");
+    assert_eq!(client.talk(&mut store, "SUNSUBSCRIBE"), "*3 $12 sunsubscribe $4 news :0");
+    assert_eq!(publisher.talk(&mut store, "SPUBLISH news c | PUBSUB SHARDCHANNELS"), ":0 *0");
+}
+
+#[test]
+fn spublish_waits_for_the_upgrade_because_older_nodes_cannot_read_its_entry() {
+    let mut store = Store::version2();
+    store.upgrade_to(3);
+    for line in ["SPUBLISH news a", "EVAL \"return redis.call('spublish', 'news', 'a')\" 0"] {
+        assert!(Client::new().talk(&mut store, line).contains("finish-upgrade"), "{line}");
+    }
+}
+
+#[test]
 fn a_node_that_is_behind_delivers_no_message_from_before_the_subscription() {
     let mut store = Store::new();
     store.plan = [Some(store.forwarded_read(0))].into();

@@ -94,7 +94,7 @@ impl Expected {
                 elements.retain(|_, _| ranks.next().is_some_and(|at| at < rank || at - rank >= count));
                 (elements.len() < before).then_some(())?;
             }
-            Effect::Publish { .. } | Effect::Event { .. } => return None,
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => return None,
         }
         Some(item)
     }
