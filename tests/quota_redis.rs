@@ -131,9 +131,7 @@ fn a_script_whose_changes_need_a_chain_runs_once_across_the_death_of_the_leader(
     let mut cluster = start_cluster(3, &flags);
     let leader = cluster.wait_for_leader();
     let follower = leader % 3 + 1;
-    let stream = TcpStream::connect(cluster.redis_address(follower)).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut redis = Redis(BufReader::new(stream));
+    let mut redis = Redis::connect(cluster.redis_address(follower));
     let applied = |nodes: &LocalCluster| nodes.status(follower).and_then(|status| status["applied"].as_u64());
     assert_eq!(redis.ask("SET ready 1"), "+OK");
     assert_eq!(redis.ask("GET ready"), "$1"); // this node has applied everything now
