@@ -125,7 +125,7 @@ impl Session {
                 Next::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
                 Next::Ask(op) => {
                     let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
-                    self.deadline = context.now + timeout;
+                    self.deadline = context.service_time() + timeout;
                     self.work = Work::Batch;
                     return Some(Ask::Cluster { op, timeout });
                 }
