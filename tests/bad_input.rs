@@ -18,7 +18,7 @@ fn a_damaged_frame_is_logged_with_its_sender_and_counted() {
     let mut cluster = start_cluster(1, &[]);
     let mut bytes = frame::encode_to_bytes(&Frame::Ping { nonce: 1 }, 7).to_vec();
     bytes[4] ^= 1;
-    let mut stream = TcpStream::connect(cluster.address(1)).expect("the node listens");
+    let mut stream = crate::support::connect(cluster.address(1));
     stream.write_all(&bytes).expect("the node reads");
     cluster.wait_for_line(&["bad_checksum", "127.0.0.1:"]);
     assert!(cluster.ask(1, "metrics").expect("the debug port answers").contains("bad_checksum"));
