@@ -56,7 +56,7 @@ fn shard_channels_have_names_of_their_own() {
 #[test]
 fn spublish_waits_for_the_upgrade_because_older_nodes_cannot_read_its_entry() {
     let mut store = Store::version2();
-    store.upgrade_to(3);
+    store.log.upgrade(3);
     for line in ["SPUBLISH news a", "EVAL \"return redis.call('spublish', 'news', 'a')\" 0"] {
         assert!(Client::new().talk(&mut store, line).contains("finish-upgrade"), "{line}");
     }
