@@ -137,7 +137,7 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
     for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
         store.peer.subscribers.add(
             7,
-            &Channel { name: name.into(), is_pattern },
+            &Channel { name: name.into(), is_pattern }.into(),
             Default::default(),
             Default::default(),
         );
