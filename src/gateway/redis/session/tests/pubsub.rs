@@ -173,6 +173,19 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
 }
 
 #[test]
+fn the_messages_of_one_unit_do_not_count_towards_the_limit_of_a_subscriber() {
+    for (burst_bytes_max, received, killed) in [(1 << 20, "a b c", vec![]), (0, "a", vec![2])] {
+        let mut store = Store::new();
+        store.shared.burst_bytes_max = burst_bytes_max;
+        let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
+        client.unsent_bytes = 32 << 20;
+        Client::new().talk(&mut store, "MULTI | PUBLISH news a | PUBLISH news b | PUBLISH news c | EXEC");
+        assert_eq!(messages(&mut client, &mut store), received);
+        assert_eq!(store.shared.killed, killed);
+    }
+}
+
+#[test]
 fn a_user_subscribes_only_to_keys_that_it_may_read() {
     let secret = format!("syn_{}", "a".repeat(32));
     let hash = SecretHash::of(&secret.parse().unwrap());
