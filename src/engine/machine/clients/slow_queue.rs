@@ -314,7 +314,7 @@ impl SlowQueue {
             }
             Attempt::Full => {
                 self.full.rest_after(kind, self.now);
-                self.alone = Some(connection);
+                self.alone = (self.len() == 0).then_some(connection);
                 self.full_attempts += 1;
             }
         }
