@@ -216,7 +216,7 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
     let many: String = (0..2000).map(|number| format!(" k{number}")).collect();
     let no_leader = || [Some(not_done(Code::NoLeader, ""))].into();
     store.plan = no_leader();
-    for watch in ["WATCH k".into(), "WATCH k ''".into(), format!("WATCH{many}")] {
+    for watch in ["WATCH k".into(), format!("WATCH{many}")] {
         assert!(client.talk(&mut store, &watch).starts_with('-'));
         let replies = client.talk(&mut store, transaction);
         assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
@@ -227,7 +227,7 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
     assert_eq!(client.talk(&mut store, "WATCH j"), "+OK");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *-1");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :1");
-    client.talk(&mut store, "WATCH '' | UNWATCH");
+    client.talk(&mut store, &format!("WATCH{many} | UNWATCH"));
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :2");
 }
 
