@@ -6,7 +6,7 @@ use crate::support::{RawClient, SYNODD, start_cluster, wait_for};
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use synod::kv::{Op, SessionRef};

@@ -1,4 +1,4 @@
-//! A session gives the same replies as a real `redis-server`, to single commands and to pipelines.
+//! A session gives the same replies as a real Redis server, to single commands and to pipelines.
 
 mod differences;
 mod requests;
