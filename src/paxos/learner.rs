@@ -99,6 +99,12 @@ impl Learner {
         self.recent_bytes
     }
 
+    /// Bytes of the applied entries in memory; always within the limit.
+    pub fn cached_bytes(&self) -> usize {
+        let unapplied = self.recent.iter().rev().take(self.chosen_upto.0.saturating_sub(self.applied.0) as usize);
+        self.recent_bytes - unapplied.map(|entry| entry.body.len()).sum::<usize>()
+    }
+
     /// Chosen entries after the first gap, from slot `from` on. Promises report them as chosen.
     pub fn chosen_after_gap(&self, from: Slot) -> impl Iterator<Item = (Slot, &Entry)> {
         self.after_gap.range(from..).map(|(slot, entry)| (*slot, entry))

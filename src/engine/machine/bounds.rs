@@ -47,7 +47,7 @@ impl Machine {
             row("bytes of requests relayed", waiting.relay_bytes, bytes),
             row("batches that clients wait for", waiting.proposed_batches, batches),
             row("slots open", open_slots, open),
-            row("bytes of applied entries in memory", self.replica.learner().recent_bytes(), settings.cache_bytes),
+            row("bytes of applied entries in memory", self.replica.learner().cached_bytes(), settings.cache_bytes),
             row("sessions", self.state.sessions(), SESSIONS_MAX),
             row("outputs left behind by a step", self.out.len(), 0),
         ]
