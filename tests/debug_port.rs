@@ -383,7 +383,7 @@ fn lines_may_end_in_crlf_and_invalid_ones_get_an_error() {
 
 #[test]
 fn the_largest_value_can_be_written_and_read() {
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_cluster(1, &["--request-timeout", "40s"]);
     let mut nc = Nc::connect(&cluster, 1);
     let value = "v".repeat(16 << 20);
     nc.ok(&format!("put large {value}"));

@@ -119,7 +119,7 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     assert!(http("GET /v1/keys/http", "", "").contains(&value));
     assert!(http("PUT /v1/keys/http", "If-None-Match: *\r\n", "other").starts_with("HTTP/1.1 412"));
     // The reply to the second command has the value, and comes from the leader.
-    let lines = format!("put debug {value}\ncas debug old new\nquit\n");
+    let lines = format!("put debug {value}\ncas debug --old old new\nquit\n");
     assert!(exchange(cluster.nodes.debug_address(follower), &lines).contains(&value));
 
     let folder = tempfile::tempdir().unwrap();

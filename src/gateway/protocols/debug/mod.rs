@@ -61,7 +61,9 @@ pub(super) struct LineReader {
 impl LineReader {
     /// The position of the first newline.
     pub(super) fn find_end(&mut self, input: &[u8]) -> Option<usize> {
-        let unseen = input[self.scanned..].iter().position(|byte| *byte == b'\n');
+        // `contains` is far faster than `position`, and most of a long line has no newline.
+        let unseen = Some(&input[self.scanned..]).filter(|unseen| unseen.contains(&b'\n'));
+        let unseen = unseen.and_then(|unseen| unseen.iter().position(|byte| *byte == b'\n'));
         self.scanned = unseen.map_or(input.len(), |place| self.scanned + place);
         unseen.map(|_| self.scanned)
     }
