@@ -36,6 +36,7 @@ const GRAMMAR: Grammar = Grammar(&[
     ),
 ]);
 
+/// No form is a wrong user and password: within a pipeline, Redis 7.2 sends no reply to that.
 const FORMS: &str = "GET|GET|GETDEL|STRLEN|INCR|DECR|TYPE %k
     SET|SETNX|GETSET|APPEND|INCRBYFLOAT %k %v
     SET %k %v [ GET ] [ %set ]
@@ -68,7 +69,8 @@ const FORMS: &str = "GET|GET|GETDEL|STRLEN|INCR|DECR|TYPE %k
     MULTI
     EXEC|EXEC|EXEC|EXEC|DISCARD|UNWATCH
     WATCH { %k }
-    PING|ECHO|AUTH [ { %v } ]
+    PING|ECHO [ { %v } ]
+    AUTH [ %v [ %v %v ] ]
     PUNSUBSCRIBE %v
     SELECT %z
     CLIENT SETNAME %v
