@@ -283,8 +283,9 @@ fn describe_entry(bytes: &[u8]) -> String {
         Err(error) => return format!("entry: {error}"),
     };
     match body::decode::<Bytes>(&entry) {
-        Ok((_, EntryContent::Version(version))) => {
-            assert_eq!(body::version(entry.stamp, version).body, bytes);
+        Ok((stamp, EntryContent::Version(version))) => {
+            let again = body::stamped_version(stamp, 0, version);
+            assert_eq!(body::decode::<Bytes>(&again), Ok((stamp, EntryContent::Version(version))));
             "a version".into()
         }
         Ok((stamp, EntryContent::Config(next))) => {

@@ -163,10 +163,10 @@ impl Machine {
     }
 
     fn propose_version(&mut self, now: Time, version: u16) {
-        let Some((stamp, _)) = self.time.next_stamps(&self.state) else {
+        let Some((stamp, unix_ms)) = self.time.next_stamps(&self.state) else {
             return;
         };
-        let entry = body::version(stamp.time, version);
+        let entry = body::stamped_version(stamp, unix_ms.unwrap_or(0), version);
         if let Some(slot) = self.replica.propose(now, entry.clone(), &mut self.out) {
             self.time.on_write_proposed(now, slot, &self.state);
             self.clients.writes.on_change_proposed(slot, entry);

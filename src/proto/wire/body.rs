@@ -151,10 +151,18 @@ pub fn stamped_noop(stamp: Stamp, unix_ms: u64) -> Entry {
 
 /// An entry from which on this version of the protocol is in force.
 pub fn version(stamp: LogTime, version: u16) -> Entry {
-    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + 2);
-    put_head(&mut body, KIND_VERSION, FORMAT, stamp);
+    stamped_version(stamp.into(), 0, version)
+}
+
+/// The same in the format that `stamp` needs. Once version 3 is in force, an entry without a ballot is void.
+pub fn stamped_version(stamp: Stamp, unix_ms: u64, version: u16) -> Entry {
+    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + ORIGIN_BYTES + 2);
+    match stamp.ballot {
+        Ballot::ZERO => put_head(&mut body, KIND_VERSION, FORMAT, stamp.time),
+        _ => put_head_with_ballot(&mut body, KIND_VERSION, stamp, unix_ms),
+    }
     Writer::new(&mut body).u16(version);
-    seal(EntryKind::Version, stamp, body)
+    seal(EntryKind::Version, stamp.time, body)
 }
 
 /// The entry by which the leader of `ballot` proposes the next configuration. It has no stamp.
@@ -257,9 +265,10 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
     let mut stamp = Stamp::from(time);
     let unix_ms = match (kind, format) {
         (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
-        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Part, FORMAT_WITH_BALLOT) => {
-            Some(take_origin(&mut reader, &mut stamp)?)
-        }
+        (
+            EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version | EntryKind::Part,
+            FORMAT_WITH_BALLOT,
+        ) => Some(take_origin(&mut reader, &mut stamp)?),
         _ => None,
     };
     let found = match (kind, format) {
@@ -267,7 +276,7 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
             EntryContent::Commands { unix_ms, commands: take_commands(&mut reader)? }
         }
         (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands { unix_ms, commands: Vec::new() },
-        (EntryKind::Version, FORMAT) => EntryContent::Version(reader.u16("version")?),
+        (EntryKind::Version, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Version(reader.u16("version")?),
         (EntryKind::Config, FORMAT_WITH_BALLOT) => {
             EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
         }
