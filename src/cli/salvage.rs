@@ -145,7 +145,7 @@ fn write(salvaged: &mut Salvaged, output: &mut BackupFile) -> io::Result<Result<
     let path = output.path();
     let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
     match file.and_then(|file| salvaged.write(file, &path)) {
-        Ok(()) => output.finish(salvaged.state.applied(), salvaged.state.content()),
+        Ok(()) => output.finish(salvaged.state.snapshot_slot(), salvaged.state.content()),
         Err(failure) => Ok(Err(failure.into())),
     }
 }

@@ -19,7 +19,8 @@
 //! the log grows by the larger of `--snapshot-bytes` and a quarter of a snapshot. While one is written, it grows by no
 //! more than that again before the older snapshot is removed. For a peer (`snapshot-in-transfer-stays`) it grows by no
 //! more than a snapshot and three times `--snapshot-bytes` in all. With data D and snapshot bytes S, this is below
-//! `4·D + 6·S`. A node that is behind needs more: the log of the votes above what it has applied, and everything after
+//! `4·D + 6·S`. No snapshot lies inside a chain, so each of the three intervals may hold one more.
+//! A node that is behind needs more: the log of the votes above what it has applied, and everything after
 //! them until it has caught up, because no snapshot can replace these votes.
 //!
 //! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs

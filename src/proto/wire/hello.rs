@@ -470,10 +470,10 @@ mod tests {
         let table = [
             (1, 1, Ok(1)),
             (1, 2, Ok(2)),
-            (1, 9, Ok(3)),
-            (2, 9, Ok(3)),
+            (1, 9, Ok(4)),
+            (2, 9, Ok(4)),
             (0, 1, Ok(1)),
-            (4, 9, Err(ErrorCode::BadVersion)),
+            (5, 9, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
         ];
@@ -493,8 +493,8 @@ mod tests {
             frame::decode(header, body.into())
         };
         assert!(matches!(hello_with(1, 2), Ok(Frame::Hello(_))));
-        assert!(matches!(hello_with(3, 4), Ok(Frame::Hello(_))));
-        assert_eq!(hello_with(4, 5), Err(DecodeError::Version { min: 4, max: 5 }));
+        assert!(matches!(hello_with(4, 5), Ok(Frame::Hello(_))));
+        assert_eq!(hello_with(5, 6), Err(DecodeError::Version { min: 5, max: 6 }));
         assert_eq!(hello_with(1, 1), Err(DecodeError::TrailingBytes { count: 26 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }
