@@ -44,7 +44,7 @@ pub(super) const LESSONS: &[Lesson] = &[
             ("VIOLATION *: $node says *done in slot $slot",
              "Fewer than three of the five nodes hold slot $slot, so a new leader may replace the write."),
         ],
-        seed: 3,
+        seed: 8,
         seeds: 60,
         nodes: 5,
         faults: &[Fault::Duplicate, Fault::Loss, Fault::CutOneWay, Fault::CutBothWays],

@@ -104,7 +104,7 @@ pub(super) const LESSONS: &[Lesson] = &[
             ("VIOLATION *: $node answers a read *slot $slot was acknowledged",
              "$node still trusts its lease."),
         ],
-        seed: 56,
+        seed: 1,
         seeds: 300,
         faults: &[Fault::RestartAround],
         read_lease: Duration::from_secs(1),
