@@ -336,3 +336,27 @@ fn the_time_that_a_redis_command_waits_does_not_count_against_the_next_request()
     bench.pass(FRAME_TIMEOUT);
     assert!(bench.text(id).contains("not finished in time"));
 }
+
+#[test]
+fn a_redis_client_that_falls_silent_in_a_large_request_is_closed() {
+    let mut bench = Bench::with(None, |config| config.buffer_bytes = 256 << 20);
+    let id = bench.connect(Port::Redis, "alice");
+    bench.send(id, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000\r\n");
+    bench.pass(FRAME_TIMEOUT / 2);
+    bench.send(id, b"x");
+    bench.pass(FRAME_TIMEOUT / 2);
+    assert_eq!(bench.text(id), "");
+    bench.pass(FRAME_TIMEOUT / 2);
+    assert!(bench.text(id).contains("not continued in time"));
+    assert_eq!(bench.held(), Held::default());
+}
+
+#[test]
+fn only_a_user_may_send_a_long_line_to_the_debug_port() {
+    for (users, is_refused) in [(None, false), (Some(USERS), true)] {
+        let mut bench = Bench::with(users, |config| config.buffer_bytes = 256 << 20);
+        let id = bench.connect(Port::Debug, "stranger");
+        bench.send(id, &vec![b'x'; 6 << 20]);
+        assert_eq!(bench.text(id).contains("ERR too_large"), is_refused);
+    }
+}

@@ -7,7 +7,7 @@ mod output;
 
 pub use output::{Flush, Output};
 
-use crate::limits::{FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
+use crate::limits::{FRAME_PROGRESS_BYTES, FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
 use bytes::BytesMut;
 use synod_paxos::time::Time;
 
@@ -27,8 +27,10 @@ pub struct Buffers {
     is_large: bool,
     /// Missing bytes of the first request in `input`; 0 if its length is not known.
     missing: usize,
-    /// Since when a request has been incomplete.
+    /// Since when a request has been incomplete, or has last made progress.
     unfinished_since: Option<Time>,
+    /// Bytes that have arrived since then.
+    progress_bytes: usize,
     /// Since when the socket has accepted none of the waiting output.
     stuck_since: Option<Time>,
 }
@@ -47,6 +49,7 @@ impl Buffers {
         self.is_large |= self.input.capacity() > self.kept_bytes;
         self.input.extend_from_slice(bytes);
         self.missing = self.missing.saturating_sub(bytes.len());
+        self.progress_bytes = self.progress_bytes.saturating_add(bytes.len());
     }
 
     /// Called when all complete requests were processed. `missing`: the rest of the next one, whose length was checked; 0
@@ -58,8 +61,8 @@ impl Buffers {
             if std::mem::take(&mut self.is_large) {
                 self.input = BytesMut::new();
             }
-        } else if self.unfinished_since.is_none() {
-            self.unfinished_since = Some(now);
+        } else if self.unfinished_since.is_none() || self.progress_bytes >= FRAME_PROGRESS_BYTES {
+            (self.unfinished_since, self.progress_bytes) = (Some(now), 0);
         }
     }
 
@@ -78,7 +81,7 @@ impl Buffers {
         self.unfinished_since = None;
     }
 
-    /// When the unfinished request must be complete.
+    /// When the unfinished request must be complete, or have made progress.
     pub fn frame_deadline(&self) -> Option<Time> {
         self.unfinished_since.map(|since| since + FRAME_TIMEOUT)
     }
@@ -140,6 +143,11 @@ mod tests {
         buffers.settle(ms(5), 10);
         buffers.settle(ms(9), 10);
         assert_eq!(buffers.frame_deadline(), Some(ms(5) + FRAME_TIMEOUT));
+        for (at, bytes, since) in [(10, FRAME_PROGRESS_BYTES - 1, 5), (11, 1, 11), (12, 1, 11)] {
+            buffers.append(&vec![0; bytes]);
+            buffers.settle(ms(at), 10);
+            assert_eq!(buffers.frame_deadline(), Some(ms(since) + FRAME_TIMEOUT));
+        }
         buffers.discard_input();
         assert_eq!(buffers.frame_deadline(), None);
 

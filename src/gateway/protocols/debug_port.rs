@@ -2,7 +2,7 @@
 //! (`first-line-decides`).
 
 use super::api;
-use super::debug::{self, DebugSession, LINE_BYTES_MAX, LineReader};
+use super::debug::{self, DebugSession, LineReader};
 use super::http::HttpSession;
 use super::http::request::Response;
 use super::wrong_port::wrong_port;
@@ -22,6 +22,7 @@ pub(super) struct FirstLine(LineReader);
 
 impl Session for FirstLine {
     fn on_input(&mut self, context: &mut Context<'_>, _: &Node<'_>) -> Step {
+        let bytes_max = debug::line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let input = &mut buffers.input;
         let foreign = match self.0.find_end(input) {
@@ -32,7 +33,7 @@ impl Session for FirstLine {
             Some(end) => first_line::foreign(&input[..end]),
             None if *has_input_ended => first_line::foreign(input),
             None => match first_line::foreign_beginning(input) {
-                None if input.len() <= LINE_BYTES_MAX => {
+                None if input.len() <= bytes_max => {
                     buffers.settle(context.now, 0);
                     return Step::NeedsInput;
                 }

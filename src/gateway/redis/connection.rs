@@ -8,7 +8,7 @@ use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::{Action, Node};
 use crate::kept_replies::Occasion;
-use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
+use crate::limits::{FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
 use crate::local_client::{LocalClient, Next, Task};
 use crate::redis::questions::Question;
 use crate::redis::sentinel::{Sentinel, Switch, View};
@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Reply, Request};
 
@@ -36,6 +36,8 @@ pub(crate) struct RedisSession {
     cluster: LocalClient,
     /// What turns its deadline into real time. If a pause follows, the timer fires early and is set again.
     paused: Duration,
+    /// When input last arrived, or a wait ended.
+    active_at: Time,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -48,7 +50,12 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession { commands, cluster: LocalClient::default(), paused: Duration::ZERO }
+        RedisSession { commands, cluster: LocalClient::default(), paused: Duration::ZERO, active_at: now }
+    }
+
+    /// When a client that holds memory for a large request must have sent more of it.
+    fn silence_deadline(&self) -> Option<Time> {
+        self.commands.awaits_large_request().then(|| self.active_at + FRAME_TIMEOUT)
     }
 
     /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
@@ -87,6 +94,7 @@ impl RedisSession {
             context.client.is_paused = true;
             // The client could not finish its next request while it was not read.
             context.client.buffers.frame_taken();
+            self.active_at = context.now;
         }
     }
 
@@ -109,6 +117,7 @@ fn admit(context: &mut Context<'_>, id: u64, request: Request) {
 
 impl Session for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        self.active_at = context.now;
         if self.commands.is_waiting() {
             // A repeat of its attempt must not take an element for a client that is gone.
             if context.client.has_input_ended && self.commands.has_waited() {
@@ -166,10 +175,16 @@ impl Session for RedisSession {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.cluster.deadline().map(|deadline| deadline + self.paused).or(self.commands.timeout())
+        let of_command = self.cluster.deadline().map(|deadline| deadline + self.paused).or(self.commands.timeout());
+        earliest([of_command, self.silence_deadline()])
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        if self.silence_deadline().is_some_and(|deadline| deadline <= context.now) {
+            let detail = "a large request or transaction was not continued in time, and others need its memory";
+            context.shared.monitor.connection_error(&context.client.address(), ErrorCode::TooSlow, detail, context.now);
+            return context.finish(refusal(detail));
+        }
         observe(context.shared, node, context.now);
         self.wake(context, |session, context| {
             if !session.cluster.is_busy() {

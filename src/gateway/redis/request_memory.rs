@@ -2,7 +2,7 @@
 //!
 //! `large-requests-leave-room`: Requests above [`REQUEST_BYTES_MAX`] share half of `--buffer-bytes`, and one takes at most a
 //! third. A word is counted when its length arrives, and its request is dropped if it does not fit. So large requests never
-//! wait for each other's memory, and never take that of small ones.
+//! wait for each other's memory, and never take that of small ones. A client that falls silent in such a request is closed.
 
 use super::error::Error;
 use super::resp::reader::REQUEST_BYTES_MAX;
@@ -18,6 +18,12 @@ pub(crate) struct RequestMemory {
 /// One connection's part of [`RequestMemory`].
 #[derive(Debug, Default)]
 pub(super) struct Reservation(usize);
+
+impl Reservation {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+}
 
 impl RequestMemory {
     /// Records that a connection's requests now hold `bytes`.

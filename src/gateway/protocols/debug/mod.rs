@@ -38,7 +38,9 @@ use synod_proto::wire::Reply;
 use synod_proto::wire::message::ErrorCode;
 
 /// Longest command line, in bytes: a put of the largest value with every byte escaped.
-pub(super) const LINE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX + (1 << 20);
+const LINE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX + (1 << 20);
+/// The same for a client that has yet to authenticate.
+const STRANGER_LINE_BYTES_MAX: usize = 5 << 20;
 /// A follower receives no events while it has this many unsent bytes. Events that it misses are counted.
 const FOLLOW_OUTPUT_MAX_BYTES: usize = 64 * 1024;
 
@@ -77,6 +79,11 @@ impl LineReader {
     }
 }
 
+/// The longest line of this client.
+pub(super) fn line_bytes_max(context: &Context<'_>) -> usize {
+    if context.authorize(Right::User).is_ok() { LINE_BYTES_MAX } else { STRANGER_LINE_BYTES_MAX }
+}
+
 /// Whether a connection must pause for its memory. Operators can examine a node even at its memory limit.
 pub(super) fn holds_too_much(client: &Client, pressure: Pressure) -> bool {
     let holds_much = client.unsent_bytes() > 0 || client.has_unfinished_request();
@@ -95,10 +102,11 @@ impl DebugSession {
 
 impl Session for DebugSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        let bytes_max = line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let line = match self.lines.take(&mut buffers.input) {
             Some(line) => line,
-            None if buffers.input.len() > LINE_BYTES_MAX => {
+            None if buffers.input.len() > bytes_max => {
                 context.finish("ERR too_large (the line)\n");
                 return Step::NeedsInput;
             }

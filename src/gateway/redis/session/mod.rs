@@ -215,6 +215,11 @@ impl Session {
         !self.is_waiting() && self.ahead.is_none() && !self.has_ended
     }
 
+    /// Whether it waits for the rest of a large request, whose memory other clients may need.
+    pub(super) fn awaits_large_request(&self) -> bool {
+        !self.reservation.is_empty() && self.needs_input()
+    }
+
     /// Whether the connection must be closed after its output is sent.
     pub fn has_ended(&self) -> bool {
         self.has_ended
