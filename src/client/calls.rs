@@ -7,7 +7,7 @@ use crate::outcome::{Cause, End, Failure};
 use crate::write_id::WriteId;
 use bytes::Bytes;
 use synod_proto::kv::{
-    Action, ActionAnswer, Answer, Condition, Done, Expect, Op, Query, Ttl, Txn, TxnAnswer, Versioned,
+    Action, ActionAnswer, ActionError, Answer, Condition, Done, Expect, Op, Query, Ttl, Txn, TxnAnswer, Versioned,
 };
 use synod_proto::wire::{Code, RequestOp, Served};
 
@@ -94,6 +94,7 @@ pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> 
         Ok(match done.answers.into_iter().next() {
             _ if done.held => Cas::Swapped { version: done.revision },
             Some(ActionAnswer::Found { value, .. }) => Cas::Mismatch(Some(value)),
+            Some(ActionAnswer::Failed(error)) => return Err(rejected(error)),
             _ => Cas::Mismatch(None),
         })
     })
@@ -145,12 +146,14 @@ fn txn_done(served: Served) -> Result<TxnDone, Error> {
 pub(crate) fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> {
     let done = txn_done(served)?;
     match done.answers.into_iter().next() {
-        Some(ActionAnswer::Failed(error)) => {
-            Err(Error::NotDone(Failure { tries: 1, ..Failure::new(Cause::Rejected(error), "") }))
-        }
+        Some(ActionAnswer::Failed(error)) => Err(rejected(error)),
         Some(answer) => Ok((done.revision, answer)),
         None => Err(Error::Unknown(protocol_error())),
     }
+}
+
+fn rejected(error: ActionError) -> Error {
+    Error::NotDone(Failure { tries: 1, ..Failure::new(Cause::Rejected(error), "") })
 }
 
 /// An outcome as a result. `write`: the token for settling it, if it is unknown.

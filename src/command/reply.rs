@@ -121,10 +121,12 @@ impl Form {
 
     /// A command that was sent as a transaction has failed if its write has, which is the last action.
     fn failure(&self, answer: &Answer) -> Option<Shape> {
-        let Answer::Txn(TxnAnswer { held: true, answers }) = answer else {
+        let Answer::Txn(TxnAnswer { held, answers }) = answer else {
             return None;
         };
-        let failed = answers.last().filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
+        // A failed `get` of the current value does not mean that the key is absent.
+        let counts = *held || matches!(self, Form::Put { .. } | Form::Cas { .. });
+        let failed = answers.last().filter(|answer| counts && matches!(answer, ActionAnswer::Failed(_)));
         failed.filter(|_| *self != Form::Plain).cloned().map(Shape::Action)
     }
 
@@ -219,6 +221,8 @@ fn written(previous: Previous) -> Answer {
 
 /// The answer of version 1 to the same `put`.
 fn put_answer(answer: TxnAnswer, wants_previous: bool) -> Answer {
+    // A previous value that is too large is omitted.
+    let wants_previous = wants_previous && !matches!(answer.answers.first(), Some(ActionAnswer::Failed(_)));
     let found = answer.answers.into_iter().find_map(|answer| match answer {
         ActionAnswer::Found { value, .. } => Some(value),
         _ => None,

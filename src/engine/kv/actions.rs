@@ -74,7 +74,7 @@ struct Run<'s, 'a> {
     bytes_left: usize,
     /// Whether all actions are `get`, so that the map keeps the values that they find.
     only_reads: bool,
-    /// Bytes of large values that appends and overwrites may still build. A short transaction could otherwise copy gigabytes.
+    /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
     rewritable_bytes: usize,
 }
 
@@ -180,7 +180,7 @@ impl<'a> Run<'_, 'a> {
                 }
                 None => ActionAnswer::Absent,
             }),
-            Action::Expire { ttl, .. } => Ok(self.expire(key, *ttl)),
+            Action::Expire { ttl, .. } => self.expire(key, *ttl),
             Action::Add { by, .. } => self.add(key, *by),
             Action::AddDecimal { by, .. } => {
                 let sum = decimal::add(self.value_or(key, b"0"), by.as_ref())?;
@@ -209,6 +209,7 @@ impl<'a> Run<'_, 'a> {
             }
             Action::Attach { .. } if self.current(key).is_none() => Ok(ActionAnswer::Absent),
             Action::Attach { lease, .. } => {
+                self.reserve(self.value_or(key, b"").len())?;
                 let expiry = self.attach(key, lease.as_ref())?;
                 self.set_expiry(key, Some(expiry));
                 Ok(ActionAnswer::Done)
@@ -274,18 +275,21 @@ impl<'a> Run<'_, 'a> {
         })
     }
 
-    fn expire(&mut self, key: &'a [u8], ttl: Ttl) -> ActionAnswer {
+    fn expire(&mut self, key: &'a [u8], ttl: Ttl) -> Result<ActionAnswer, ActionError> {
         if self.current(key).is_none() {
-            return ActionAnswer::Absent;
+            return Ok(ActionAnswer::Absent);
         }
         match self.expiry(key, ttl) {
-            Ok(expiry) => self.set_expiry(key, expiry),
+            Ok(expiry) => {
+                self.reserve(self.value_or(key, b"").len())?;
+                self.set_expiry(key, expiry);
+            }
             Err(Past) => self.remove(key),
         }
-        ActionAnswer::Done
+        Ok(ActionAnswer::Done)
     }
 
-    /// Changes only the expiry and the version of a key.
+    /// Changes only the expiry and the version of a key. It copies the value, which the caller has reserved.
     fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
         if let Some(current) = self.current(key) {
             let (value, collection) = (current.value.to_vec(), current.collection.cloned());

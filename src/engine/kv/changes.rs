@@ -18,6 +18,10 @@ use synod_paxos::time::Time;
 /// Most memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
 const CHANGES_BYTES_MAX: usize = 32 << 20;
 
+/// Most bytes of copied values that one entry adds to the [`Headroom`], beyond its own size. Each short append copies a
+/// whole value.
+const COPIED_BYTES_MAX: usize = 64 << 20;
+
 /// One change of a key.
 #[derive(Clone, Debug)]
 pub struct Recorded {
@@ -44,6 +48,8 @@ pub(super) struct Changes {
     complete_after: u64,
     /// The entry that is being applied.
     entry: Bytes,
+    /// Bytes of the values that it has changed and does not contain.
+    copied_bytes: usize,
     /// The entry has no block yet.
     is_new_entry: bool,
 }
@@ -113,7 +119,7 @@ impl Changes {
 
     /// The next changes come from this entry.
     pub(super) fn share(&mut self, entry: &Bytes) {
-        (self.entry, self.is_new_entry) = (entry.clone(), true);
+        (self.entry, self.is_new_entry, self.copied_bytes) = (entry.clone(), true, 0);
         self.headroom.begin_entry();
     }
 
@@ -146,7 +152,7 @@ impl Changes {
         };
         self.bytes += change.head_bytes();
         self.recent.push_back(change);
-        if !self.entry.is_empty() {
+        if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_BYTES_MAX {
             self.headroom.add(self.bytes - bytes_before);
         }
         if self.is_over_bound() || revision <= self.complete_after {
@@ -202,6 +208,7 @@ impl Changes {
         block.bytes += bytes;
         block.has_entry |= is_part;
         self.bytes += bytes;
+        self.copied_bytes = self.copied_bytes.saturating_add(if is_part { 0 } else { bytes });
         match is_part {
             true => self.entry.slice_ref(value),
             false => Bytes::copy_from_slice(value),
@@ -312,6 +319,15 @@ mod tests {
         assert_eq!(revisions(&changes, 0), Some(Vec::from_iter(1..=42)));
         changes.on_turn(Time(31_000_000_000));
         assert!(changes.bytes <= CHANGES_BYTES_MAX);
+    }
+
+    #[test]
+    fn copies_raise_the_bound_only_so_far() {
+        let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
+        changes.share(&Bytes::from_static(b"entry"));
+        (1..=120).for_each(|revision| changes.push(revision, key(b'k', 1), Some(&value)));
+        assert!(changes.bytes <= CHANGES_BYTES_MAX + COPIED_BYTES_MAX + value.len());
+        assert_eq!(revisions(&changes, 119), Some(vec![120]));
     }
 
     #[test]

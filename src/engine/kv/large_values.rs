@@ -2,7 +2,7 @@
 //!
 //! `kept-replies-hold-no-large-value`: The reply that is kept for a repeat has a note in place of a large value, so its
 //! limits are those of version 3. Only a write that leaves the key unchanged may answer with such a value. So the node that
-//! sends the answer can take the value from the map, unless a later write has replaced it.
+//! sends the answer can take the value from the map, unless a later write has replaced it. No client gets a note.
 
 use super::command::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use super::state::State;
@@ -19,41 +19,51 @@ impl Stored {
         let mut kept = self.to_versioned();
         if self.is_large() {
             kept.value = format!("(synod: a value of {} bytes: read the key)", kept.value.len()).into();
+            kept.created = 0;
         }
         kept
     }
 }
 
 impl State {
-    /// Replaces the notes in the answer to `op` by the values that are still current, up to [`VALUE_BYTES_MAX`] in all.
-    pub(crate) fn restore_large_values(&self, op: &Op<impl AsRef<[u8]>>, answer: &mut Answer) {
-        let current = |key: &[u8], kept: &Versioned| {
-            let stored = kept.value.starts_with(b"(synod: ").then(|| self.store().get(key))??;
-            (stored.is_large() && stored.version() == kept.version).then(|| stored.to_versioned())
+    /// Replaces the notes in the answer to `op` by the values that are still current, up to [`VALUE_BYTES_MAX`] in all. A
+    /// `get` with any other note fails. Returns false if a note is left: the answer must not be sent then.
+    pub(crate) fn restore_large_values(&self, op: &Op<impl AsRef<[u8]>>, answer: &mut Answer) -> bool {
+        let current = |key: Option<&[u8]>, kept: &Versioned| {
+            self.store().get(key?).filter(|stored| stored.is_large() && stored.version() == kept.version)
         };
-        match (op, answer) {
-            (Op::Put { key, .. }, Answer::Exists { current: kept })
-            | (Op::Cas { key, .. }, Answer::CasFailed { current: Some(kept) }) => {
-                if let Some(whole) = current(key.as_ref(), kept) {
-                    *kept = whole;
-                }
+        match answer {
+            Answer::Exists { current: kept } | Answer::CasFailed { current: Some(kept) } if is_note(kept) => {
+                let Some(stored) = current(op.key().map(|key| key.as_ref()), kept) else { return false };
+                *kept = stored.to_versioned();
             }
-            (Op::Txn(txn), Answer::Txn(done)) => {
+            Answer::Txn(done) => {
+                let actions = match op {
+                    Op::Txn(txn) if done.held => &txn.then[..],
+                    Op::Txn(txn) => &txn.otherwise[..],
+                    _ => &[], // a settle names no key
+                };
                 let mut bytes = 0;
-                for (action, answer) in if done.held { &txn.then } else { &txn.otherwise }.iter().zip(&mut done.answers)
-                {
+                for (index, answer) in done.answers.iter_mut().enumerate() {
                     if let ActionAnswer::Found { value, .. } = answer
-                        && let Some(whole) = current(action.key().as_ref(), value)
+                        && is_note(value)
                     {
-                        bytes += whole.value.len();
-                        match bytes <= VALUE_BYTES_MAX {
-                            true => *value = whole,
-                            false => *answer = ActionAnswer::Failed(ActionError::TooLarge),
+                        let stored = current(actions.get(index).map(|action| action.key().as_ref()), value);
+                        bytes += stored.map_or(0, |stored| stored.value().len());
+                        match stored.filter(|_| bytes <= VALUE_BYTES_MAX) {
+                            Some(stored) => *value = stored.to_versioned(),
+                            None => *answer = ActionAnswer::Failed(ActionError::TooLarge),
                         }
                     }
                 }
             }
             _ => {}
         }
+        true
     }
+}
+
+/// No key is created at revision 0.
+fn is_note(kept: &Versioned) -> bool {
+    kept.created == 0
 }

@@ -84,7 +84,12 @@ impl OpenLength {
 
     /// The longest that a value of `applied_bytes` can become in a kept reply, which holds no large one.
     pub(super) fn bytes_max(self, applied_bytes: usize) -> usize {
-        (applied_bytes.max(self.longest) + self.appended).min(SMALL_VALUE_BYTES_MAX)
+        self.estimate(applied_bytes).min(SMALL_VALUE_BYTES_MAX)
+    }
+
+    /// About the length that a value of `applied_bytes` can reach. Appends count up to 1 MiB.
+    pub(super) fn estimate(self, applied_bytes: usize) -> usize {
+        applied_bytes.max(self.longest) + self.appended
     }
 }
 

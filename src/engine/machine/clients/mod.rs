@@ -380,6 +380,10 @@ impl Clients {
         directives: &mut Vec<Directive>,
     ) {
         if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
+            if let Some(relay) = self.relays.take_dropped((from, relay), offset) {
+                let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
+                return directives.push(Directive::Reply { id: relay.id, reply });
+            }
             let (next, heartbeat) =
                 (self.relays.next_part(self.runner.service_time(now), (from, relay), offset), Some(heartbeat));
             directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));

@@ -114,6 +114,13 @@ impl Relays {
         Some((relay.id, Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request }))
     }
 
+    /// Takes the relay of a write if the leader asks for an earlier part than before: it has dropped the body. Going back
+    /// could send the last part twice, so the client must repeat the write.
+    pub(super) fn take_dropped(&mut self, (from, number): (NodeId, u64), offset: u32) -> Option<Relay> {
+        let asked = self.in_flight.get(&number)?.upload.as_ref()?.asked?;
+        if offset < asked { self.take(from, number) } else { None }
+    }
+
     /// Takes the relay that `from` answers; `None` if it is settled already or was never sent there.
     pub(super) fn take(&mut self, from: NodeId, number: u64) -> Option<Relay> {
         if self.in_flight.get(&number).is_none_or(|relay| relay.to != from) {

@@ -26,6 +26,11 @@ use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 /// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
 
+/// A batch ends before the transaction that would make it rebuild more bytes of values, but one always fits.
+const REBUILT_BYTES_MAX: usize = 32 << 20;
+
+const LARGE_VALUE_LOST: &str = "the condition failed on a value above 1 MiB, which was not kept: read the key";
+
 /// All writes that clients wait for at this leader.
 #[derive(Debug)]
 pub(in crate::machine) struct Writes {
@@ -59,6 +64,8 @@ struct Forming<'a> {
     waiters: Vec<Waiter>,
     /// The size of its commands, as the queue counts it.
     bytes: usize,
+    /// The size of the values that its transactions rebuild.
+    rebuilt_bytes: usize,
     /// The most that the open entries add to the usage, and the same for this one.
     open_growth: Growth,
     growth: Growth,
@@ -175,6 +182,7 @@ impl Writes {
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::new(),
             bytes: 0,
+            rebuilt_bytes: 0,
             open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
             growth: Growth::default(),
             values: OpenValues::default(),
@@ -322,10 +330,11 @@ impl Writes {
                 (Applied::Done(done), _) if done.answer == Answer::ReplyLost => {
                     self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline)
                 }
-                (Applied::Done(mut done), _) => {
-                    state.restore_large_values(&commands[index].op, &mut done.answer);
-                    Outcome::Done(Served::Done(done))
-                }
+                (Applied::Done(mut done), _) => match state.restore_large_values(&commands[index].op, &mut done.answer)
+                {
+                    true => Outcome::Done(Served::Done(done)),
+                    false => refuse(Code::TooLarge, LARGE_VALUE_LOST.into()),
+                },
                 (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),
             };
             reply(requester, outcome, agreement, directives);
@@ -420,6 +429,10 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
+            let rebuilt_bytes = self.next.quota.state.rebuilt_bytes(&command.op, open);
+            if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > REBUILT_BYTES_MAX {
+                return Ok(Offered::Later);
+            }
             let data = match self.next.quota.admit(&command.op, pending.data) {
                 Ok(growth) => growth,
                 // A repeat adds nothing, and must get the first reply even if that write has filled the quota.
@@ -434,6 +447,7 @@ impl Forming<'_> {
             programs.on_native_write(batch_bytes, self.next.slot);
             self.growth = self.growth + Growth { data, replies };
             self.bytes += write.bytes;
+            self.rebuilt_bytes += rebuilt_bytes;
         }
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)

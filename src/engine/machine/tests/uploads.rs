@@ -10,7 +10,8 @@ use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId};
+use synod_paxos::{LogTime, NodeId, Slot};
+use synod_proto::kv::Ttl;
 use synod_proto::wire::{Code, Request, RequestOp};
 
 const PART_BYTES: usize = 100;
@@ -162,4 +163,61 @@ fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
 
     assert_eq!(write(Op::Del { key: key(), want_previous: true }), Err(Code::TooLarge));
     assert_eq!(lengths(write(txn([get(), Action::Del { key: key() }]))), [None, Some(0)]);
+}
+
+#[test]
+fn a_write_whose_body_the_leader_has_dropped_ends_at_once() {
+    let (mut cluster, _, follower) = started(&[4; 3]);
+    cluster.deadline_ms = 60_000;
+    cluster.holds = Some(Box::new(
+        |_, input| matches!(input, Input::Forward { request: Request { op: RequestOp::WritePart(part), .. }, .. } if part.offset as usize == PART_BYTES),
+    ));
+    let write = cluster.write(follower, long_put());
+    cluster.run(Duration::from_secs(5));
+    cluster.release_oldest();
+    cluster.run(SOON);
+    assert_eq!(answer(&cluster, write).err(), Some(Code::NoLeader));
+}
+
+#[test]
+fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
+    const BYTES: usize = 9 << 20;
+    let (mut write, expire) = (writer(4), || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) });
+    let attach = Action::Attach { key: "k".into(), lease: "l".into() };
+    let grant = Action::Grant { lease: "l".into(), ttl_ms: 60_000 };
+    let answers = lengths(write(txn([grant, grow(BYTES), expire(), expire(), expire(), attach])));
+    assert_eq!(answers, [Some(0), Some(BYTES), Some(0), Some(0), None, None]);
+}
+
+/// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`.
+fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot), Code>; N] {
+    let mut cluster = Cluster::start(&[4; 3]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    cluster.write(leader, txn([grow(bytes)]));
+    cluster.run(SOON);
+    let writes = ops.map(|op| cluster.write(leader, op));
+    cluster.turn_with_all(leader, Duration::ZERO);
+    cluster.run(SOON);
+    writes.map(|write| answer(&cluster, write))
+}
+
+#[test]
+fn a_batch_ends_before_it_rebuilds_too_much() {
+    let slots = together(11 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
+    assert!(slots[0] == slots[1] && slots[1] < slots[2], "{slots:?}");
+}
+
+#[test]
+fn no_answer_has_a_note_in_place_of_a_value() {
+    let (key, bytes) = (|| Bytes::from("k"), SMALL_VALUE_BYTES_MAX + 1);
+    let get = || Action::Get { key: key() };
+    let guarded = Txn::when([Condition { key: key(), test: Test::Absent }]).then([grow(1)]).otherwise([get()]);
+    let cas = Op::Cas { key: key(), expect: Expect::Version(99), value: key(), want_previous: false };
+    let lookalike = txn([Action::Put { key: key(), value: "(synod: x".into(), ttl: Ttl::Never }, get(), grow(bytes)]);
+    let [guarded, cas, lookalike] =
+        together(bytes, [Op::Txn(Box::new(guarded)), cas, lookalike]).map(|done| done.map(|(answer, _)| answer));
+    assert_eq!(lengths(guarded), [None]);
+    assert_eq!(cas.err(), Some(Code::TooLarge));
+    assert_eq!(lengths(lookalike), [Some(0), Some(9), Some(bytes)]);
 }
