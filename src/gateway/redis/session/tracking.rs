@@ -214,7 +214,7 @@ fn check_modes(new: &TrackingOptions, old: Option<&TrackingOptions>) -> Result<(
     } else if new.is_broadcast && (new.is_opt_in || new.is_opt_out) {
         Error::new("ERR OPTIN and OPTOUT are not compatible with BCAST")
     } else if new.is_opt_in && new.is_opt_out {
-        Error::new("ERR You can't use both OPTIN and OPTOUT")
+        Error::new("ERR You can't specify both OPTIN mode and OPTOUT mode")
     } else if old.is_some_and(|old| new.is_opt_in && old.is_opt_out || new.is_opt_out && old.is_opt_in) {
         Error::new(switch("OPTIN/OPTOUT mode"))
     } else {
