@@ -221,6 +221,7 @@ impl Writes {
             let offered = if runner.service_time(now) >= write.deadline {
                 Err(not_done(Code::Expired))
             } else if now.since(write.since) > self.queued_max {
+                runner.slow.on_demand(Some(write.connection())); // its repeat must not meet another pause
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
                 Err(not_done(Code::Busy))
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
