@@ -17,6 +17,8 @@ pub(super) const DIFFERENCES: &[Difference] = &[
     // Redis 7.2 does not check the arguments if the key is absent; later versions do.
     Read("BITCOUNT *", ":0", "-ERR *"),
     Read("BITPOS *", ":*", "-ERR *"),
+    // Synod limits LCS to values of about 500 bytes each.
+    Read("LCS *", "*", "-ERR Insufficient memory*"),
     // Redis keeps the form that a value had when it was changed.
     Read("OBJECT ENCODING *", "$*", "$*"),
     // The other nodes of a majority have every write.
