@@ -7,6 +7,7 @@
 //! * `randomize-election-timeout`: Each deadline is drawn again, from this node's own generator.
 
 use super::{Ballot, Membership, NodeId, VoterSet};
+use crate::rounds::{Heard, Pauser};
 use crate::rules::Rules;
 use crate::time::Time;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub struct Election {
     rules: Rules,
     rng: fastrand::Rng,
     following: Option<Ballot>,
-    heard_at: Time,
+    heard: Heard,
     deadline: Time,
     was_extended: bool,
     tries: u32,
@@ -71,7 +72,7 @@ impl Election {
             rules,
             rng: fastrand::Rng::with_seed(seed),
             following: None,
-            heard_at: Time::ZERO,
+            heard: Heard::default(),
             deadline: Time(u64::MAX),
             was_extended: false,
             tries: 0,
@@ -93,7 +94,7 @@ impl Election {
 
     /// When the last message of that leader arrived, or when its announced pause ends.
     pub fn heard_at(&self) -> Time {
-        self.heard_at
+        self.heard.at()
     }
 
     /// When the leader counts as lost, the campaign as failed, or the backoff ends.
@@ -109,31 +110,34 @@ impl Election {
     /// Whether a leader other than `asker` is alive. Then a pre-vote is refused.
     pub(crate) fn hears_leader_other_than(&self, asker: NodeId, now: Time) -> bool {
         self.following.is_some_and(|ballot| ballot.node != asker)
-            && now.since(self.heard_at) < self.timing.election_timeout
+            && now.since(self.heard.at()) < self.timing.election_timeout
     }
 
     /// A message of the leader at `ballot` arrived. True if this node did not follow it before.
     pub fn follow(&mut self, ballot: Ballot, now: Time) -> bool {
         let is_news = self.following != Some(ballot);
         self.following = Some(ballot);
-        self.heard_at = if is_news { now } else { self.heard_at.max(now) };
+        match is_news {
+            true => self.heard = Heard::new(now),
+            false => self.heard.hear(now),
+        }
         (self.tries, self.ballot_sync) = (0, Duration::ZERO);
-        self.wait_for_leader(self.heard_at);
+        self.wait_for_leader(self.heard.at());
         is_news
     }
 
-    /// If `node` is the leader, the next `length` does not count as its silence. This replaces what was allowed before.
-    pub(crate) fn allow_silence(&mut self, node: NodeId, now: Time, length: Duration) {
+    /// If `node` is the leader, the next `length` does not count as its silence.
+    pub(crate) fn allow_silence(&mut self, node: NodeId, pauser: Pauser, now: Time, length: Duration) {
         if self.following.is_some_and(|ballot| ballot.node == node) {
-            self.heard_at = self.heard_at.min(now) + length;
-            self.wait_for_leader(self.heard_at);
+            self.heard.allow_silence(pauser, now, length);
+            self.wait_for_leader(self.heard.at());
         }
     }
 
     /// This node leads at `ballot`. A leader has deadlines of its own.
     pub fn lead(&mut self, ballot: Ballot, now: Time) {
         self.following = Some(ballot);
-        self.heard_at = now;
+        self.heard = Heard::new(now);
         (self.tries, self.ballot_sync) = (0, Duration::ZERO);
         self.set_deadline(Time(u64::MAX));
     }

@@ -134,40 +134,81 @@ impl Rounds {
     }
 }
 
+/// Whose pause excuses a peer's silence.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Pauser {
+    /// This node, which reads nothing meanwhile.
+    Own,
+    Peer,
+}
+
+/// When a peer's silence begins to count: at its last message, or at the end of a pause.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Heard {
+    at: Time,
+    /// By [`Pauser`]. The two pauses may overlap, and the end of one does not end the other.
+    paused_until: [Time; 2],
+}
+
+impl Heard {
+    pub(crate) fn new(at: Time) -> Heard {
+        Heard { at, ..Heard::default() }
+    }
+
+    pub(crate) fn at(&self) -> Time {
+        self.paused_until.into_iter().fold(self.at, Time::max)
+    }
+
+    pub(crate) fn hear(&mut self, now: Time) {
+        self.at = self.at.max(now);
+    }
+
+    /// The next `length` does not count as silence. This replaces the last pause of `pauser`.
+    pub(crate) fn allow_silence(&mut self, pauser: Pauser, now: Time, length: Duration) {
+        self.at = self.at().min(now);
+        self.paused_until[pauser as usize] = self.at + length;
+    }
+}
+
 /// When a leader last heard each member. Without a quorum it steps down.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LastHeard(BTreeMap<NodeId, Time>);
+pub(crate) struct LastHeard(BTreeMap<NodeId, Heard>);
 
 impl LastHeard {
     /// All members count as heard at `now`: a new leader gives them one election timeout.
     pub(crate) fn all(members: &Membership, now: Time) -> LastHeard {
-        LastHeard(members.voters().iter().map(|node| (*node, now)).collect())
+        LastHeard(members.voters().iter().map(|node| (*node, Heard::new(now))).collect())
     }
 
     /// `from` confirmed the leader. A refusal does not count.
     pub(crate) fn hear(&mut self, from: NodeId, now: Time) {
-        let at = self.0.entry(from).or_default();
-        *at = now.max(*at);
+        self.0.entry(from).or_default().hear(now);
     }
 
-    /// If `node` was heard within `timeout`, the next `length` does not count as its silence. This replaces what was allowed
-    /// before.
-    pub(crate) fn allow_silence(&mut self, node: NodeId, now: Time, length: Duration, timeout: Duration) {
-        if let Some(at) = self.0.get_mut(&node).filter(|at| now.since(**at) < timeout) {
-            *at = now.min(*at) + length;
+    /// If `node` was heard within `timeout`, the next `length` does not count as its silence.
+    pub(crate) fn allow_silence(
+        &mut self,
+        node: NodeId,
+        pauser: Pauser,
+        now: Time,
+        length: Duration,
+        timeout: Duration,
+    ) {
+        if let Some(heard) = self.0.get_mut(&node).filter(|heard| now.since(heard.at()) < timeout) {
+            heard.allow_silence(pauser, now, length);
         }
     }
 
     /// When the quorum is lost if no node is heard again.
     pub(crate) fn quorum_until(&self, members: &Membership, timeout: Duration) -> Time {
-        let heard = |node| self.0.get(&node).copied().unwrap_or(Time::ZERO);
+        let heard = |node| self.0.get(&node).map_or(Time::ZERO, Heard::at);
         reached_by_quorum(members, heard) + timeout
     }
 
     /// Members that were heard after `since`.
     pub(crate) fn after(&self, members: &Membership, since: Time) -> VoterSet {
         let mut set = VoterSet::EMPTY;
-        self.0.iter().filter(|(_, at)| **at > since).for_each(|(node, _)| {
+        self.0.iter().filter(|(_, heard)| heard.at() > since).for_each(|(node, _)| {
             members.add(&mut set, *node);
         });
         set
@@ -175,7 +216,9 @@ impl LastHeard {
 
     /// This node's own event loop was blocked for `span`, so others may have been heard late.
     pub(crate) fn extend_deadline(&mut self, span: Duration) {
-        self.0.values_mut().for_each(|at| *at = *at + span);
+        for heard in self.0.values_mut() {
+            *heard = Heard { at: heard.at + span, paused_until: heard.paused_until.map(|end| end + span) };
+        }
     }
 }
 
@@ -252,6 +295,20 @@ mod tests {
         assert_eq!((rounds.confirmed(), rounds.confirmed_begun()), (first, Some(Time::from_millis(1))));
         rounds.answer(&members, NodeId(3), 99);
         assert_eq!(rounds.confirmed(), second, "a round that was never begun is not confirmed");
+    }
+
+    #[test]
+    fn the_end_of_one_of_two_overlapping_pauses_does_not_end_the_other() {
+        let (ms, second) = (Time::from_millis, Duration::from_secs(1));
+        for (long, short) in [(Pauser::Peer, Pauser::Own), (Pauser::Own, Pauser::Peer)] {
+            let mut heard = Heard::new(ms(100));
+            heard.allow_silence(long, ms(100), 2 * second);
+            heard.allow_silence(short, ms(150), second);
+            heard.allow_silence(short, ms(300), Duration::ZERO);
+            assert_eq!(heard.at(), ms(2_100));
+            heard.allow_silence(long, ms(900), Duration::ZERO);
+            assert_eq!(heard.at(), ms(900));
+        }
     }
 
     #[test]

@@ -51,7 +51,7 @@ use super::outbox::{Note, Outbox, Output, PeerFault, Write};
 use super::proposer::Phase1;
 use super::read_lease::Grants;
 use super::recovery::Recovery;
-use super::rounds::Freshness;
+use super::rounds::{Freshness, Pauser};
 use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter};
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
@@ -289,7 +289,7 @@ impl Replica {
             Message::HandOver { ballot } => self.on_hand_over(now, from, ballot, out),
             Message::Release { ballot } if ballot.node == from => self.grants.release(ballot),
             Message::Release { .. } => {}
-            Message::Pause { ms } => self.allow_silence(now, from, Duration::from_millis(ms.into())),
+            Message::Pause { ms } => self.allow_silence(now, from, Pauser::Peer, Duration::from_millis(ms.into())),
             Message::RecoverAnswer(answer) => self.on_recover_answer(now, from, answer, out),
             // The machine answers the reads that wait for the position. Here the watermark is like that of a heartbeat.
             Message::ReadPositionAnswer { ballot, chosen_upto, .. } => {

@@ -6,6 +6,7 @@
 
 use super::{Proposer, Replica};
 use crate::outbox::Outbox;
+use crate::rounds::Pauser;
 use crate::time::Time;
 use crate::{Message, NodeId};
 use std::time::Duration;
@@ -21,18 +22,18 @@ impl Replica {
         let ms = length.as_micros().div_ceil(1_000) as u32;
         for node in self.other_members() {
             out.send(node, Message::Pause { ms });
-            self.allow_silence(now, node, length); // this node reads nothing meanwhile
+            self.allow_silence(now, node, Pauser::Own, length);
         }
     }
 
-    /// `node` counts as heard during the next `length`, if it does now. This replaces what was allowed before.
-    pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, length: Duration) {
+    /// `node` counts as heard during the next `length`, if it does now. This replaces the last pause of `pauser`.
+    pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, pauser: Pauser, length: Duration) {
         let length = length.min(PAUSE_MAX);
         match &mut self.proposer {
             Proposer::Leader(leader) => {
-                leader.heard.allow_silence(node, now, length, self.config.timing.election_timeout);
+                leader.heard.allow_silence(node, pauser, now, length, self.config.timing.election_timeout);
             }
-            Proposer::Follower => self.election.allow_silence(node, now, length),
+            Proposer::Follower => self.election.allow_silence(node, pauser, now, length),
             Proposer::PreCandidate(_) | Proposer::Candidate { .. } => {}
         }
     }
