@@ -63,6 +63,6 @@ impl<'a> Agreement<'a> {
     /// Why [`Agreement::reachable_leader`] is `None`: with links to less than a quorum this node cannot learn of a
     /// leader.
     pub(super) fn why_no_leader(&self) -> Code {
-        if self.identity.reachable_voters() < self.quorum { Code::NoQuorum } else { Code::NoLeader }
+        if self.identity.reachable_voters().count() < self.quorum { Code::NoQuorum } else { Code::NoLeader }
     }
 }

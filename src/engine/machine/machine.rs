@@ -237,10 +237,14 @@ impl Machine {
             Input::LinkDown { peer } => {
                 self.identity.links.on_link_down(peer);
                 self.reports.on_link_down(peer);
+                self.on_pause(now, peer, Duration::ZERO);
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 self.clients.on_link_down(peer, &agreement, directives);
             }
-            Input::Died { peer } => self.replica.on_died(now, peer, &mut self.out),
+            Input::Died { peer } => {
+                self.replica.on_died(now, peer, &mut self.out);
+                self.on_pause(now, peer, Duration::ZERO);
+            }
             Input::Gathered => self.on_gathered(now, directives),
             Input::Synced { up_to } => self.on_synced(now, up_to, directives),
             Input::Deadline => self.on_deadline(now, directives),
@@ -355,14 +359,12 @@ impl Machine {
         }
     }
 
-    /// `pause-is-no-overload`: the service clock stops if this node's clients must wait for the peer.
-    fn on_pause(&mut self, now: Time, from: NodeId, length: Duration) {
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        let is_needed =
-            self.replica.membership().contains(from) && self.identity.reachable_voters() == agreement.quorum;
-        if agreement.reachable_leader() == Some(from) || is_needed || length.is_zero() {
-            self.clients.runner.pauses.stop_clock(now, from, length);
-        }
+    /// `pause-is-no-overload`: the service clock stops for as long as this node's clients must wait.
+    fn on_pause(&mut self, now: Time, node: NodeId, length: Duration) {
+        let (agreement, pauses) = (Agreement::of(&self.replica, &self.identity), &mut self.clients.runner.pauses);
+        pauses.note(now, node, length);
+        let needed = agreement.reachable_leader().into_iter().chain([self.settings.node]);
+        pauses.stop_clock(now, needed, self.identity.reachable_voters(), agreement.quorum);
     }
 
     fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, directives: &mut Vec<Directive>) {
@@ -446,7 +448,7 @@ impl Machine {
 
     fn announce_pause(&mut self, now: Time, length: Duration) {
         self.replica.announce_pause(now, length, &mut self.out);
-        self.clients.runner.pauses.stop_clock(now, self.settings.node, length);
+        self.on_pause(now, self.settings.node, length);
     }
 
     /// The clock by which requests time out.

@@ -3,7 +3,8 @@
 //! Such work calls [`Pauses::ask`], and leaves itself to a later turn until that returns `true`. Invariants:
 //! * `pause-is-announced`: The announcement is sent in the turn before the work. The pause lasts one turn.
 //! * `pause-is-no-overload`: Requests time out by the [`ServiceClock`], which stands still during a pause of this node, of
-//!   its leader, or of a voter without which there is no quorum. The bounds of `uncertain-write-is-decided` use real time.
+//!   its leader, or of so many voters that the others are no quorum. A peer's pause ends with its connection. The bounds of
+//!   `uncertain-write-is-decided` use real time.
 //!
 //! Not here: what an announcement does to elections (`paxos`), and how often slow units may pause (`clients`).
 
@@ -13,7 +14,7 @@ use synod_paxos::NodeId;
 use synod_paxos::replica::PAUSE_MAX;
 use synod_paxos::time::Time;
 
-/// This node's own pause, and those of the peers for which its clients wait.
+/// This node's own pause, and those of its peers.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
     /// The longest pause that was asked for since the last announcement.
@@ -23,7 +24,7 @@ pub(super) struct Pauses {
     left: Duration,
     /// Whether all connected voters have understood the last announcement.
     is_understood: bool,
-    /// When the pauses that stop the clock end at the latest. At most one for each member.
+    /// When the announced pauses end at the latest. At most one for each node.
     ends: BTreeMap<NodeId, Time>,
     clock: ServiceClock,
 }
@@ -107,12 +108,27 @@ impl Pauses {
         None
     }
 
-    /// Stops the service clock for the pause of `node`. This replaces its last pause.
-    pub(super) fn stop_clock(&mut self, now: Time, node: NodeId, length: Duration) {
-        let since = now.max(self.clock.since);
+    /// `node` has announced a pause, which replaces its last one. [`Pauses::stop_clock`] must follow.
+    pub(super) fn note(&mut self, now: Time, node: NodeId, length: Duration) {
         self.ends.insert(node, now + length.min(PAUSE_MAX));
-        self.ends.retain(|_, end| *end > since);
-        let until = self.ends.values().copied().max().unwrap_or(since);
+        self.ends.retain(|_, end| *end > now);
+    }
+
+    /// Stops the service clock until all nodes that are `needed`, and a `quorum` of the reachable `voters`, have ended their
+    /// pauses. If too few are reachable, their pauses are not what clients wait for.
+    pub(super) fn stop_clock(
+        &mut self,
+        now: Time,
+        needed: impl IntoIterator<Item = NodeId>,
+        voters: impl IntoIterator<Item = NodeId>,
+        quorum: usize,
+    ) {
+        let since = now.max(self.clock.since);
+        let end_of = |node: NodeId| self.ends.get(&node).copied().unwrap_or(since);
+        let mut ends: Vec<Time> = voters.into_iter().map(end_of).collect();
+        ends.sort_unstable();
+        let of_quorum = ends.get(quorum.saturating_sub(1)).copied();
+        let until = needed.into_iter().map(end_of).chain(of_quorum).fold(since, Time::max);
         self.clock = ServiceClock { paused: self.clock.paused(since), since, until };
     }
 
@@ -143,9 +159,20 @@ mod tests {
     #[test]
     fn overlapping_pauses_count_once_and_one_that_is_not_ended_counts_as_announced() {
         let (mut pauses, ms) = (Pauses::default(), Time::from_millis);
-        pauses.stop_clock(ms(100), NodeId(1), SECOND);
-        pauses.stop_clock(ms(200), NodeId(2), SECOND);
-        pauses.stop_clock(ms(300), NodeId(2), Duration::ZERO);
+        for (now, node, length) in [(100, 1, SECOND), (200, 2, SECOND), (300, 2, Duration::ZERO)] {
+            pauses.note(ms(now), NodeId(node), length);
+            pauses.stop_clock(ms(now), [1, 2].map(NodeId), [1, 2, 3].map(NodeId), 2);
+        }
         assert_eq!([500, 1_100, 1_150].map(|now| pauses.clock().read(ms(now))), [100, 100, 150].map(ms));
+    }
+
+    #[test]
+    fn the_clock_stands_still_while_the_voters_that_do_not_pause_are_no_quorum() {
+        let (mut pauses, ms) = (Pauses::default(), Time::from_millis);
+        for (now, node) in [(100, 2), (200, 3)] {
+            pauses.note(ms(now), NodeId(node), SECOND);
+            pauses.stop_clock(ms(now), [NodeId(1)], [1, 2, 3].map(NodeId), 2);
+        }
+        assert_eq!([200, 1_100, 1_150].map(|now| pauses.clock().read(ms(now))), [200, 200, 250].map(ms));
     }
 }

@@ -260,10 +260,10 @@ impl Identity {
         self.members.dial_list()
     }
 
-    /// The number of voters that this node can send to, itself included.
-    pub(super) fn reachable_voters(&self) -> usize {
-        let is_reachable = |node: &&NodeId| **node == self.info.node || self.links.connected().contains(node);
-        self.members.own().voters.iter().filter(is_reachable).count()
+    /// The voters that this node can send to, itself included.
+    pub(super) fn reachable_voters(&self) -> impl Iterator<Item = NodeId> {
+        let voters = self.members.own().voters.iter().copied();
+        voters.filter(move |node| *node == self.info.node || self.links.connected().contains(node))
     }
 
     /// Whether the record FOUNDED is durable.

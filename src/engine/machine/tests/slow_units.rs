@@ -7,6 +7,7 @@ use crate::kv::{Answer, Op};
 use crate::machine::Input;
 use bytes::Bytes;
 use std::time::Duration;
+use synod_paxos::time::Time;
 use synod_paxos::{Message, NodeId};
 use synod_proto::wire::hello::FEATURE_PAUSE;
 use synod_proto::wire::{Code, RequestOp};
@@ -271,6 +272,8 @@ fn a_leader_that_hangs_in_its_pause_is_replaced_afterwards_and_one_that_ends_at_
         cluster.leader();
         let expected = if has_ended { 0..300 } else { 1_200..2_000 };
         assert!(expected.contains(&(cluster.unix_ms() - began)), "{} ms", cluster.unix_ms() - began);
+        let paused = cluster.machine(others(leader)[0]).service_clock().paused(Time(u64::MAX));
+        assert_eq!(paused < 1_300 * MS, has_ended, "the service clock stands still for {paused:?}");
     }
 }
 
