@@ -52,6 +52,15 @@ impl<T> Rotation<T> {
         self.groups.get_mut(&self.served?)?.pop()
     }
 
+    /// The item at `path` that has this number. Numbers must rise in the order of arrival.
+    pub(super) fn find(&mut self, path: &[u64], number: u64, number_of: fn(&T) -> u64) -> Option<&mut T> {
+        if let Some((name, rest)) = path.split_first() {
+            return self.groups.get_mut(name)?.find(rest, number, number_of);
+        }
+        let index = self.items.binary_search_by_key(&number, number_of).ok()?;
+        self.items.get_mut(index)
+    }
+
     /// Shows `visit` all items, which keep their places.
     pub(super) fn for_each(&mut self, visit: &mut impl FnMut(&mut T)) {
         self.items.iter_mut().for_each(&mut *visit);

@@ -28,7 +28,7 @@ use super::write_queue::QueuedWrite;
 use crate::limits::SWEEP;
 use crate::machine::io::Settings;
 use crate::program::{Origin, STEP_NANOS_MAX};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Code, Outcome};
@@ -71,8 +71,10 @@ pub(super) struct SlowQueue {
     write_bytes: usize,
     /// Steps of the second attempts in this turn, by kind.
     second_steps: [u64; 2],
-    /// The connections whose places wait for a repeat.
-    vacant: BTreeSet<Connection>,
+    /// The places that wait for a repeat.
+    vacant: BTreeMap<Connection, Place>,
+    /// Number of places so far.
+    places: u64,
     /// A program has been taken for its full attempt. A write may first wait for open entries, and no other starts meanwhile.
     pub(super) is_full_taken: bool,
     /// The connection of the last full attempt, as long as nothing else has asked for service since.
@@ -105,9 +107,17 @@ struct Lane {
     last: Option<Kind>,
 }
 
+/// Where a program is in its [`Rotation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Place {
+    path: [u64; 3],
+    number: u64,
+}
+
 #[derive(Debug)]
 struct Waiting {
     job: Job,
+    place: Place,
     /// By the service clock.
     leaves_at: Time,
     /// The job has been refused for its age, and only keeps the place.
@@ -163,7 +173,8 @@ impl SlowQueue {
             full: Lane::new(pause_max),
             write_bytes: 0,
             second_steps: [0; 2],
-            vacant: BTreeSet::new(),
+            vacant: BTreeMap::new(),
+            places: 0,
             is_full_taken: false,
             alone: None,
             speeds: Default::default(),
@@ -239,29 +250,28 @@ impl SlowQueue {
                 (&mut self.second, speed)
             }
         };
-        let waiting = Waiting::new(job, deadline, self.service_time);
-        lane.waiting[kind as usize].push(&[class as u64, origin.user, origin.script], waiting);
+        self.places += 1;
+        let place = Place { path: [class as u64, origin.user, origin.script], number: self.places };
+        lane.waiting[kind as usize].push(&place.path, Waiting::new(job, place, deadline, self.service_time));
         Ok(())
     }
 
     /// `slow-write-keeps-its-place`: puts a repeat in its place. Returns any other write.
     #[inline]
     pub(super) fn take_repeat(&mut self, write: QueuedWrite) -> Option<QueuedWrite> {
-        if self.vacant.is_empty() || !self.vacant.remove(&write.connection()) {
+        let Some(place) = self.vacant.remove(&write.connection()) else {
             return Some(write);
-        }
-        let mut repeat = Some(write);
-        self.full.waiting[Kind::Write as usize].for_each(&mut |waiting| {
-            if let (true, Job::Write(old)) = (waiting.is_vacant, &waiting.job)
-                && let Some(write) =
-                    repeat.take_if(|new| new.connection() == old.connection() && new.program() == old.program())
-            {
-                let deadline = write.deadline;
-                let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
-                *waiting = Waiting::new(job, deadline, self.service_time);
-            }
-        });
-        repeat
+        };
+        let lane = &mut self.full.waiting[Kind::Write as usize];
+        let found = lane.find(&place.path, place.number, |waiting| waiting.place.number);
+        let Some(waiting) = found.filter(|old| matches!(&old.job, Job::Write(old) if old.program() == write.program()))
+        else {
+            return Some(write);
+        };
+        let deadline = write.deadline;
+        let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
+        *waiting = Waiting::new(job, place, deadline, self.service_time);
+        None
     }
 
     fn is_full_rested(&self) -> bool {
@@ -360,7 +370,7 @@ impl SlowQueue {
         self.full.waiting[Kind::Write as usize].for_each(&mut |waiting| {
             if !waiting.is_vacant && is_old(&waiting.job) && service_time < waiting.leaves_at {
                 (waiting.is_vacant, waiting.leaves_at) = (true, service_time + PLACE_KEPT_FOR);
-                self.vacant.insert(waiting.job.connection());
+                self.vacant.insert(waiting.job.connection(), waiting.place);
                 refusals.push((waiting.job.requester(), no_turn(0)));
             }
         });
@@ -391,9 +401,9 @@ impl SlowQueue {
     }
 
     /// The job of a place that has left its lane, unless it was refused already.
-    fn release(&mut self, Waiting { job, is_vacant, .. }: Waiting) -> Option<Job> {
+    fn release(&mut self, Waiting { job, place, is_vacant, .. }: Waiting) -> Option<Job> {
         self.write_bytes -= job.write_bytes();
-        if is_vacant {
+        if self.vacant.get(&job.connection()) == Some(&place) {
             self.vacant.remove(&job.connection());
         }
         (!is_vacant).then_some(job)
@@ -401,9 +411,9 @@ impl SlowQueue {
 }
 
 impl Waiting {
-    fn new(job: Job, deadline: Time, service_time: Time) -> Waiting {
+    fn new(job: Job, place: Place, deadline: Time, service_time: Time) -> Waiting {
         let leaves_at = deadline - DEADLINE_MARGIN.min(deadline.since(service_time) / 2);
-        Waiting { job, leaves_at, is_vacant: false }
+        Waiting { job, place, leaves_at, is_vacant: false }
     }
 }
 
