@@ -193,6 +193,17 @@ impl LocalClient {
         }
     }
 
+    /// Takes back the attempt of a write that [`Next::Ask`] has asked for, and makes no further one. If an earlier attempt is
+    /// in doubt, the write is settled.
+    pub(crate) fn withhold(&mut self, now: Time, request_id: u64) -> Next {
+        let outcome = not_done(Code::Busy, "slow commands or scripts have paused the cluster for too long".into());
+        let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
+        match self.client.as_mut().is_some_and(|client| client.settle_doubtful_write(now)) {
+            true => next,
+            false => self.give_up().unwrap_or(next),
+        }
+    }
+
     /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
     pub(crate) fn release(&mut self, occasion: Occasion) -> Option<Request> {
         self.kept.release(occasion, self.cluster.are_replies_crowded)
@@ -491,6 +502,24 @@ mod tests {
             let (id, settle) = asked(client.on_deadline(at(300)));
             assert_eq!(settle.op.write(), Some(&Op::Settle));
             assert_eq!(ended(client.on_reply(at(301), id, settled)), end.outcome);
+        }
+    }
+
+    #[test]
+    fn a_write_whose_repeat_is_withheld_ends_or_is_settled() {
+        for is_in_doubt in [false, true] {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+            client.on_reply(at(1), id, if is_in_doubt { lost() } else { refused(Code::Busy) });
+            let (id, _) = asked(client.on_deadline(at(500)));
+            let mut next = client.withhold(at(500), id);
+            if is_in_doubt {
+                let (id, settle) = asked(client.on_deadline(at(1_500)));
+                assert_eq!(settle.op.write(), Some(&Op::Settle));
+                next = client.on_reply(at(1_501), id, done(Answer::Never));
+            }
+            assert!(matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. }));
         }
     }
 

@@ -22,11 +22,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
+use synod_proto::kv::Op;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Reply, Request};
+use synod_proto::wire::{Frame, Reply, Request, RequestOp};
 
 /// During a pause, the timer of a request fires at most this often.
 const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
+/// However long the cluster pauses, no attempt of a write starts more than this after its timeout, in real time. So a client
+/// whose connection has broken knows how long to wait.
+const PAUSED_WRITE_MAX: Duration = Duration::from_secs(5);
 
 /// A connection of the Redis port.
 #[derive(Debug)]
@@ -36,6 +40,8 @@ pub(crate) struct RedisSession {
     cluster: LocalClient,
     /// What turns its deadline into real time. If a pause follows, the timer fires early and is set again.
     paused: Duration,
+    /// See [`PAUSED_WRITE_MAX`].
+    attempts_until: Time,
     /// When input last arrived, or a wait ended.
     active_at: Time,
 }
@@ -50,7 +56,13 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession { commands, cluster: LocalClient::default(), paused: Duration::ZERO, active_at: now }
+        RedisSession {
+            commands,
+            cluster: LocalClient::default(),
+            paused: Duration::ZERO,
+            attempts_until: now,
+            active_at: now,
+        }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -65,6 +77,7 @@ impl RedisSession {
                 crate::audit::deletion(context, &op);
             }
             self.cluster.set_cluster(context.shared.redis.cluster);
+            self.attempts_until = context.now + timeout + PAUSED_WRITE_MAX;
             let next =
                 self.cluster.begin(context.service_time(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
@@ -75,6 +88,10 @@ impl RedisSession {
     fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
         self.paused = context.shared.service_clock.paused(context.now + PAUSED_TIMER_EVERY);
         match next {
+            Next::Ask(id, request) if context.now > self.attempts_until && may_change_keys(&request.op) => {
+                let next = self.cluster.withhold(context.service_time(), id);
+                return self.follow(context, next);
+            }
             Next::Ask(id, request) => admit(context, id, request),
             Next::Wait => {}
             Next::End(outcome) => {
@@ -107,6 +124,10 @@ impl RedisSession {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
     }
+}
+
+fn may_change_keys(op: &RequestOp) -> bool {
+    op.write().is_some_and(|op| *op != Op::Settle)
 }
 
 /// Most replies are far smaller than their bound, so the memory must be free but is not reserved.
