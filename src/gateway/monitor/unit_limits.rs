@@ -8,6 +8,8 @@ use synod_paxos::time::Time;
 
 /// The flags, without their dashes. An error at a limit names its flag.
 const FLAGS: [&str; 2] = ["redis-steps", "redis-bytes"];
+/// Every error at a limit begins so. Other errors may quote what the client has sent.
+const ERROR_PREFIX: &str = "ERR nothing was done: ";
 /// No error at a limit is longer. Scripts can return errors of any length.
 const ERROR_BYTES_MAX: usize = 512;
 
@@ -33,7 +35,10 @@ impl Refusal {
     /// The flag that an error reply names as that of its limit.
     pub(crate) fn flag_of(error: &[u8]) -> Option<usize> {
         let text = str::from_utf8(error).ok().filter(|_| error.len() <= ERROR_BYTES_MAX)?;
-        text.split("--").skip(1).find_map(|rest| FLAGS.iter().position(|flag| rest.starts_with(flag)))
+        text.strip_prefix(ERROR_PREFIX)?
+            .split("--")
+            .skip(1)
+            .find_map(|rest| FLAGS.iter().position(|flag| rest.starts_with(flag)))
     }
 
     /// `None`: the error is not that of a limit.

@@ -277,7 +277,7 @@ fn a_key_that_cannot_exist_is_absent() {
 fn a_refusal_at_a_limit_names_its_own_unit_of_a_pipeline() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let script = "return(('a'):rep(2^20):find('['..('b'):rep(2^20)..'a]*c'))";
-    client.talk(&mut store, &format!("INCR | EVAL \"{script}\" 0 | INCR n"));
+    client.talk(&mut store, &format!("FOO --redis-steps | INCR | EVAL \"{script}\" 0 | INCR n"));
     let lines: Vec<String> = store.shared.refusals.iter().map(|refusal| refusal.line()).collect();
     let hash = sha1_hex(script.as_bytes());
     let error = "ERR nothing was done: it exceeds the limit of 10000000 steps (--redis-steps)";
