@@ -414,8 +414,8 @@ impl Gateway {
 
     /// When [`Gateway::on_turn`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let Shared { timers, faults, queries, .. } = &self.shared;
-        earliest([timers.next(), faults.deadline(), queries.collector.deadline()])
+        let Shared { timers, faults, queries, redis, .. } = &self.shared;
+        earliest([timers.next(), faults.deadline(), queries.collector.deadline(), redis.shared.deadline()])
     }
 }
 

@@ -8,7 +8,7 @@
 //! who gets an element.
 
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
@@ -46,6 +46,8 @@ pub(super) struct Claims {
     holds: BTreeMap<(NodeId, Queue), Time>,
     /// Whether one of them has ended since [`Claims::take_released`].
     is_released: bool,
+    /// The holds that have run out. No list renews their claims before the waiters have been tried.
+    lapsed: BTreeSet<(NodeId, Queue)>,
     now: Time,
 }
 
@@ -70,10 +72,21 @@ impl Claims {
         self.holds.retain(|(node, queue), until| {
             if now >= *until {
                 self.peers.entry(*node).or_default().remove(queue);
+                self.lapsed.insert((*node, *queue));
                 self.is_released = true;
             }
             now < *until
         });
+    }
+
+    /// When the next hold runs out.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.holds.values().min().copied()
+    }
+
+    /// No waiter is left to be tried.
+    pub(super) fn on_waiters_tried(&mut self) {
+        self.lapsed.clear();
     }
 
     /// The oldest waiter of a queue has seen its key change, and has got nothing.
@@ -110,7 +123,8 @@ impl Claims {
             self.peers.clear();
         }
         let since = |ms: u32| self.now - Duration::from_millis(ms.into());
-        self.peers.insert(list.node, list.claims.iter().map(|(queue, ms)| (*queue, since(*ms))).collect());
+        let valid = list.claims.iter().filter(|(queue, _)| !self.lapsed.contains(&(list.node, *queue)));
+        self.peers.insert(list.node, valid.map(|(queue, ms)| (*queue, since(*ms))).collect());
         // An element that is still to be left is held again.
         self.is_released |= self.holds.keys().any(|(node, _)| *node == list.node);
         let claims = &self.peers[&list.node];

@@ -190,6 +190,11 @@ impl Shared {
         self.waiters.on_time(now);
     }
 
+    /// When [`Shared::advance`] is due, even if nothing changes.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.waiters.claims.deadline()
+    }
+
     /// What the peers of `node` should be told about its waiters, after [`Shared::advance`].
     pub(crate) fn take_claims(&mut self, node: NodeId) -> Option<Question> {
         self.waiters.claims.take_list(node).map(Question::Claims)

@@ -27,7 +27,7 @@ pub(super) struct Command {
     pub(super) keys: Vec<Bytes>,
     /// Only a key of this kind can end its wait. `None`: any change can, as deleting a stream ends XREADGROUP.
     pub(super) kind: Option<Kind>,
-    /// The queue of each key. Empty if the command takes nothing away from other waiters.
+    /// The queues of the first keys: those from which it takes something away from other waiters.
     pub(super) queues: Vec<Queue>,
     /// When it arrived.
     pub(super) since: Time,
@@ -110,6 +110,9 @@ impl Waiters {
         self.claims.on_time(now);
         if self.claims.take_released() {
             self.changed.append(&mut self.held);
+        }
+        if self.changed.is_empty() {
+            self.claims.on_waiters_tried();
         }
     }
 
@@ -245,12 +248,13 @@ impl Waiters {
             scratch.replay(&self.attempts);
         }
         let succeeds = loop {
+            let queues = scratch.sources(command);
             let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
                 return false;
             };
             // This run has stood in for the command of the claim, and the next one shows whether anything is left.
             let may_leave = succeeds && !matches!(trial, Some(Trial::Last(_)));
-            if !may_leave || !self.claims.leave_element(&command.queues, command.since, &mut scratch.served) {
+            if !may_leave || !self.claims.leave_element(queues, command.since, &mut scratch.served) {
                 break succeeds;
             }
             self.held.extend(command.keys.iter().cloned());
@@ -296,6 +300,15 @@ impl Scratch<'_> {
         });
         self.view.undo_unit();
         kind
+    }
+
+    /// The queues from which a command would take now. A pop takes only from its first key that has an element.
+    fn sources<'c>(&mut self, command: &'c Command) -> &'c [Queue] {
+        let Some(wanted) = command.kind.filter(|_| command.queues.len() > 1) else {
+            return &command.queues;
+        };
+        let first = command.keys.iter().position(|key| self.kind_of(key) == Some(Some(wanted as u8)));
+        first.and_then(|first| command.queues.get(first..=first)).unwrap_or_default()
     }
 
     /// Whether a command ends without waiting. `None`: the turn has no time left.

@@ -137,8 +137,9 @@ impl Session {
             _ => Some(b""),
         };
         let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
+        let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
         let command = waiters::Command {
-            queues: keys.iter().filter_map(queue).collect(),
+            queues: keys.iter().take(sources).filter_map(queue).collect(),
             since: *since,
             program: Program { units, ..Program::default() },
             keys,

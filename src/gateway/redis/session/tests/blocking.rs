@@ -171,6 +171,25 @@ fn a_claim_holds_one_element_and_only_for_a_moment() {
     producer.talk(&mut store, "RPUSH jobs a b");
     assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "*2 $4 jobs $1 a");
     assert_eq!(client.talk(&mut store, "BLPOP jobs 0"), "");
+    assert_eq!(store.shared.deadline(), Some(Time::from_millis(150)));
     store.shared.on_time(Time::from_millis(150));
+    // The peer repeats its claim just then.
+    let claims = vec![(crc32fast::hash(b"jobs"), 150)];
+    let list = crate::redis::claims::ClaimList { node: synod_paxos::NodeId(2), claims };
+    store.shared.answer(&crate::redis::questions::Question::Claims(list));
     assert_eq!(client.listen(&mut store), "*2 $4 jobs $1 b");
+}
+
+#[test]
+fn no_element_is_held_for_a_claimant_that_cannot_take_it() {
+    for (claimant, changed) in [("BLPOP other 0", "other"), ("BLMOVE source jobs LEFT LEFT 0", "jobs")] {
+        let (mut store, mut producer, now) = (Store::new(), Client::new(), Time::from_millis(50));
+        at_peer(&mut store, Time::ZERO, |store| worker(store, 2, claimant));
+        producer.talk(&mut store, &format!("RPUSH {changed} a | LPOP {changed}"));
+        at_peer(&mut store, now, Store::advance);
+        let mut client = Client::numbered(3);
+        client.now = now;
+        producer.talk(&mut store, "RPUSH jobs a");
+        assert_eq!(client.talk(&mut store, "BLPOP other jobs 0"), "*2 $4 jobs $1 a", "{claimant}");
+    }
 }
