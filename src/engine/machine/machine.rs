@@ -510,9 +510,11 @@ impl Machine {
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
     /// that messages to other nodes can leave first.
     pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let earlier = directives.len();
         if self.has_to_apply() && self.apply_or_halt(now, directives) {
             self.after_step(now, directives);
         }
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
     /// Returns `false` if an entry cannot be applied: the node stops there.

@@ -144,7 +144,9 @@ impl Machine {
         self.append(vec![Record::Installed { slot }], directives);
         directives.push(Directive::Note(Note::SnapshotInstalled { slot }));
         self.follow_configuration(now, directives);
+        let earlier = directives.len();
         self.after_step(now, directives);
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
         self.apply(now, directives); // entries after the snapshot that were chosen already
         old
     }

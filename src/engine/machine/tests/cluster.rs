@@ -328,6 +328,7 @@ impl Cluster {
                     self.send(from, to, Input::Forward { from, relay, request, heartbeat });
                 }
                 Directive::ForwardReply { to, relay, reply } => {
+                    assert!(reply.encode_if_long().is_none(), "the reply does not fit a frame");
                     self.send(from, to, Input::ForwardReply { from, relay, reply });
                 }
                 Directive::Reply { id, reply } => {
