@@ -82,7 +82,7 @@ fn without_a_user_only_commands_on_the_connection_run() {
     let open: Vec<&str> = open.map(|spec| spec.name).filter(|name| !name.starts_with("client|")).collect();
     assert_eq!(
         open.join(" "),
-        "auth discard echo exec hello multi ping punsubscribe quit reset select unsubscribe unwatch"
+        "auth discard echo exec hello multi ping punsubscribe quit reset select sunsubscribe unsubscribe unwatch"
     );
     for line in ["CONFIG GET *", "ROLE", "TIME", "WAIT 1 0", "COMMAND", "SCRIPT LOAD x", "EVAL x 0"] {
         let reply = client_of(Identity::Nobody).talk(&mut Store::new(), line);
