@@ -732,7 +732,7 @@ mod tests {
                 &["--id", "1", "--cluster", THREE, "--redis-advertise", "db1:7201"],
                 "--redis-advertise needs --redis-listen",
             ),
-            (&["--id", "1"], "required arguments were not provided: --cluster <LIST>"),
+            (&["--id", "1"], "--join is missing"),
             (&["--id", "1", "--cluster", THREE, "--users", "u"], "--users needs --tls-cert"),
             (
                 &[&["--id", "1", "--cluster", THREE, "--users", "u"], &TLS[..]].concat(),

@@ -82,7 +82,7 @@ fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
     let mut children = Vec::new();
     for is_upgraded in [false, true] {
         if is_upgraded {
-            assert_eq!(client.finish_upgrade().expect("an answer"), 3);
+            assert_eq!(client.finish_upgrade().expect("an answer"), synod::wire::hello::PROTOCOL_VERSION_MAX);
         }
         children.push(start(&cluster, "lock job --", "echo $SYNOD_TOKEN"));
         wait_for("it waits", || waiters(&mut client, "job") == children.len());

@@ -256,7 +256,7 @@ mod tests {
         for (line, expected) in [
             (r#"{"key":"","value":"v"}"#, "the key is empty"),
             (&long_key, "the key has 1025 bytes"),
-            (&long_value, "the value has 1048577 bytes"),
+            (&long_value, "the value has 16777217 bytes"),
             (r#"{"key":"k"}"#, "neither `value` nor `value_base64`"),
             (r#"{"value":"k"}"#, "neither `key` nor `key_base64`"),
             (r#"{"key":"k","value":"v","value_base64":"dg=="}"#, "both `value` and `value_base64`"),

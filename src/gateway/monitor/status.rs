@@ -94,6 +94,8 @@ pub fn json(
         "free_bytes": status.free_bytes,
         "faults": faults.names(now),
         "uptime_ms": millis(status.uptime),
+        "cpu_us": null, // see `add_usage`
+        "resident_bytes": null,
         "followers": followers(&status),
     });
     for more in [

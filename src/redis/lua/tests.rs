@@ -90,13 +90,13 @@ fn memory_and_recursion_are_bounded() {
 fn exceed_memory_and_recursion() {
     let mut store = Store::default();
     for (script, limit) in [
-        ("return ('x'):rep(2^30)", "memory limit of 64 MiB"),
-        ("local s = ('x'):rep(2^20):rep(40) return s .. s", "memory"),
-        ("xpcall(function() return ('x'):rep(2^27) end, tostring)", "memory"),
-        ("local s = ('x'):rep(2^20):rep(40) return cmsgpack.pack(s, s)", "memory"),
-        ("local s = ('x'):rep(2^20):rep(40) return redis.call('del', s, s)", "memory"),
+        ("return ('x'):rep(2^30)", "memory limit of 256 MiB"),
+        ("local s = ('x'):rep(2^20):rep(160) return s .. s", "memory"),
+        ("xpcall(function() return ('x'):rep(2^29) end, tostring)", "memory"),
+        ("local s = ('x'):rep(2^20):rep(160) return cmsgpack.pack(s, s)", "memory"),
+        ("local s = ('x'):rep(2^20):rep(160) return redis.call('del', s, s)", "memory"),
         (
-            "local s, t = ('x'):rep(2^20):rep(60), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
+            "local s, t = ('x'):rep(2^20):rep(252), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
             for i = 1, 20 do t[i] = cmsgpack.unpack(packed) end return #s",
             "memory",
         ),

@@ -42,7 +42,7 @@ fn a_unit_at_a_limit_has_no_effect_and_names_the_limit() {
     assert!(error_of(&outcomes).contains("exceed the limit of 2621440 bytes"));
     // The stream is created before its entry turns out to be too large.
     let outcomes = store.run(vec![Body::Command([words("XADD l *"), vec![large.clone(); 2]].concat())]);
-    assert!(error_of(&outcomes).contains("an element is longer than the limit"));
+    assert!(error_of(&outcomes).contains("at most 1 MiB until synod finish-upgrade"));
     assert_eq!(store.ask("EXISTS l"), ":0");
 
     store.call([words("HSET h f"), vec![large]].concat());
