@@ -14,8 +14,10 @@ use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// More than a frame between nodes or an entry can hold.
 const LARGE_BYTES: usize = 5 << 20;
-/// The timeouts do not depend on the machine's speed.
-const FLAGS: [&str; 8] = [
+/// The longest value brings about a snapshot. The timeouts do not depend on the machine's speed.
+const FLAGS: [&str; 10] = [
+    "--snapshot-bytes",
+    "16MiB",
     "--redis-listen",
     REDIS_ADDRESS,
     "--api-listen",
