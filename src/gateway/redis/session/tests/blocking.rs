@@ -176,7 +176,7 @@ fn a_claim_holds_one_element_and_only_for_a_moment() {
     // The peer repeats its claim just then.
     let claims = vec![(crc32fast::hash(b"jobs"), 150)];
     let list = crate::redis::claims::ClaimList { node: synod_paxos::NodeId(2), claims };
-    store.shared.answer(&crate::redis::questions::Question::Claims(list));
+    store.shared.answer(&Question::Claims(list));
     assert_eq!(client.listen(&mut store), "*2 $4 jobs $1 b");
 }
 
