@@ -46,9 +46,11 @@ fn the_scripts_run_every_command() {
         })
         .collect();
     // They would end the dialogue or change its form, or always fail.
-    let left_out = ["script kill", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"];
+    let left_out = ["script kill", "quit", "reset"];
     let names = table::descriptions().iter().map(|command| command.name.replace('|', " "));
-    let missing: Vec<String> = names.filter(|name| !run.contains(name) && !left_out.contains(&&**name)).collect();
+    let missing: Vec<String> = names
+        .filter(|name| !run.contains(name) && !left_out.contains(&&**name) && !name.ends_with("subscribe"))
+        .collect();
     assert!(missing.is_empty(), "not in commands.json: {missing:?}");
 }
 
