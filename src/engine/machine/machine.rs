@@ -5,9 +5,8 @@
 //! is chosen; the loop calls it before the turn ends. Invariants:
 //! * `sync-before-promise`: Every record has a number in the one log, and nothing that claims a record leaves before
 //!   the record is synced.
-//! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
 //!
-//! Not here: the path of a client's request (`requests`).
+//! Not here: the path of a client's request (`requests`), and applying entries (`applying`).
 
 use super::agreement::Agreement;
 use super::batch_wait::BatchWait;
@@ -23,24 +22,17 @@ use super::pauses::ServiceClock;
 use super::reports::Reports;
 use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
+use super::translate;
 use super::watches::Watches;
-use super::{apply_guard, translate};
-use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Applied, EntryContent, State};
+use crate::kv::State;
 use crate::program::Executor;
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time, earliest};
-use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::{FEATURE_PAUSE, HelloKind};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Hello, InitRequest, Record};
-
-/// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
-/// of many keys would be busy for seconds otherwise.
-const EXPIRED_KEYS_MAX: u64 = 500;
-
-type AppliedEntry<'a> = (EntryContent<&'a [u8]>, Option<Vec<Applied>>);
 
 /// One node without its sockets, files and clock.
 #[derive(Debug)]
@@ -73,9 +65,9 @@ pub struct Machine {
     pub(super) has_caught_up: bool,
     pub(super) lag: Lag,
     /// An entry could not be applied: nothing is done any more.
-    is_halted: bool,
+    pub(super) is_halted: bool,
     /// So many keys have expired in this turn that the next entries are left to the next one.
-    is_pausing: bool,
+    pub(super) is_pausing: bool,
     /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
     pub(super) room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
@@ -489,13 +481,6 @@ impl Machine {
         }
     }
 
-    // Applying.
-
-    /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
-    pub fn has_to_apply(&self) -> bool {
-        !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
-    }
-
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
     /// run, or changes to report.
     pub(crate) fn is_pausing(&self) -> bool {
@@ -505,78 +490,6 @@ impl Machine {
     /// See [`State::free_garbage`].
     pub(crate) fn free_garbage(&mut self) -> bool {
         self.state.free_garbage() | self.clients.free_garbage()
-    }
-
-    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
-    /// that messages to other nodes can leave first.
-    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let earlier = directives.len();
-        if self.has_to_apply() && self.apply_or_halt(now, directives) {
-            self.after_step(now, directives);
-        }
-        self.clients.split_long_replies(now, &mut directives[earlier..]);
-    }
-
-    /// Returns `false` if an entry cannot be applied: the node stops there.
-    fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
-        if !self.settings.rules.expire_by_log_time {
-            self.state.look_at_clock(now);
-        }
-        if let Err(reason) = self.apply_chosen(now, directives) {
-            self.is_halted = true;
-            directives.push(Directive::Halt { reason });
-        }
-        !self.is_halted
-    }
-
-    /// Leaves the rest to the next turn after the expiry of [`EXPIRED_KEYS_MAX`] keys, and before a large chain.
-    fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
-        let expired_before = self.state.expired_keys();
-        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX && !self.awaits_pause_for_chain() {
-            let Some((slot, entry)) = self.replica.next_to_apply() else {
-                return Ok(());
-            };
-            let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
-            let (content, applied) = self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
-            self.clients.shares.on_applied(now, content.commands(), &self.state);
-            if let Some(batch) = self.clients.writes.take_proposed(slot) {
-                let agreement = Agreement::of(&self.replica, &self.identity);
-                match applied {
-                    Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
-                        batch.answer_all(&self.members_outcome(now), &agreement, directives);
-                    }
-                    Some(applied) => {
-                        let results = ((&entry, content.commands()), applied);
-                        self.clients.writes.answer(batch, results, &self.state, &agreement, directives);
-                    }
-                    None => batch.give_up(&agreement, directives),
-                }
-            }
-            self.follow_configuration(now, directives);
-        }
-        self.is_pausing = self.replica.has_to_apply();
-        Ok(())
-    }
-
-    /// Returns the content of the entry, and the results of its commands unless it is void, or a part without its batch.
-    fn apply_entry<'a>(&mut self, slot: Slot, entry: &'a Entry) -> Result<AppliedEntry<'a>, String> {
-        let (stamp, content) = translate::content(slot, entry, self.settings.version)?;
-        let mut applied = Vec::with_capacity(content.commands().len().max(1));
-        self.state.share(&entry.body);
-        let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
-        let (time, revision) = (self.state.log_time(), self.state.revision());
-        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
-        assert!(self.state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
-        assert!(
-            self.state.revision() >= revision,
-            "revision-counts-changes: slot {slot} has lowered it from {revision}"
-        );
-        self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
-        if entry.body.len() > ANSWER_BYTES_MAX {
-            self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);
-        }
-        self.replica.note_digest(slot, self.state.digest());
-        Ok((content, (!is_void).then_some(applied)))
     }
 
     // After each step.

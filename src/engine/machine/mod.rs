@@ -17,6 +17,7 @@
 
 mod agreement;
 mod apply_guard;
+mod applying;
 mod availability;
 mod batch_wait;
 mod bounds;

@@ -9,13 +9,15 @@
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
 //!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
-//! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte) and
-//!   `key_value` (keys and values). They import no layout, and the public modules above re-export their items.
+//! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
+//!   `code` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
+//!   above re-export their items.
 
 mod agreement;
 pub mod answer;
 pub mod body;
 pub mod bytes;
+mod code;
 mod command;
 mod configuration;
 pub mod effect;

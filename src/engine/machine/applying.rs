@@ -1,0 +1,98 @@
+//! Applying chosen entries to the state, and replying to the clients that wait for them.
+//!
+//! Invariants:
+//! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
+
+use super::agreement::Agreement;
+use super::io::Directive;
+use super::machine::Machine;
+use super::{apply_guard, translate};
+use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::{Applied, EntryContent};
+use synod_paxos::time::Time;
+use synod_paxos::{Entry, EntryKind, Slot};
+
+/// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
+/// of many keys would be busy for seconds otherwise.
+const EXPIRED_KEYS_MAX: u64 = 500;
+
+type AppliedEntry<'a> = (EntryContent<&'a [u8]>, Option<Vec<Applied>>);
+
+impl Machine {
+    /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
+    pub fn has_to_apply(&self) -> bool {
+        !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
+    }
+
+    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
+    /// that messages to other nodes can leave first.
+    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        let earlier = directives.len();
+        if self.has_to_apply() && self.apply_or_halt(now, directives) {
+            self.after_step(now, directives);
+        }
+        self.clients.split_long_replies(now, &mut directives[earlier..]);
+    }
+
+    /// Returns `false` if an entry cannot be applied: the node stops there.
+    pub(super) fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
+        if !self.settings.rules.expire_by_log_time {
+            self.state.look_at_clock(now);
+        }
+        if let Err(reason) = self.apply_chosen(now, directives) {
+            self.is_halted = true;
+            directives.push(Directive::Halt { reason });
+        }
+        !self.is_halted
+    }
+
+    /// Leaves the rest to the next turn after the expiry of [`EXPIRED_KEYS_MAX`] keys, and before a large chain.
+    fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
+        let expired_before = self.state.expired_keys();
+        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX && !self.awaits_pause_for_chain() {
+            let Some((slot, entry)) = self.replica.next_to_apply() else {
+                return Ok(());
+            };
+            let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
+            let (content, applied) = self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
+            self.clients.shares.on_applied(now, content.commands(), &self.state);
+            if let Some(batch) = self.clients.writes.take_proposed(slot) {
+                let agreement = Agreement::of(&self.replica, &self.identity);
+                match applied {
+                    Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
+                        batch.answer_all(&self.members_outcome(now), &agreement, directives);
+                    }
+                    Some(applied) => {
+                        let results = ((&entry, content.commands()), applied);
+                        self.clients.writes.answer(batch, results, &self.state, &agreement, directives);
+                    }
+                    None => batch.give_up(&agreement, directives),
+                }
+            }
+            self.follow_configuration(now, directives);
+        }
+        self.is_pausing = self.replica.has_to_apply();
+        Ok(())
+    }
+
+    /// Returns the content of the entry, and the results of its commands unless it is void, or a part without its batch.
+    pub(super) fn apply_entry<'a>(&mut self, slot: Slot, entry: &'a Entry) -> Result<AppliedEntry<'a>, String> {
+        let (stamp, content) = translate::content(slot, entry, self.settings.version)?;
+        let mut applied = Vec::with_capacity(content.commands().len().max(1));
+        self.state.share(&entry.body);
+        let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
+        let (time, revision) = (self.state.log_time(), self.state.revision());
+        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+        assert!(self.state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
+        assert!(
+            self.state.revision() >= revision,
+            "revision-counts-changes: slot {slot} has lowered it from {revision}"
+        );
+        self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
+        if entry.body.len() > ANSWER_BYTES_MAX {
+            self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);
+        }
+        self.replica.note_digest(slot, self.state.digest());
+        Ok((content, (!is_void).then_some(applied)))
+    }
+}
