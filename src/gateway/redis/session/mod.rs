@@ -377,6 +377,10 @@ impl Session {
         let words = match self.reader.next(input).transpose()? {
             Ok(Request::Words(words)) => words,
             Ok(Request::TooLarge) => {
+                // It uses up CLIENT CACHING like any other command.
+                if let Some(tracking) = &mut self.tracking {
+                    tracking.is_exception &= self.transaction.is_some();
+                }
                 let refusal =
                     |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
                 return Some(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)));

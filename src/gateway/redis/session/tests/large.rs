@@ -51,3 +51,14 @@ fn large_requests_share_their_memory_and_small_ones_need_none_of_it() {
         assert_eq!(send(&mut second, &mut store, &large), ":0");
     }
 }
+
+#[test]
+fn a_request_past_a_limit_uses_up_client_caching() {
+    let (mut store, mut client) = (Store::new(), Client::numbered(2));
+    store.shared.unit_bytes = Some(6 * MIB);
+    client.talk(&mut store, "HELLO 3 | CLIENT TRACKING ON OPTOUT | CLIENT CACHING NO");
+    assert!(send(&mut client, &mut store, &request(12)).ends_with("(--redis-bytes)"));
+    client.talk(&mut store, "GET k");
+    Client::new().talk(&mut store, "SET k 1");
+    assert_eq!(client.listen(&mut store), ">2 $10 invalidate *1 $1 k");
+}
