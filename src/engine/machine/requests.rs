@@ -72,7 +72,9 @@ impl Machine {
         {
             let deadline = self.clients.deadline_of(now, &request);
             self.on_members(now, requester, asked, deadline, directives);
-            return self.after_step(now, directives);
+            let earlier = directives.len();
+            self.after_step(now, directives);
+            return self.clients.split_long_replies(now, &mut directives[earlier..]);
         }
         if let Requester::Client(id) = requester
             && let Some(user) = self.clients.shares.take_user(id)
