@@ -575,7 +575,6 @@ impl Checks {
     /// Something that was durable is missing.
     pub(crate) fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
         self.elections.starts(node);
-        self.check_snapshot_slot(node, base)?;
         let before = std::mem::take(self.disk_mut(node));
         self.disk_mut(node).written = before.written;
         self.disk_mut(node).log_growth = before.log_growth;

@@ -388,6 +388,10 @@ impl SimNode {
             shared.transcript.event(now, Host::of(self.id), found);
         }
         let base = turn.machine().restored();
+        if !self.has_foreign_data {
+            let checks = shared.checks.borrow();
+            checks.unless_ignored(checks.check_snapshot_slot(self.id, base))?;
+        }
         let checked = shared.checks.borrow_mut().on_restart(self.id, base, &records);
         shared.checks.borrow().unless_ignored(checked)?;
         let others: Vec<NodeId> = self.settings.nodes.iter().copied().filter(|id| *id != self.id).collect();

@@ -35,8 +35,8 @@ impl Checks {
         }
     }
 
-    /// `node` has a snapshot of `slot`.
-    pub(super) fn check_snapshot_slot(&self, node: NodeId, slot: Slot) -> CheckResult {
+    /// `node` has a snapshot of `slot` of this cluster's log.
+    pub(crate) fn check_snapshot_slot(&self, node: NodeId, slot: Slot) -> CheckResult {
         let next = slot.next();
         let is_inside = self.part_in(slot).is_some_and(|part| slot < part.last)
             && self.is_unbroken(slot)
