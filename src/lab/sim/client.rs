@@ -76,7 +76,7 @@ pub struct SimClient {
     /// The only node that it knows; `None`: it knows all.
     only: Option<usize>,
     name: usize,
-    mix: Mix,
+    pub mix: Mix,
     prng: Prng,
     /// Number of the next operation of each lane. Skipped operations count.
     numbers: Vec<u32>,

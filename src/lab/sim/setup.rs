@@ -157,10 +157,11 @@ fn adjust(settings: &mut Settings, prng: Prng) {
     settings.prefer_after = Duration::from_millis(rng.u64(100..2_000));
 }
 
-/// The size above which a batch becomes a chain. Lessons, which have no Redis clients, show single entries.
-pub(super) fn entry_bytes(options: &Options, prng: Prng) -> usize {
+/// The size above which a batch becomes a chain. It grows with the `padding` of values, so that a write has only a few parts.
+/// Lessons, which have no Redis clients, show single entries.
+pub(super) fn entry_bytes(options: &Options, padding: usize, prng: Prng) -> usize {
     match prng.stream(Stream::Settings, 9, 0).u8(0..6) {
-        tiny @ 0..3 if options.redis_clients != Some(0) => 96 << tiny,
+        tiny @ 0..3 if options.redis_clients != Some(0) => (96 << tiny) + padding / 2,
         _ => usize::MAX,
     }
 }

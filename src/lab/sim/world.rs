@@ -45,7 +45,7 @@ impl World {
         let (hosts, kinds) = clients::hosts(options);
         let mut world = World::with_clients(options, transcript, hosts);
         let cluster = &mut world.cluster;
-        let entry_bytes = super::setup::entry_bytes(options, cluster.prng);
+        let entry_bytes = super::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
         cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
         world.clients.begin(cluster, kinds);
         cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);
