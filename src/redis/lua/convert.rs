@@ -136,7 +136,7 @@ impl Replier<'_> {
         let Some(text) = bytes_of(value) else { return Ok(None) };
         self.bytes += text.len();
         if self.bytes > PROGRAM_REPLY_BYTES_MAX {
-            return Err(Halt::Memory.into());
+            return Err(Halt::Reply.into());
         }
         self.env.meter.spend_value(text.len())?;
         Ok(Some(Bytes::copy_from_slice(&text)))

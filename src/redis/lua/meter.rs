@@ -24,6 +24,8 @@ pub(super) enum Halt {
     Recursion,
     /// A command has ended the unit.
     Unit,
+    /// The script's reply is too long.
+    Reply,
 }
 
 #[derive(Debug, Default)]

@@ -216,6 +216,7 @@ fn halt(cx: &mut Context<'_>, failure: Failure) -> Error {
             Ok(()) => "the script exceeds the limit of one operation".into(),
         },
         Failure::Halt(Halt::Memory) => return cx.halt_at_heap_limit(),
+        Failure::Halt(Halt::Reply) => return cx.halt(context::Halt::Failed(error::REPLY_TOO_LONG)),
         Failure::Halt(Halt::Recursion) => "the script exceeds the limit of nested calls or tables".into(),
         Failure::Raise(why) => format!("the interpreter failed: {}", convert::line(why.as_bytes())),
     };

@@ -17,6 +17,8 @@ struct Store {
     executor: Executor,
     user: Option<User>,
     scripts: Vec<(Bytes, Bytes)>,
+    /// Whether scripts have all the steps that they want. Their effects are then dropped.
+    is_patient: bool,
 }
 
 impl Store {
@@ -33,6 +35,11 @@ impl Store {
             scripts: self.scripts.clone(),
             units: vec![RedisUnit { db: 0, body: Body::Command(words) }],
         };
+        if self.is_patient {
+            let log = &self.programs;
+            let terms = Terms { unit_steps: 1 << 40, ..Terms::after(&log.state, log.now, 0) };
+            return self.executor.run_program(&program, &mut Run::new(&log.state, Overlay::default(), terms)).remove(0);
+        }
         self.programs.run(|view| self.executor.run_program(&program, view)).remove(0)
     }
 
@@ -94,12 +101,7 @@ fn exceed_memory_and_recursion() {
         ("local s = ('x'):rep(2^20):rep(160) return s .. s", "memory"),
         ("xpcall(function() return ('x'):rep(2^29) end, tostring)", "memory"),
         ("local s = ('x'):rep(2^20):rep(160) return cmsgpack.pack(s, s)", "memory"),
-        ("local s = ('x'):rep(2^20):rep(160) return redis.call('del', s, s)", "memory"),
-        (
-            "local s, t = ('x'):rep(2^20):rep(252), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
-            for i = 1, 20 do t[i] = cmsgpack.unpack(packed) end return #s",
-            "memory",
-        ),
+        ("local s, t = ('x'):rep(2^20), {} for i = 1, 257 do t[i] = s end redis.call('del', unpack(t))", "memory"),
         ("local function f() return 1 + f() end f()", "nested calls"),
         ("local function f() pcall(f) end f()", "nested calls"),
         ("local function f() ('x'):gsub('.', f) end f()", "nested calls"),
@@ -107,6 +109,10 @@ fn exceed_memory_and_recursion() {
     ] {
         store.assert_ends(script, limit);
     }
+    // Collecting a full heap takes more steps than a script has by default.
+    let unpacks = "local s, t = ('x'):rep(2^20):rep(252), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
+        for i = 1, 20 do t[i] = cmsgpack.unpack(packed) end return #s";
+    Store { is_patient: true, ..Store::default() }.assert_ends(unpacks, "memory");
     assert!(store.eval("local t = {} t[1] = t return t").contains("nested calls or tables"));
     assert!(store.eval("local s = ('x'):rep(2^20):rep(40) return {s, s}").contains("64 MiB"));
     // The deepest native stack: a recursive library function below nearly all nested calls that are allowed.
