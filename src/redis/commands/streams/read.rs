@@ -2,6 +2,7 @@
 
 use super::groups::{self, GroupHandle, History};
 use super::{ENTRIES, Stream, entry_reply, id_reply, ids};
+use crate::DATE_MS_MAX;
 use crate::commands::common::End::First;
 use crate::context::Context;
 use crate::error::{self, Error};
@@ -35,6 +36,10 @@ impl<'a> Request<'a> {
         loop {
             match words {
                 [name, timeout, rest @ ..] if is(name, "block") => match number::parse(timeout) {
+                    // Redis adds the Unix time to it, and no date is later than this.
+                    Some(ms) if ms > i64::MAX - DATE_MS_MAX as i64 => {
+                        return Err(error::fixed("ERR timeout is out of range"));
+                    }
                     Some(0..) => (request.may_block, words) = (true, rest),
                     Some(_) => return Err(error::fixed("ERR timeout is negative")),
                     None => return Err(error::fixed("ERR timeout is not an integer or out of range")),

@@ -38,6 +38,9 @@ impl Comparison for Collections {
         Write("B* 1e999*", "-ERR timeout is out of range", "-ERR timeout is not a float or out of range"),
         // Redis reads an empty or negative cursor as a number.
         Write("?SCAN *", "*", "-ERR invalid cursor"),
+        // Only in ZSCAN of a skip list, Redis 7.2 still writes scores with 17 digits.
+        Write("ZSCAN *", "*9999999999*", "*"),
+        Write("ZSCAN *", "*0000000000*", "*"),
     ];
     const SEQUENCES: u64 = 1_200;
     const ENDED_EARLY_MAX: u64 = 400;
