@@ -301,12 +301,13 @@ impl SimNode {
     }
 
     /// From the next start on, as with real sizes: a few waiting requests are no overload, the entries of one turn fit a segment
-    /// even if they hold large replies, and a large request is not cut into thousands of parts.
+    /// even if they hold large replies, an ordinary reply makes no chain, and a large request is not cut into
+    /// thousands of parts.
     pub(super) fn allow_bursts(&mut self) {
         self.settings.batch_bytes = self.settings.batch_bytes.min(self.segment_bytes as usize / 16);
         self.settings.queue_requests = self.settings.queue_requests.max(1_000);
         self.settings.part_bytes = self.segment_bytes as usize / 8;
-        self.entry_bytes = self.entry_bytes.max(4 << 10);
+        self.entry_bytes = self.entry_bytes.max(32 << 10);
     }
 
     /// Limits the real memory of the running process.
