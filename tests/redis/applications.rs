@@ -59,6 +59,13 @@ fn run(file: &str) {
     Application::start(&mut cluster, file, |command| command).assert_succeeds(&mut cluster);
 }
 
+/// For large units, which take an unoptimized node many times as long as the default limits assume.
+fn run_patiently(file: &str) {
+    let patient = ["--redis-timeout", "40s", "--request-timeout", "40s", "--redis-steps", "100000000"];
+    let mut cluster = crate::support::start_cluster(3, &[&REDIS_FLAGS[..], &patient].concat());
+    Application::start(&mut cluster, file, |command| command).assert_succeeds(&mut cluster);
+}
+
 #[test]
 #[ignore = "needs Celery: make test-clients"]
 fn celery() {
@@ -92,13 +99,13 @@ fn sidekiq() {
 #[test]
 #[ignore = "needs Laravel: make test-clients"]
 fn laravel_with_a_backlog() {
-    run("laravel_app.php");
+    run_patiently("laravel_app.php");
 }
 
 #[test]
 #[ignore = "needs redis-py: make test-clients"]
 fn redis_py_caches_and_sends_large_requests() {
-    run("redis_py_app.py");
+    run_patiently("redis_py_app.py");
 }
 
 #[test]

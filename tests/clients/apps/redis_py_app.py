@@ -6,7 +6,7 @@ from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 
 CacheProxyConnection.MIN_ALLOWED_VERSION = "7.2.0"
-writer = redis.Redis.from_url(url(0))
+writer = redis.Redis.from_url(url(0), socket_timeout=PATIENCE_SECONDS)
 reader = redis.Redis.from_url(url(1), protocol=3, cache_config=CacheConfig())
 
 for value in [b"blue", b"green", b"red"]:
@@ -25,7 +25,7 @@ writer.spublish("room", "hello")
 assert subscriber.get_message(timeout=PATIENCE_SECONDS)["data"] == b"hello"
 
 for node in range(3):
-    client = redis.Redis.from_url(url(node))
+    client = redis.Redis.from_url(url(node), socket_timeout=PATIENCE_SECONDS)
     with client.pipeline() as pipe:
         for number in range(3000):
             pipe.set(f"{node}:{number}", "x" * 1000)
