@@ -77,7 +77,7 @@ fn backups_are_pruned_only_after_a_success(machine: &Machine, node: &mut Contain
     let old = ["20010101T000000Z.snap", "20020101T000000Z.snap", "20030101T000000Z.snap.tmp", "manual.snap"];
     let old = old.map(|name| format!("synod-{name}"));
     for name in &old {
-        write(&machine.root.join("var/lib/private/synod-backup").join(name), "old");
+        write(&machine.root.join("var/lib/private/synod-backup").join(name), ""); // others stay unless they are backups
     }
     for keep in ["0", "-1", "2d", "010"] {
         configure(keep);
