@@ -9,7 +9,7 @@ use Illuminate\Redis\RedisManager;
 
 require_once 'Illuminate/Queue/autoload.php';
 
-const JOBS = 5000;
+const JOBS = 1000; // of 5 KB: more than one log entry holds
 const PATIENCE_SECONDS = 90;
 
 function queue(int $node): RedisQueue
@@ -23,7 +23,7 @@ function queue(int $node): RedisQueue
 
 [$producer, $worker] = [queue(0), queue(1)];
 for ($number = 0; $number < JOBS; $number++) {
-    $producer->later(0, 'Report', ['number' => $number, 'text' => str_repeat('x', 1000)]);
+    $producer->later(0, 'Report', ['number' => $number, 'text' => str_repeat('x', 5000)]);
 }
 
 $done = [];
