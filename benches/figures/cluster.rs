@@ -23,7 +23,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const WARMUP: Duration = Duration::from_millis(500);
 /// Number of keys of a preset, unless values are large.
 pub(crate) const KEYS: usize = 10_000;
-/// Most bytes of values in all keys of a preset, so that loading them is fast.
+/// Maximum bytes of values in all keys of a preset, so that loading them is fast.
 const LOADED_BYTES_MAX: usize = 64 << 20;
 /// Time limit for a restarted node to catch up, also with an empty disk.
 const RETURN_MAX: Duration = Duration::from_secs(600);

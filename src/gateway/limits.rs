@@ -13,7 +13,7 @@ pub const WRITE_BUDGET_BYTES: usize = 4 << 20;
 pub const USER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a frame to arrive completely, after which its connection is closed.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
-/// That time begins anew whenever this many bytes of the frame have arrived.
+/// That time restarts whenever this many bytes of the frame have arrived.
 pub(crate) const FRAME_PROGRESS_BYTES: usize = 1 << 20;
 /// A client with unsent replies is closed if it has read nothing for this time.
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,10 +15,10 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 
-/// Most memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
+/// Maximum memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
 const CHANGES_BYTES_MAX: usize = 32 << 20;
 
-/// Most bytes of copied values that one entry adds to the [`Headroom`], beyond its own size. Each short append copies a
+/// Maximum bytes of copied values that one entry adds to the [`Headroom`], beyond its own size. Each short append copies a
 /// whole value.
 const COPIED_BYTES_MAX: usize = 64 << 20;
 

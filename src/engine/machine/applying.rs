@@ -12,7 +12,7 @@ use crate::kv::{Applied, EntryContent};
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Slot};
 
-/// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
+/// Maximum number of keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
 /// of many keys would be busy for seconds otherwise.
 const EXPIRED_KEYS_MAX: u64 = 500;
 

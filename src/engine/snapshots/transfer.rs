@@ -43,7 +43,7 @@ const BAD_LOADS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a client's request is repeated for an unreadable block. The client may be gone by then.
 const HOLD_TIME_MAX: Duration = Duration::from_secs(60);
-/// Most requests that wait for unreadable blocks. Further ones are dropped, and their clients time out.
+/// Maximum number of requests that wait for unreadable blocks. Further ones are dropped, and their clients time out.
 const HELD_MAX: usize = 16 * CHUNKS_WAITING_MAX;
 
 /// The other side of a transfer.
