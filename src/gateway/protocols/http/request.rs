@@ -122,7 +122,16 @@ fn read<'a, T>(
         Ok(None) if has_ended && !input.is_empty() => Err(Response::bad_request("the request is not complete")),
         found => found,
     };
-    found.map_err(|refusal| refusal.encode(input.trim_ascii_start().starts_with(b"HEAD "))).transpose()
+    found.map_err(|refusal| refusal.encode(is_head(input))).transpose()
+}
+
+/// Whether the method is HEAD. This skips only what the parser skips, so bytes after a syntax error cannot change the answer.
+fn is_head(input: &[u8]) -> bool {
+    let mut rest = &input[..input.len().min(HEAD_BYTES_MAX)];
+    while let [b'\r', b'\n', after @ ..] | [b'\n', after @ ..] = rest {
+        rest = after;
+    }
+    rest.starts_with(b"HEAD ")
 }
 
 fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Response> {

@@ -180,6 +180,15 @@ fn the_response_to_a_head_has_all_but_the_body() {
 }
 
 #[test]
+fn a_refusal_does_not_depend_on_the_bytes_after_the_error() {
+    for start in [" ", "\t", "\r\r", "\n\x0c", &"\n".repeat(HEAD_BYTES_MAX)] {
+        let refusal = ask(start);
+        assert!(refusal.is_some() && refusal == ask(&format!("{start}HEAD / HTTP/1.1\r\n")), "{:?}", &start[..1]);
+    }
+    assert!(ask("\r\n\nHEAD /x HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap().ends_with("\r\n\r\n"));
+}
+
+#[test]
 fn a_request_that_is_too_large_is_refused_as_soon_as_that_is_known() {
     let large = |bytes: usize| {
         let start = "GET / HTTP/1.1\r\nHost: localhost\r\nCookie: ";
