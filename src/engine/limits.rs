@@ -52,8 +52,8 @@ pub const SNAPSHOT_FREE_ITEMS: usize = 4096;
 pub const FREE_TIME: Duration = Duration::from_millis(1);
 /// Pause of an idle node between two such turns. Without it, they would occupy a core for seconds.
 pub const FREE_PAUSE: Duration = Duration::from_millis(1);
-/// Once a leader's overlay may have copied this many bytes, programs wait until it is empty.
-pub const OVERLAY_BYTES: usize = 128 << 20;
+/// Space for the open changes of one collection at a leader, in layers of 64 KiB. Further changes wait.
+pub const OVERLAY_BYTES: usize = 4 << 20;
 /// Pause of a repair that waits for a segment or for the acceptor.
 pub const REPAIR_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Bytes of votes that a repair writes again in one turn.

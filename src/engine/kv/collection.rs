@@ -8,7 +8,6 @@
 use super::digest;
 use super::tree::{Garbage, Tree};
 use bytes::Bytes;
-use synod_paxos::Slot;
 
 /// A collection with more elements, or more bytes in them, is freed over several turns.
 const DROPPED_AT_ONCE_MAX: usize = 1024;
@@ -21,9 +20,6 @@ pub struct Collection {
     elements: Tree,
     /// The sum of [`digest::of_element`] over all elements.
     sum: u64,
-    /// The slot of the last program that changed its key; zero after a load or a snapshot. Not part of the replicated state
-    /// (`spares-equal-the-state`).
-    pub(super) program_slot: Slot,
 }
 
 /// A read has asked for the string at this key, which holds a collection.
@@ -54,35 +50,24 @@ impl Collection {
         &self.elements
     }
 
+    /// For the overlay, which has no use for the sum.
+    pub(super) fn elements_mut(&mut self) -> &mut Tree {
+        &mut self.elements
+    }
+
     pub(super) fn sum(&self) -> u64 {
         self.sum
     }
 
     pub(super) fn insert(&mut self, subkey: &[u8], value: &[u8]) {
-        self.insert_with(subkey, value, |_| {});
-    }
-
-    /// Shows the replaced value to `replaced`, and returns whether the subkey is new.
-    pub(super) fn insert_with(&mut self, subkey: &[u8], value: &[u8], mut replaced: impl FnMut(&[u8])) -> bool {
         let sum = &mut self.sum;
         *sum = sum.wrapping_add(digest::of_element(subkey, value));
-        self.elements.insert_with(subkey, value, |old| {
-            *sum = sum.wrapping_sub(digest::of_element(subkey, old));
-            replaced(old);
-        })
+        self.elements.insert_with(subkey, value, |old| *sum = sum.wrapping_sub(digest::of_element(subkey, old)));
     }
 
     pub(super) fn cut(&mut self, rank: usize, count: usize) {
-        self.cut_with(rank, count, |_, _| {});
-    }
-
-    /// Shows each removed element to `removed`.
-    pub(super) fn cut_with(&mut self, rank: usize, count: usize, mut removed: impl FnMut(&[u8], &[u8])) {
         let sum = &mut self.sum;
-        self.elements.cut(rank, count, |subkey, value| {
-            *sum = sum.wrapping_sub(digest::of_element(subkey, value));
-            removed(subkey, value);
-        });
+        self.elements.cut(rank, count, |subkey, value| *sum = sum.wrapping_sub(digest::of_element(subkey, value)));
     }
 
     /// Drops it, or leaves that to `garbage` if it is large.

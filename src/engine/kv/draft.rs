@@ -56,15 +56,7 @@ pub(super) trait Drafts {
     fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]);
 
     /// Removes elements that exist in such a collection.
-    fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
-        edit_collection(self, key, |collection| collection.cut(rank, count));
-    }
-}
-
-pub(super) fn edit_collection(keys: &mut (impl Drafts + ?Sized), key: &[u8], change: impl FnOnce(&mut Collection)) {
-    if let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content) {
-        change(collection);
-    }
+    fn cut(&mut self, key: &[u8], rank: usize, count: usize);
 }
 
 /// Drops a draft, or leaves that to `garbage` if it is a large collection.
@@ -75,7 +67,7 @@ pub(super) fn retire(draft: Option<Draft>, garbage: &mut Garbage) {
 }
 
 /// Applies `effect`, which has passed [`Effect::check`].
-pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
+pub(super) fn apply(effect: Effect<'_>, keys: &mut impl Drafts) {
     let Some(key) = effect.changed_key() else { return };
     let found = keys.find(key);
     let kept = found.and_then(|found| found.lifetime());
@@ -155,12 +147,22 @@ impl Draft {
         }
     }
 
-    pub(super) fn found(&self, leases: &Leases) -> Found<'_> {
-        let value = match &self.content {
+    pub(super) fn collection(&mut self) -> Option<&mut Collection> {
+        match &mut self.content {
+            Content::Collection(collection) => Some(collection),
+            Content::String(_) => None,
+        }
+    }
+
+    pub(super) fn value(&self) -> Value<'_> {
+        match &self.content {
             Content::String(value) => Value::String(value),
             Content::Collection(collection) => collection.into(),
-        };
-        Found::new(value, self.lifetime, leases)
+        }
+    }
+
+    pub(super) fn found(&self, leases: &Leases) -> Found<'_> {
+        Found::new(self.value(), self.lifetime, leases)
     }
 }
 

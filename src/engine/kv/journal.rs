@@ -22,8 +22,8 @@ pub(super) struct Journal {
 #[derive(Debug)]
 pub(super) struct Changed {
     pub(super) place: Place,
-    /// The slot of its change before this unit; `None`: the overlay did not have the key.
-    pub(super) slot_before: Option<Slot>,
+    /// Its base slot before this unit.
+    pub(super) base_slot_before: Slot,
 }
 
 #[derive(Debug)]

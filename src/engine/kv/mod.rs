@@ -13,7 +13,7 @@
 //!   `collection`: a value with elements.
 //! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `room`: its limits.
 //!   `unit_keys`: its changes. `footprint`: their memory.
-//!   `journal`: what they have replaced. `spares`: the overlay's second copies of busy collections.
+//!   `journal`: what they have replaced.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry. `write`: the steps of one write. `chain`: a batch in several entries.
@@ -56,7 +56,6 @@ mod run;
 pub mod session;
 pub mod snapshot;
 mod snapshot_cursor;
-mod spares;
 mod staged;
 pub mod state;
 mod store;

@@ -4,21 +4,21 @@
 //! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key leaves when
 //! the entry of its last change is applied.
 //!
-//! `overlay-is-bounded`: A collection that is written without a pause would never leave, and its copy would share less and
-//! less with the stored one. So the overlay counts what it may have copied, and the leader lets it run empty at a limit.
-//! Copies that leave are freed in steps.
+//! A collection here is the stored one under [layers](super::tree) of changes. Invariants:
+//! * `layers-rest-on-the-state`: Once the entry that has set a collection is applied, the stored collection is what lies below
+//!   the layers of the open entries. The overlay holds its nodes only while a program runs, so applying copies none.
+//! * `overlay-is-bounded`: A collection has a limited number of layers, since each slows its searches. Copies that leave are freed in steps.
 //!
 //! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
 
 use super::command::Op;
-use super::draft::{self, Content, Draft};
+use super::draft::{self, Draft};
 use super::journal::Journal;
 use super::key::Key;
 use super::map::OrderedMap;
-use super::spares::{Spare, Spares};
-use super::stored::Stored;
-use super::tree::{Garbage, PATH_BYTES};
+use super::tree::{Garbage, LAYER_BYTES};
 use super::txn::{Action, Operation};
+use crate::limits::OVERLAY_BYTES;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use synod_paxos::Slot;
@@ -34,10 +34,11 @@ pub struct Overlay {
     /// The keys of both maps, with each slot that put them there. Each list is ascending.
     changed: VecDeque<(Slot, Key)>,
     marked: VecDeque<(Slot, Key)>,
-    spares: Spares,
+    /// `None`: [`OVERLAY_BYTES`].
+    layer_bytes_max: Option<usize>,
     pub(super) journal: Journal,
-    /// See [`Overlay::copied_bytes`].
-    copied_bytes: usize,
+    /// The keys whose collections rest on the stored ones while this program runs.
+    pub(super) resting: Vec<Key>,
     pub(super) garbage: Garbage,
 }
 
@@ -46,8 +47,12 @@ pub struct Overlay {
 pub(super) struct Pending {
     /// `None`: it is removed.
     pub(super) draft: Option<Draft>,
-    /// The slot of its last change.
-    pub(super) slot: Slot,
+    /// The slot of its last change before the running unit; `None`: that unit has added it.
+    pub(super) slot: Option<Slot>,
+    /// The slot that has set the nodes below its collection's layers, by creating or copying them; zero: they are stored.
+    pub(super) base_slot: Slot,
+    /// Whether it is in [`Overlay::resting`].
+    pub(super) is_resting: bool,
     /// `None`: the running unit has not changed it.
     pub(super) undo: Option<Undo>,
 }
@@ -62,25 +67,19 @@ pub(super) enum Undo {
 }
 
 impl Overlay {
-    /// An empty overlay that hashes keys with `seed`.
-    pub(crate) fn seeded(seed: u64) -> Overlay {
-        Overlay { keys: OrderedMap::seeded(seed), ..Overlay::default() }
+    /// An empty overlay that hashes keys with `seed`. `layer_bytes_max`: see [`OVERLAY_BYTES`].
+    pub(crate) fn new(seed: u64, layer_bytes_max: usize) -> Overlay {
+        Overlay { keys: OrderedMap::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
+    }
+
+    /// The most layers of a collection.
+    pub(super) fn layers_max(&self) -> usize {
+        (self.layer_bytes_max.unwrap_or(OVERLAY_BYTES) / LAYER_BYTES).max(1)
     }
 
     /// Whether nothing is expected.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
-    }
-
-    /// An upper estimate of the memory that changes of elements have taken since the overlay last had no key.
-    pub(crate) fn copied_bytes(&self) -> usize {
-        self.copied_bytes
-    }
-
-    /// An element is removed, or set to this many bytes.
-    pub(super) fn note_element_change(&mut self, bytes: usize) {
-        self.copied_bytes = self.copied_bytes.saturating_add(PATH_BYTES + bytes);
-        self.garbage.note_growth(PATH_BYTES + bytes);
     }
 
     /// Frees a small part of the copies that have left. Returns whether any are still there.
@@ -91,10 +90,9 @@ impl Overlay {
     /// An empty overlay that frees the collections of this one in later turns.
     pub(crate) fn into_empty(mut self, seed: u64) -> Overlay {
         let mut garbage = self.garbage;
-        self.spares.retire(&mut garbage);
         let mut retire = |pending: Pending| draft::retire(pending.draft, &mut garbage);
         self.keys.discard(usize::MAX, &mut retire);
-        Overlay { garbage, ..Overlay::seeded(seed) }
+        Overlay { garbage, layer_bytes_max: self.layer_bytes_max, ..Overlay::new(seed, 0) }
     }
 
     /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
@@ -138,24 +136,13 @@ impl Overlay {
         Some((key, *slot))
     }
 
-    /// A draft of a stored key that the overlay does not have. `floor`: that of the applied state's timeline.
-    pub(super) fn draft_of(&mut self, key: &[u8], stored: &Stored, floor: Slot) -> Draft {
-        match stored.collection() {
-            Some(collection) => Draft {
-                content: Content::Collection(self.spares.copy_of(key, collection, floor, &mut self.garbage)),
-                lifetime: stored.lifetime(),
-            },
-            None => Draft::of(stored),
-        }
-    }
-
-    /// Keeps the changes of the running unit.
-    pub(super) fn commit(&mut self) {
+    /// Keeps the changes of the running unit, for the entry of `slot`.
+    pub(super) fn commit(&mut self, slot: Slot) {
         for changed in &self.journal.keys {
-            self.keys.at_mut(changed.place).undo = None;
-            let (key, pending) = self.keys.at(changed.place);
-            if changed.slot_before != Some(pending.slot) {
-                self.changed.push_back((pending.slot, key.clone()));
+            let pending = self.keys.at_mut(changed.place);
+            pending.undo = None;
+            if pending.slot.replace(slot) != Some(slot) {
+                self.changed.push_back((slot, self.keys.at(changed.place).0.clone()));
             }
         }
         self.journal.clear(&mut self.garbage);
@@ -165,15 +152,11 @@ impl Overlay {
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
         while let Some(key) = pop_applied(&mut self.changed, applied) {
-            if self.keys.get(&key).is_some_and(|pending| pending.slot <= applied)
-                && let Some((Pending { draft, slot, .. }, _)) = self.keys.remove(&key)
-                && let Some(Content::Collection(collection)) = draft.map(|draft| draft.content)
+            if self.keys.get(&key).is_some_and(|pending| pending.slot <= Some(applied))
+                && let Some((pending, _)) = self.keys.remove(&key)
             {
-                self.spares.keep(Spare { key, slot, collection }, &mut self.garbage);
+                draft::retire(pending.draft, &mut self.garbage);
             }
-        }
-        if self.keys.is_empty() {
-            self.copied_bytes = 0;
         }
         while let Some(key) = pop_applied(&mut self.marked, applied) {
             if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {

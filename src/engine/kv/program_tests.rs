@@ -155,6 +155,79 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
     }
 }
 
+/// Effects that mostly change the elements of two collections.
+fn random_element_effect<'a>(rng: &mut Rng, subkey: &'a [u8]) -> Effect<'a> {
+    let [key, other]: [&[u8]; 2] = if rng.bool() { [b"a", b"b"] } else { [b"b", b"a"] };
+    match rng.u8(..100) {
+        0 => Effect::Create { key, kind: 7 },
+        1 | 2 => Effect::Copy { from: other, to: key },
+        3 | 4 => Effect::SetDeadline { key, deadline: Deadline::Never },
+        5..8 => Effect::Cut { key, rank: rng.u64(..30), count: rng.u64(..20) },
+        8..25 => Effect::Cut { key, rank: rng.u64(..30), count: 1 },
+        _ => Effect::Insert { key, subkey, value: &subkey[..rng.usize(..2)] },
+    }
+}
+
+#[test]
+fn layers_predict_busy_collections_while_their_entries_are_applied() {
+    let mut waits = 0;
+    for seed in 0..12 {
+        println!("seed {seed}");
+        let (mut rng, mut log) = (Rng::with_seed(seed), Programs::new());
+        log.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
+        // It gets every entry at once, so it never has an overlay.
+        let mut ahead = Programs::new();
+        ahead.run(|view| [b"a", b"b"].map(|key| fill(view, key, 0..5)));
+        let (mut overlay, mut open) = (Overlay::new(0, (seed as usize % 4) << 17), std::collections::VecDeque::new());
+        for _ in 0..100 {
+            let slot = Slot(log.state.applied().0 + 1 + open.len() as u64);
+            let mut run = Run::new(&log.state, overlay, Terms { slot, ..Terms::after(&log.state, log.now, 0) });
+            while rng.u8(..4) > 0 && run.begin_unit().is_ok() {
+                let emitted = (0..rng.u8(..8)).try_for_each(|_| {
+                    let subkey = [rng.u8(..60)];
+                    run.emit(random_element_effect(&mut rng, &subkey))
+                });
+                if emitted.is_err() || rng.u8(..5) == 0 {
+                    run.undo_unit();
+                } else {
+                    run.end_unit().unwrap();
+                }
+            }
+            let ran = run.finish();
+            waits += usize::from(ran.waits_for > Slot::ZERO);
+            open.push_back(ran.effects(log.state.applied(), None));
+            ahead.write(Op::Effects(ran.effects(log.state.applied(), None)));
+            overlay = ran.overlay;
+            for effects in open.drain(..rng.usize(..=open.len()).min(2)) {
+                log.write(Op::Effects(effects));
+                overlay.on_applied(log.state.applied());
+            }
+            let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
+            let expected =
+                dump(&mut Run::new(&ahead.state, Overlay::default(), Terms::after(&ahead.state, log.now, 0)));
+            assert_eq!(dump(&mut run), expected);
+            overlay = run.finish().overlay;
+        }
+    }
+    assert!(waits > 10, "{waits} units met the limit of layers");
+}
+
+#[test]
+fn a_unit_with_more_changes_than_its_layers_hold_goes_on_with_a_copy() {
+    let mut log = Programs::new();
+    log.run(|view| fill(view, b"k", 0..300));
+    let mut run = Run::new(&log.state, Overlay::new(0, 0), Terms::after(&log.state, log.now, 0));
+    run.begin_unit().unwrap();
+    run.emit(Effect::Cut { key: b"k", rank: 50, count: 100 }).unwrap();
+    fill(&mut run, b"k", 200..1_000);
+    run.end_unit().unwrap();
+    let (predicted, ran) = (dump(&mut run), run.finish());
+    assert_eq!(ran.overlay.keys.get(&b"k"[..]).unwrap().base_slot, log.state.applied().next());
+    let effects = ran.effects(log.state.applied(), None);
+    log.write(Op::Effects(effects));
+    assert_eq!(log.run(dump), predicted);
+}
+
 #[test]
 fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
     let (mut rng, mut log, key) = (Rng::with_seed(1), Programs::new(), b"k");
@@ -323,7 +396,7 @@ fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
 
 #[test]
 fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
-    for way in ["removed", "removed later", "undone", "reset", "reset as a spare"] {
+    for way in ["removed", "removed later", "undone", "reset", "applied"] {
         let (log, key) = (Programs::new(), b"k");
         let terms = Terms::after(&log.state, log.now, 0);
         let (slot, mut run) = (terms.slot, Run::new(&log.state, Overlay::default(), terms));
@@ -340,10 +413,10 @@ fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
         }
         run.end_unit().unwrap();
         let mut overlay = run.finish().overlay;
-        if way == "reset as a spare" {
+        if way == "applied" {
             overlay.on_applied(slot);
         }
-        if way.starts_with("reset") {
+        if way == "reset" {
             overlay = overlay.into_empty(0);
         }
         assert!(!overlay.garbage.is_empty() && !overlay.free_garbage(), "{way}");

@@ -4,14 +4,14 @@
 //!   such a bound, every later call fails too, so no script can catch the error and go on.
 
 use super::command::Command;
-use super::draft::{self, Drafts};
+use super::draft::{self, Draft, Drafts};
 use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
 use super::footprint::Footprint;
 use super::key::Key;
 use super::overlay::Overlay;
 use super::room::{EntryRoom, Progress, UnitLimits};
 use super::state::State;
-use super::unit_keys::UnitKeys;
+use super::unit_keys::{Relief, UnitKeys};
 use crate::program::{Allowance, BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
 use crate::timer::{Clocks, TimeLimit, Timer, steps_in};
 use bytes::Bytes;
@@ -30,6 +30,7 @@ const SCANNED_KEY_COST: u64 = 10;
 const EFFECT_COST: u64 = 50;
 const CHANGED_KEY_COST: u64 = 100;
 const CUT_ELEMENT_COST: u64 = 4;
+const FLATTENED_CHANGE_COST: u64 = 50;
 
 /// Decides whether a program may add this many bytes to the usage.
 pub type SpaceCheck<'a> = dyn Fn(u64) -> Result<(), Stop> + 'a;
@@ -251,7 +252,7 @@ impl<'a> Run<'a> {
     pub fn finish(mut self) -> Ran {
         self.undo_unit();
         Ran {
-            overlay: self.keys.overlay,
+            overlay: self.keys.finish(),
             encoded: self.effects.finish(),
             is_conditional: self.is_conditional,
             growth: self.growth,
@@ -265,9 +266,21 @@ impl<'a> Run<'a> {
         self.meter.spend(steps + steps_for(key.len()))?;
         let is_leased = |_: &Slot| self.keys.stored(key).is_some_and(|found| found.lease.is_some());
         let overlay = &self.keys.overlay;
-        match overlay.mark_of(key).max(overlay.lease_mark().filter(is_leased)) {
-            Some(slot) => Err(self.meter.wait_for(slot)),
+        if let Some(slot) = overlay.mark_of(key).max(overlay.lease_mark().filter(is_leased)) {
+            return Err(self.meter.wait_for(slot));
+        }
+        self.keys.rest(key);
+        Ok(())
+    }
+
+    /// Precedes each change of an element.
+    fn bound_layers(&mut self, key: &[u8]) -> Result<(), Stop> {
+        match self.keys.relief(key) {
             None => Ok(()),
+            Some(Relief::Wait(slot)) => Err(self.meter.wait_for(slot)),
+            Some(Relief::Flatten(changes)) => {
+                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64).map(|()| self.keys.flatten(key))
+            }
         }
     }
 
@@ -350,11 +363,11 @@ impl View for Run<'_> {
         let mut pending = keys.overlay.keys.range::<[u8]>(bounds).peekable();
         loop {
             let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
-            let (key, found) = if let Some((key, pending)) = pending.next_if(is_first) {
+            let (key, found, open) = if let Some((key, pending)) = pending.next_if(is_first) {
                 stored.next_if(|(other, _)| **other == **key);
-                (&**key, pending.draft.as_ref().map(|draft| draft.found(store.leases())))
+                (&**key, pending.draft.as_ref().map(|draft| draft.found(store.leases())), Some(pending))
             } else if let Some((key, stored)) = stored.next() {
-                (key, Some(store.found(stored)))
+                (key, Some(store.found(stored)), None)
             } else {
                 break;
             };
@@ -369,7 +382,11 @@ impl View for Run<'_> {
             }
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
                 meter.check_deadline(found)?;
-                if visit(key, found).is_break() {
+                let mut resting = open.filter(|_| matches!(found.value, Value::Collection { .. })).cloned();
+                resting.iter_mut().for_each(|pending| pending.rest(key, keys.state));
+                let value =
+                    resting.as_ref().and_then(|pending| pending.draft.as_ref()).map_or(found.value, Draft::value);
+                if visit(key, Found { value, ..found }).is_break() {
                     return Ok(());
                 }
             }
@@ -427,6 +444,9 @@ impl View for Run<'_> {
             if is_first {
                 self.footprint.add_key();
             }
+        }
+        if let Effect::Insert { key, .. } | Effect::Cut { key, .. } = effect {
+            self.bound_layers(key)?;
         }
         self.footprint.add(effect, work * BYTES_PER_STEP as u64);
         let before = self.effects.as_bytes().len();

@@ -20,7 +20,7 @@ use super::stored::Stored;
 use super::txn::ACTIONS_MAX;
 use crate::program::Found;
 use std::collections::BTreeMap;
-use synod_paxos::{LogTime, Slot};
+use synod_paxos::LogTime;
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
 const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
@@ -38,11 +38,10 @@ struct Staged<'s> {
 }
 
 impl Store {
-    /// Applies `effects` in `slot`, at log time `now`. Returns the latest own deadline of the keys that they changed.
+    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed.
     pub(super) fn apply_effects<'e>(
         &mut self,
         effects: impl Iterator<Item = Effect<'e>>,
-        slot: Slot,
         now: LogTime,
     ) -> Option<LogTime> {
         let mut staged = Staged { keys: std::mem::take(&mut self.staging), store: self, now, index: BTreeMap::new() };
@@ -59,10 +58,7 @@ impl Store {
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 (index, bytes) = (0, 0);
             }
-            let changed = draft.map(|Draft { mut content, lifetime }| {
-                if let Content::Collection(collection) = &mut content {
-                    collection.program_slot = slot;
-                }
+            let changed = draft.map(|Draft { content, lifetime }| {
                 latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
@@ -103,7 +99,6 @@ impl Store {
             Some(Content::Collection(collection)) => collection,
             _ => Collection::new(load.kind),
         };
-        collection.program_slot = Slot::ZERO;
         for (subkey, value) in &load.elements {
             collection.insert(subkey.as_ref(), value.as_ref());
             self.garbage.note_element(subkey.as_ref(), value.as_ref());
@@ -166,7 +161,15 @@ impl Drafts for Staged<'_> {
     }
 
     fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
-        draft::edit_collection(self, key, |collection| collection.insert(subkey, value));
+        if let Some(collection) = self.edit(key).and_then(Draft::collection) {
+            collection.insert(subkey, value);
+        }
         self.store.garbage.note_element(subkey, value);
+    }
+
+    fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
+        if let Some(collection) = self.edit(key).and_then(Draft::collection) {
+            collection.cut(rank, count);
+        }
     }
 }

@@ -610,7 +610,7 @@ impl State {
             }
         };
         let noted = effects.iter().inspect(|effect| self.notices.push(at.slot, *effect));
-        let latest = self.store.apply_effects(noted, at.slot, clock.log_time);
+        let latest = self.store.apply_effects(noted, clock.log_time);
         if let Some(latest) = latest.filter(|_| effects.is_conditional) {
             self.timeline.guard(latest);
         }

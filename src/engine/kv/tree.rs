@@ -7,9 +7,11 @@
 //! * `clones-are-independent`: A change of a tree changes none of its clones.
 //!
 //! * `leaf`: packed elements. `node`: branches, splitting and merging. `range`: iteration.
-//! * `garbage`: freeing in steps.
+//! * `garbage`: freeing in steps. `layer`, `layered`: changes that leave the nodes alone.
 
 mod garbage;
+mod layer;
+mod layered;
 mod leaf;
 mod node;
 mod range;
@@ -18,9 +20,11 @@ mod tests;
 
 pub use garbage::Garbage;
 pub(super) use garbage::{PATH_BYTES, settle_allocator};
+pub(super) use layer::LAYER_BYTES;
 pub use range::Range;
 
 use super::key::Sought;
+use layer::Layer;
 use node::{Edges, Node};
 use std::fmt;
 use std::ops::{self, Bound};
@@ -29,8 +33,10 @@ use std::sync::Arc;
 /// An ordered map of byte strings with ranks and constant-time clones.
 #[derive(Clone, Default)]
 pub struct Tree {
-    /// `None` if the tree is empty.
+    /// `None` if there is no element below the layers.
     root: Option<Arc<Node>>,
+    /// Only the trees of a leader's overlay have layers. `None` instead of an empty list.
+    layers: Option<Arc<Vec<Arc<Layer>>>>,
     len: usize,
     bytes: u64,
 }
@@ -56,6 +62,9 @@ impl Tree {
 
     /// The value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        if self.layers.is_some() {
+            return self.at(self.find(key).ok()?).map(|(_, value)| value);
+        }
         let leaf = self.root.as_ref()?.leaf_for(&Sought::new(key));
         leaf.find(key).ok().map(|index| leaf.at(index).1)
     }
@@ -67,7 +76,12 @@ impl Tree {
 
     /// The rank of `key`, or as the error the rank that it would get.
     pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        self.root.as_ref().map_or(Err(0), |root| root.find(&Sought::new(key)))
+        self.find_through(self.layers(), key)
+    }
+
+    fn find_through(&self, layers: &[Arc<Layer>], key: &[u8]) -> Result<usize, usize> {
+        let found = self.root.as_ref().map_or(Err(0), |root| root.find(&Sought::new(key)));
+        layers.iter().fold(found, |below, layer| layer.find(key, below))
     }
 
     /// The number of keys below `key`.
@@ -98,7 +112,7 @@ impl Tree {
     /// The elements with these ranks. Ranks that do not exist are ignored.
     pub fn ranks(&self, ranks: ops::Range<usize>) -> Range<'_> {
         let end = ranks.end.min(self.len);
-        Range::new(self.root.as_deref(), ranks.start.min(end)..end)
+        Range::new(self.root.as_deref(), self.layers(), ranks.start.min(end)..end)
     }
 
     /// The elements between two keys. There are none if `from` is above `to`.
@@ -143,6 +157,9 @@ impl Tree {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8], replaced: &mut dyn FnMut(&[u8])) -> bool {
+        if self.layers.is_some() {
+            return self.put_in_layer(key, value, replaced);
+        }
         let mut old_bytes = 0;
         let mut root = self.root.take().unwrap_or_default();
         let (is_new, split) = Arc::make_mut(&mut root).insert(&Sought::new(key), value, Edges::BOTH, &mut |old| {
@@ -170,6 +187,10 @@ impl Tree {
 
     fn take(&mut self, rank: usize, count: usize, removed: &mut dyn FnMut(&[u8], &[u8])) -> usize {
         let count = count.min(self.len.saturating_sub(rank));
+        if self.layers.is_some() && count > 0 {
+            self.take_in_layer(rank, count, removed);
+            return count;
+        }
         let Some(root) = self.root.as_mut().filter(|_| count > 0) else {
             return 0;
         };

@@ -1,22 +1,34 @@
 //! The keys as a running unit sees them: the state through the overlay, with the unit's own changes, which can be undone.
 //!
-//! Keeping a clone of a collection for the undo would make each change copy a path of its tree, which costs more than the
-//! change. So a unit changes the overlay's collections in place, and keeps the old elements instead.
+//! Keeping a clone of a collection for the undo would make each unit copy a layer, which costs more than its changes. So a
+//! unit changes the overlay's collections in place, and keeps the old elements instead.
 //!
 //! Not here: budgets, and keys that a unit must wait for ([`super::run`]).
 
-use super::collection::Collection;
-use super::draft::{self, Content, Draft, Drafts};
+use super::draft::{self, Draft, Drafts};
 use super::journal::{Changed, Replaced};
 use super::map::Place;
 use super::overlay::{Overlay, Pending, Undo};
 use super::state::State;
+use super::stored::Stored;
+use super::tree::{PATH_BYTES, Tree};
 use super::usage::key_usage;
-use crate::program::Found;
+use crate::program::{Found, Value};
 use synod_paxos::{LogTime, Slot};
 
 /// Maximum elements that one effect removes in place. For more, a clone is cheaper than keeping each.
 const CUT_IN_PLACE_MAX: usize = 8;
+/// Keys for which [`Overlay::resting`] keeps memory between programs.
+const KEPT_KEYS: usize = 64;
+
+/// How a collection gets rid of its layers.
+pub(super) enum Relief {
+    /// The unit waits until this slot, the last to change it, is applied.
+    Wait(Slot),
+    /// No earlier unit has changed it. So this many changes are made in a copy of its nodes, which also takes the later
+    /// changes of this entry.
+    Flatten(usize),
+}
 
 pub(super) struct UnitKeys<'a> {
     pub(super) state: &'a State,
@@ -43,6 +55,52 @@ impl<'a> UnitKeys<'a> {
         }
     }
 
+    /// Makes the elements at `key` readable until [`UnitKeys::finish`]. No open native write may change the key.
+    pub(super) fn rest(&mut self, key: &[u8]) {
+        if let Some(pending) = self.overlay.keys.get_mut(key).filter(|pending| !pending.is_resting)
+            && let Some(elements) = pending.elements_over(self.state)
+        {
+            // It still has its own nodes if their entry was applied after the last program.
+            elements.lift(&mut self.overlay.garbage);
+            pending.rest(key, self.state);
+            pending.is_resting = true;
+            self.overlay.resting.push(key.into());
+        }
+    }
+
+    /// Ends the program, whose last unit has ended.
+    pub(super) fn finish(self) -> Overlay {
+        let mut overlay = self.overlay;
+        for key in overlay.resting.drain(..) {
+            if let Some(pending) = overlay.keys.get_mut(&key) {
+                pending.is_resting = false;
+                if let Some(elements) = pending.elements_over(self.state) {
+                    elements.lift(&mut overlay.garbage);
+                }
+            }
+        }
+        overlay.resting.shrink_to(KEPT_KEYS);
+        overlay
+    }
+
+    /// `overlay-is-bounded`: what must happen before the next change of an element at `key`.
+    pub(super) fn relief(&self, key: &[u8]) -> Option<Relief> {
+        let pending = self.overlay.keys.get(key)?;
+        let Value::Collection { elements, .. } = pending.draft.as_ref()?.value() else { return None };
+        let is_full = elements.layer_count() >= self.overlay.layers_max() && elements.needs_layer(self.slot);
+        is_full.then(|| pending.slot.map_or_else(|| Relief::Flatten(elements.layered_changes()), Relief::Wait))
+    }
+
+    /// See [`Relief::Flatten`].
+    pub(super) fn flatten(&mut self, key: &[u8]) {
+        let pending = self.overlay.keys.get_mut(key).expect("it has layers");
+        pending.base_slot = self.slot;
+        if let Some(elements) = pending.elements() {
+            self.overlay.garbage.note_growth(PATH_BYTES * elements.layered_changes());
+            elements.flatten();
+        }
+    }
+
     /// Whether this unit has changed `key`.
     pub(super) fn has_changed(&self, key: &[u8]) -> bool {
         self.overlay.keys.get(key).is_some_and(|pending| pending.undo.is_some())
@@ -61,7 +119,7 @@ impl<'a> UnitKeys<'a> {
 
     /// Ends the unit, and keeps its changes.
     pub(super) fn commit(&mut self) {
-        self.overlay.commit();
+        self.overlay.commit(self.slot);
         self.usage_before = 0;
     }
 
@@ -74,24 +132,21 @@ impl<'a> UnitKeys<'a> {
         journal.replay(|place, replaced| match replaced {
             Replaced::Draft(draft) => draft::retire(std::mem::replace(&mut keys.at_mut(place).draft, draft), garbage),
             Replaced::Element(subkey, value) => {
-                let collection = keys.at_mut(place).collection();
-                let collection = collection.expect("units-are-bounded: later changes are undone already");
-                match (value, collection.elements().find(subkey)) {
-                    (Some(value), _) => collection.insert(subkey, value),
-                    (None, Ok(rank)) => collection.cut(rank, 1),
-                    (None, Err(_)) => unreachable!("units-are-bounded: the unit has inserted this element"),
+                let elements = keys.at_mut(place).elements();
+                let elements = elements.expect("units-are-bounded: later changes are undone already");
+                match value {
+                    Some(value) => _ = elements.insert(subkey, value),
+                    None => assert!(elements.remove(subkey), "units-are-bounded: the unit has inserted this element"),
                 }
             }
         });
         // The key that was added last has the last place, so removing it moves no other.
-        while let Some(Changed { place, slot_before }) = journal.keys.pop() {
+        while let Some(Changed { place, base_slot_before }) = journal.keys.pop() {
             let pending = keys.at_mut(place);
-            match slot_before {
-                Some(slot) => (pending.slot, pending.undo) = (slot, None),
-                None => {
-                    draft::retire(pending.draft.take(), garbage);
-                    keys.remove(&keys.at(place).0.clone());
-                }
+            (pending.base_slot, pending.undo) = (base_slot_before, None);
+            if pending.slot.is_none() {
+                draft::retire(pending.draft.take(), garbage);
+                keys.remove(&keys.at(place).0.clone());
             }
         }
         journal.clear(garbage);
@@ -110,13 +165,11 @@ impl<'a> UnitKeys<'a> {
 
     /// Must precede every change of `key`. `is_replaced`: the change does not need the stored value.
     fn note_change(&mut self, key: &[u8], is_replaced: bool) -> Place {
-        let slot = self.slot;
         if let Some(place) = self.overlay.keys.find(key) {
             let pending = self.overlay.keys.at_mut(place);
             if pending.undo.is_none() {
                 pending.undo = Some(Undo::ByElement);
-                let slot_before = Some(std::mem::replace(&mut pending.slot, slot));
-                self.overlay.journal.keys.push(Changed { place, slot_before });
+                self.overlay.journal.keys.push(Changed { place, base_slot_before: pending.base_slot });
                 self.usage_before += self.usage_at(place);
             }
             return place;
@@ -124,31 +177,30 @@ impl<'a> UnitKeys<'a> {
         let store = self.state.store();
         let stored = store.get(key);
         self.usage_before += self.usage(key, stored.map(|stored| store.found(stored)));
-        let draft = stored
-            .filter(|_| !is_replaced)
-            .map(|stored| self.overlay.draft_of(key, stored, self.state.timeline().floor));
-        let (undo, slot_before) = (Some(Undo::Whole), None);
-        let place = self.overlay.keys.insert(key.into(), Pending { draft, slot, undo });
-        self.overlay.journal.keys.push(Changed { place, slot_before });
+        let mut draft = stored.filter(|_| !is_replaced).map(Draft::of);
+        let is_resting = draft.as_mut().and_then(Draft::collection).is_some();
+        let pending = Pending { draft, slot: None, base_slot: Slot::ZERO, is_resting, undo: Some(Undo::Whole) };
+        let place = self.overlay.keys.insert(key.into(), pending);
+        self.overlay.resting.extend(is_resting.then(|| key.into()));
+        self.overlay.journal.keys.push(Changed { place, base_slot_before: Slot::ZERO });
         place
     }
 
-    /// Changes the collection at `key` in place. `change` shows each subkey that it touches, with its old value.
-    fn change_elements(
-        &mut self,
-        key: &[u8],
-        change: impl FnOnce(&mut Collection, &mut dyn FnMut(&[u8], Option<&[u8]>)),
-    ) {
+    /// Changes the collection at `key`. `change` shows each subkey that it touches, with its old value.
+    fn change_elements(&mut self, key: &[u8], change: impl FnOnce(&mut Tree, &mut dyn FnMut(&[u8], Option<&[u8]>))) {
         let place = self.note_change(key, false);
         let pending = self.overlay.keys.at_mut(place);
-        let needs_journal = pending.undo == Some(Undo::ByElement);
-        if let Some(collection) = pending.collection() {
-            change(collection, &mut |subkey, old| {
-                if needs_journal {
-                    self.overlay.journal.push(place, Replaced::Element(subkey, old));
-                }
-            });
+        let (needs_journal, is_own) = (pending.undo == Some(Undo::ByElement), pending.base_slot == self.slot);
+        let Some(elements) = pending.elements() else { return };
+        match is_own && elements.layer_count() == 0 {
+            true => self.overlay.garbage.note_growth(PATH_BYTES),
+            false => elements.open_layer(self.slot),
         }
+        change(elements, &mut |subkey, old| {
+            if needs_journal {
+                self.overlay.journal.push(place, Replaced::Element(subkey, old));
+            }
+        });
     }
 }
 
@@ -158,10 +210,15 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn copy(&self, key: &[u8]) -> Option<Draft> {
-        match self.overlay.keys.get(key) {
-            Some(pending) => pending.draft.clone(),
-            None => self.state.store().get(key).map(Draft::of),
+        let mut copy = match self.overlay.keys.get(key) {
+            Some(pending) => pending.draft.clone()?,
+            None => Draft::of(self.state.store().get(key)?),
+        };
+        // Its nodes are shared, so changes must leave them alone.
+        if let Some(collection) = copy.collection().filter(|collection| collection.elements().layer_count() == 0) {
+            collection.elements_mut().open_layer(self.slot);
         }
+        Some(copy)
     }
 
     fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
@@ -177,6 +234,7 @@ impl Drafts for UnitKeys<'_> {
         let place = self.note_change(key, true);
         let pending = self.overlay.keys.at_mut(place);
         let old = std::mem::replace(&mut pending.draft, draft);
+        pending.base_slot = self.slot;
         match pending.undo.replace(Undo::Whole) {
             Some(Undo::ByElement) => self.overlay.journal.push(place, Replaced::Draft(old)),
             _ => draft::retire(old, &mut self.overlay.garbage),
@@ -184,30 +242,39 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
-        self.overlay.note_element_change(subkey.len() + value.len());
-        self.change_elements(key, |collection, touched| {
-            if collection.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
+        self.overlay.garbage.note_element(subkey, value);
+        self.change_elements(key, |elements, touched| {
+            if elements.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
                 touched(subkey, None);
             }
         });
     }
 
     fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
-        self.overlay.note_element_change(0);
         if count > CUT_IN_PLACE_MAX {
-            return draft::edit_collection(self, key, |collection| collection.cut(rank, count));
+            self.edit(key);
         }
-        self.change_elements(key, |collection, touched| {
-            collection.cut_with(rank, count, |subkey, old| touched(subkey, Some(old)));
+        self.change_elements(key, |elements, touched| {
+            elements.cut(rank, count, |subkey, old| touched(subkey, Some(old)));
         });
     }
 }
 
 impl Pending {
-    fn collection(&mut self) -> Option<&mut Collection> {
-        match &mut self.draft.as_mut()?.content {
-            Content::Collection(collection) => Some(collection),
-            Content::String(_) => None,
+    fn elements(&mut self) -> Option<&mut Tree> {
+        Some(self.draft.as_mut()?.collection()?.elements_mut())
+    }
+
+    /// Its elements, if the nodes below their layers are those that `state` has.
+    fn elements_over(&mut self, state: &State) -> Option<&mut Tree> {
+        (self.base_slot <= state.applied()).then(|| self.elements())?
+    }
+
+    /// `layers-rest-on-the-state`
+    pub(super) fn rest(&mut self, key: &[u8], state: &State) {
+        if let Some(elements) = self.elements_over(state) {
+            let stored = state.store().get(key).and_then(Stored::collection);
+            elements.rest_on(stored.expect("layers-rest-on-the-state: no collection").elements(), state.applied());
         }
     }
 }

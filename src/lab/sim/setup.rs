@@ -65,7 +65,7 @@ pub(super) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
         0 | 1 => (true, DiskSpeed::FAST),
         _ => (false, DiskSpeed::FAST),
     };
-    let overlay_bytes = if rng.u8(0..4) == 0 { rng.usize(..40_000) } else { OVERLAY_BYTES };
+    let overlay_bytes = if rng.u8(0..4) == 0 { 8 * rng.usize(..40_000) } else { OVERLAY_BYTES };
     let (founders, mut alpha) = (founders(options), 0);
     let is_older =
         kinds.has(Fault::OtherBuild) && prng.stream(Stream::Settings, 3, 0).u8(0..CLUSTERS_OF_OLDER_VERSIONS) == 0;

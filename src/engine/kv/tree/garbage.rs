@@ -31,8 +31,12 @@ pub struct Garbage {
 impl Garbage {
     /// Takes over `tree`. Its clones are not affected.
     pub fn push(&mut self, tree: Tree) {
-        self.nodes.extend(tree.root.filter(is_unshared));
+        self.push_root(tree.root);
         self.note_growth(PATH_BYTES);
+    }
+
+    pub(super) fn push_root(&mut self, root: Option<Arc<Node>>) {
+        self.nodes.extend(root.filter(is_unshared));
     }
 
     /// The owner has made nodes of about this size. The next step frees as much more, so that a busy owner cannot make

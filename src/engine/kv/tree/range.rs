@@ -1,21 +1,24 @@
 //! Iteration over consecutive elements of a tree, from either end.
 
+use super::layer::{Layer, Located};
 use super::leaf::Leaf;
 use super::node::Node;
 use std::ops;
+use std::sync::Arc;
 
 /// Keys and values of a [`Tree`](super::Tree) in order. Skipping and counting take constant time.
 #[derive(Clone)]
 pub struct Range<'a> {
     root: Option<&'a Node>,
+    layers: &'a [Arc<Layer>],
     ranks: ops::Range<usize>,
-    /// The leaf that was read last, and the rank of its first element.
-    leaf: Option<(&'a Leaf, usize)>,
+    /// The leaf that was read last, the ranks that it has in a row, and the index of the first of them.
+    leaf: Option<(&'a Leaf, ops::Range<usize>, usize)>,
 }
 
 impl<'a> Range<'a> {
-    pub(super) fn new(root: Option<&'a Node>, ranks: ops::Range<usize>) -> Range<'a> {
-        Range { root, ranks, leaf: None }
+    pub(super) fn new(root: Option<&'a Node>, layers: &'a [Arc<Layer>], ranks: ops::Range<usize>) -> Range<'a> {
+        Range { root, layers, ranks, leaf: None }
     }
 
     /// The ranks of the remaining elements.
@@ -24,11 +27,22 @@ impl<'a> Range<'a> {
     }
 
     fn at(&mut self, rank: usize) -> Option<(&'a [u8], &'a [u8])> {
-        let (leaf, index) = match self.leaf {
-            Some((leaf, first)) if (first..first + leaf.len()).contains(&rank) => (leaf, rank - first),
-            _ => self.root?.leaf_at(rank),
-        };
-        self.leaf = Some((leaf, rank - index));
+        if let Some((leaf, ranks, first)) = self.leaf.as_ref().filter(|(_, ranks, _)| ranks.contains(&rank)) {
+            return Some(leaf.at(first + rank - ranks.start));
+        }
+        // The numbers of neighbours, before it and from it on, that no layer separates from this element.
+        let (mut below, mut before, mut after) = (rank, usize::MAX, usize::MAX);
+        for layer in self.layers.iter().rev() {
+            match layer.locate(below) {
+                Located::Own(key, value) => return Some((key, value)),
+                Located::Below(at, run) => {
+                    (below, before, after) = (at, before.min(at - run.start), after.min(run.end - at));
+                }
+            }
+        }
+        let (leaf, index) = self.root?.leaf_at(below);
+        let (before, after) = (before.min(index), after.min(leaf.len() - index));
+        self.leaf = Some((leaf, rank - before..rank + after, index - before));
         Some(leaf.at(index))
     }
 }

@@ -7,6 +7,7 @@ use super::{Garbage, Tree};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use synod_paxos::Slot;
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -35,7 +36,8 @@ fn leaves(tree: &Tree) -> usize {
 
 fn compare(tree: &Tree, model: &Model, rng: &mut Rng) {
     let elements: Vec<_> = model.iter().map(|(key, value)| (&key[..], &value[..])).collect();
-    assert_eq!(tree.root.as_deref().map_or(0, |root| shape(root).0), elements.len());
+    let len_below = tree.layers().first().map_or(elements.len(), |lowest| lowest.len_below);
+    assert_eq!(tree.root.as_deref().map_or(0, |root| shape(root).0), len_below);
     assert!(tree.iter().eq(elements.iter().copied()));
     assert!(tree.iter().rev().eq(elements.iter().copied().rev()));
     let bytes: usize = elements.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -67,13 +69,18 @@ fn key(rng: &mut Rng) -> Vec<u8> {
 }
 
 #[test]
-fn a_tree_and_its_clones_behave_like_maps() {
+fn a_tree_with_its_layers_and_clones_behaves_like_a_map() {
     for seed in 0..4 {
         println!("seed {seed}");
         let rng = &mut Rng::with_seed(seed);
         let (mut tree, mut model, mut clones) = (Tree::default(), Model::new(), Vec::new());
         for step in 0..8000 {
             let (key, is_growing) = (key(rng), step % 4000 < 3000);
+            match step % 1000 {
+                0 => tree.flatten(),
+                600.. => tree.open_layer(Slot(step / 100)),
+                _ => {}
+            }
             if rng.u8(..10) < if is_growing { 9 } else { 3 } {
                 let value = vec![step as u8; rng.usize(..[2, 300, 600, 3000][seed as usize])];
                 let mut old = None;

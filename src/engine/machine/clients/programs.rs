@@ -46,8 +46,6 @@ const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD
 pub(super) struct Programs {
     /// For hashing.
     seed: u64,
-    /// The limit for [`Overlay::copied_bytes`].
-    overlay_bytes: usize,
     ballot: Ballot,
     overlay: Overlay,
     /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
@@ -117,8 +115,7 @@ impl Programs {
     pub(super) fn new(seed: u64, overlay_bytes: usize) -> Programs {
         Programs {
             seed,
-            overlay_bytes,
-            overlay: Overlay::seeded(seed),
+            overlay: Overlay::new(seed, overlay_bytes),
             slots: HashMap::with_hasher(FixedState::with_seed(seed)),
             ..Programs::default()
         }
@@ -126,7 +123,7 @@ impl Programs {
 
     /// Forgets the open entries: this node has lost its ballot.
     pub(super) fn reset(&mut self) {
-        let old = std::mem::replace(self, Programs::new(self.seed, self.overlay_bytes));
+        let old = std::mem::replace(self, Programs::new(self.seed, 0));
         self.overlay = old.overlay.into_empty(self.seed);
     }
 
@@ -207,9 +204,8 @@ impl Programs {
         if !state.clients().has_place_for(id) {
             return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
         }
-        let is_full = self.overlay.copied_bytes() > self.overlay_bytes; // `overlay-is-bounded`
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
-            && (first.base < state.timeline().floor || is_full)
+            && first.base < state.timeline().floor
         {
             return self.wait_for(last.slot);
         }

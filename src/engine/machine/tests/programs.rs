@@ -189,9 +189,9 @@ fn a_program_waits_for_a_native_write_of_its_key_and_later_writes_wait_behind_it
 }
 
 #[test]
-fn a_full_overlay_runs_empty_before_the_next_program() {
+fn a_collection_with_too_many_layers_runs_empty_before_its_next_change() {
     let mut cluster = Cluster::start(&[3; 3]);
-    cluster.adjust = |settings| settings.overlay_bytes = 20_000;
+    cluster.adjust = |settings| settings.overlay_bytes = 2 * (64 << 10);
     for id in [1, 2, 3].map(NodeId) {
         cluster.stop_node(id);
         cluster.start_node(id, 3);
@@ -200,6 +200,7 @@ fn a_full_overlay_runs_empty_before_the_next_program() {
     cluster.run(SOON);
     for round in ["a", "b"] {
         hold_votes(&mut cluster);
+        // Each is an entry. The first creates the collection, and the next two add a layer.
         let requests = [5, 4, 3, 2, 1].map(|n| cluster.write(leader, program(&format!("add {round} {n}"))));
         cluster.deliver();
         assert_eq!(cluster.machine(leader).clients.waiting().writes, 2);

@@ -1,0 +1,142 @@
+//! Changes of a tree that leave its nodes alone: a piece table over the ranks of what lies below.
+//!
+//! A leader predicts its open entries with layers, so it copies nothing of a stored collection. Applying an entry makes
+//! the stored tree equal to that entry's layers, which are then dropped. The ranks in the layers above stay right.
+
+use std::ops::Range;
+use synod_paxos::Slot;
+
+/// A layer with this many pieces or bytes takes no further change. This bounds the cost of a change, and of a copy.
+const PIECES_MAX: usize = 512;
+pub(in crate::kv) const LAYER_BYTES: usize = 64 << 10;
+
+/// The changes of one entry, or a part of them.
+#[derive(Clone)]
+pub(super) struct Layer {
+    pub(super) slot: Slot,
+    /// The number of elements below this layer, and with it.
+    pub(super) len_below: usize,
+    len: usize,
+    /// In the order of their elements. None is empty.
+    pieces: Vec<Piece>,
+    /// The rank of each piece's first element. A piece ends where the next one starts.
+    starts: Vec<usize>,
+    /// The keys and values of the pieces' own elements.
+    bytes: Vec<u8>,
+}
+
+/// An optional element of its own, followed by a run of elements from below.
+#[derive(Clone, Copy)]
+struct Piece {
+    /// The rank below at which the run begins. It is also the rank below of the own element's key.
+    below: usize,
+    own: Option<Own>,
+}
+
+/// Offsets in [`Layer::bytes`].
+#[derive(Clone, Copy)]
+struct Own {
+    key: u32,
+    value: u32,
+    end: u32,
+}
+
+/// Where the element of a rank is.
+pub(super) enum Located<'a> {
+    Own(&'a [u8], &'a [u8]),
+    /// At this rank below, within this run of ranks below.
+    Below(usize, Range<usize>),
+}
+
+impl Layer {
+    /// A layer that changes nothing.
+    pub(super) fn over(len: usize, slot: Slot) -> Layer {
+        let count = len.min(1);
+        let (pieces, starts) = (vec![Piece { below: 0, own: None }; count], vec![0; count]);
+        Layer { slot, len_below: len, len, pieces, starts, bytes: Vec::new() }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.pieces.len() >= PIECES_MAX || self.bytes.len() >= LAYER_BYTES
+    }
+
+    pub(super) fn piece_count(&self) -> usize {
+        self.pieces.len()
+    }
+
+    fn element(&self, own: Own) -> (&[u8], &[u8]) {
+        self.bytes[own.key as usize..own.end as usize].split_at((own.value - own.key) as usize)
+    }
+
+    /// The ranks of a piece's run.
+    fn run(&self, index: usize) -> Range<usize> {
+        let start = self.starts[index] + usize::from(self.pieces[index].own.is_some());
+        start..self.starts.get(index + 1).copied().unwrap_or(self.len)
+    }
+
+    /// The rank of `key`, given the result of the search below.
+    pub(super) fn find(&self, key: &[u8], below: Result<usize, usize>) -> Result<usize, usize> {
+        let (Ok(rank) | Err(rank)) = below;
+        let is_before = |piece: &Piece| piece.own.is_some_and(|own| self.element(own).0 < key);
+        let next = self.pieces.partition_point(|piece| piece.below < rank || piece.below == rank && is_before(piece));
+        let index = match self.pieces.get(next).filter(|piece| piece.below == rank).map(|piece| piece.own) {
+            Some(Some(own)) if self.element(own).0 == key => return Ok(self.starts[next]),
+            Some(None) => next,
+            _ => next.checked_sub(1).ok_or(0usize)?,
+        };
+        let run = self.run(index);
+        match run.start + (rank - self.pieces[index].below) {
+            shifted if shifted >= run.end => Err(run.end),
+            shifted => below.map(|_| shifted).map_err(|_| shifted),
+        }
+    }
+
+    /// `rank` must exist.
+    pub(super) fn locate(&self, rank: usize) -> Located<'_> {
+        let index = self.starts.partition_point(|start| *start <= rank) - 1;
+        let (Piece { below, own }, run) = (self.pieces[index], self.run(index));
+        match own.filter(|_| rank < run.start).map(|own| self.element(own)) {
+            Some((key, value)) => Located::Own(key, value),
+            None => Located::Below(below + rank - run.start, below..below + run.len()),
+        }
+    }
+
+    /// Adds an absent key, which gets `rank` here and would get `below` there.
+    pub(super) fn insert(&mut self, (rank, below): (usize, usize), key: &[u8], value: &[u8]) {
+        let offset = |bytes: usize| u32::try_from(self.bytes.len() + bytes).expect("an element has at most 32 MiB");
+        let own = Some(Own { key: offset(0), value: offset(key.len()), end: offset(key.len() + value.len()) });
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        let index = self.starts.partition_point(|start| *start < rank);
+        // Without checks, the loop is vectorized.
+        self.starts[index..].iter_mut().for_each(|start| *start = start.wrapping_add(1));
+        self.starts.insert(index, rank);
+        self.pieces.insert(index, Piece { below, own });
+        self.len += 1;
+    }
+
+    /// Removes the elements at `ranks`, which must exist.
+    pub(super) fn cut(&mut self, ranks: Range<usize>) {
+        let first = self.starts.partition_point(|start| *start < ranks.start);
+        let after = self.starts.partition_point(|start| *start < ranks.end);
+        let run = self.run(after - 1);
+        let rest = (ranks.end < run.end)
+            .then(|| Piece { below: self.pieces[after - 1].below + ranks.end - run.start, own: None });
+        self.starts[after..].iter_mut().for_each(|start| *start = start.wrapping_sub(ranks.len()));
+        self.starts.splice(first..after, rest.map(|_| ranks.start));
+        self.pieces.splice(first..after, rest);
+        self.len -= ranks.len();
+    }
+
+    /// The ranks below that are removed or replaced, in descending order.
+    pub(super) fn hidden(&self) -> impl Iterator<Item = Range<usize>> {
+        let runs = (0..self.pieces.len()).rev().map(|index| (self.pieces[index].below, self.run(index).len()));
+        let mut end = self.len_below;
+        runs.chain([(0, 0)]).map(move |(start, len)| start + len..std::mem::replace(&mut end, start))
+    }
+
+    /// The elements that are added or replaced.
+    pub(super) fn own(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.pieces.iter().filter_map(|piece| piece.own.map(|own| self.element(own)))
+    }
+}
