@@ -1,4 +1,4 @@
-//! A tree with layers: how they are added, changed and dropped.
+//! A tree with layers: how they are added, changed and dropped (`layers-rest-on-the-state`).
 
 use super::layer::Layer;
 use super::{Garbage, Tree};
