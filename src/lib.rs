@@ -54,7 +54,7 @@
 //! | `synod-lab` | simulator, playground, local clusters |
 //!
 //! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
-//! `docs/architecture.md` follows a request through all layers.
+//! `docs/internals/architecture.md` follows a request through all layers.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone: see `console`
 
 #[cfg(feature = "server")]

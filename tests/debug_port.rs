@@ -154,9 +154,10 @@ fn tail_help_ping_and_quit_answer() {
     assert_eq!(nc.rest(), "");
 }
 
-/// The names in the tables of `docs/debug-port.md` for each command: `name`, or `list[].name` for fields of rows.
+/// The names in the tables of `docs/reference/debug-port.md` for each command: `name`, or `list[].name` for fields of
+/// rows.
 fn documented_names() -> BTreeMap<String, Vec<String>> {
-    let page = include_str!("../docs/debug-port.md");
+    let page = include_str!("../docs/reference/debug-port.md");
     let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut command = String::new();
     for line in page.lines() {

@@ -1,4 +1,4 @@
-//! `docs/invariants.md` and the code name the same invariants.
+//! `docs/internals/invariants.md` and the code name the same invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -46,7 +46,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn register() -> Vec<Row> {
-    let page = read("docs/invariants.md");
+    let page = read("docs/internals/invariants.md");
     let (tables, _) = page.split_once("\n## Mistakes").expect("the list of mistakes ends the tables");
     let rows = tables.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
@@ -123,7 +123,7 @@ fn the_register_says_which_invariants_are_asserted() {
     let asserted = asserted();
     let is_wrong = |row: &Row| row.noticed_by.starts_with("assertion") != asserted.contains(&row.name);
     let wrong: Vec<String> = register().into_iter().filter(is_wrong).map(|row| row.name).collect();
-    assert!(wrong.is_empty(), "docs/invariants.md is wrong about the assertions of {wrong:?}");
+    assert!(wrong.is_empty(), "docs/internals/invariants.md is wrong about the assertions of {wrong:?}");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn every_invariant_that_the_code_names_is_in_the_register() {
     let elsewhere = checks().into_iter().chain(Rules::names());
     let named = in_code.chain(elsewhere.map(|name| (name.to_string(), "synod sim".into())));
     let unknown: Vec<_> = named.filter(|(name, _)| !known.contains(name.as_str())).collect();
-    assert!(unknown.is_empty(), "docs/invariants.md lacks {unknown:#?}");
+    assert!(unknown.is_empty(), "docs/internals/invariants.md lacks {unknown:#?}");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn every_invariant_of_the_register_is_named_where_it_is_kept() {
         let elsewhere = kept_in.iter().filter(|module| !is_named(module));
         wrong.extend(elsewhere.map(|module| format!("{name}: not in {module}, but in {:?}", in_code.get(&name))));
     }
-    assert!(wrong.is_empty(), "docs/invariants.md is wrong: {wrong:#?}");
+    assert!(wrong.is_empty(), "docs/internals/invariants.md is wrong: {wrong:#?}");
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn every_test_script_check_and_lesson_of_the_register_exists() {
         assert_eq!(has_check, checks().contains(name.as_str()), "{name}: the simulator");
         assert_eq!(has_lesson, LESSONS.iter().any(|lesson| lesson.name == *name), "{name}: the lesson");
     }
-    let page = read("docs/invariants.md");
+    let page = read("docs/internals/invariants.md");
     let (_, mistakes) = page.split_once("\n## Mistakes").expect("a list of mistakes");
     for line in mistakes.lines().filter(|line| line.starts_with("| ") && line.contains('`')) {
         let (_, prevented_by) = line.trim_end_matches(" |").rsplit_once(" | ").expect("two columns");

@@ -1,5 +1,5 @@
-//! Tests that `protocol.md` and `docs/file-formats.md` match the code: every hex block in them is decoded, compared,
-//! encoded and compared again.
+//! Tests that `protocol.md` and `docs/internals/file-formats.md` match the code: every hex block in them is decoded,
+//! compared, encoded and compared again.
 //!
 //! If a block is wrong, the failure prints the correct bytes.
 

@@ -1,4 +1,5 @@
-//! The benchmarks of docs/performance.md: clusters of real processes, beside other stores or the limits of this machine.
+//! The benchmarks of docs/reference/performance.md: clusters of real processes, beside other stores or the limits of
+//! this machine.
 //!
 //! Each entry of [`TABLES`] starts its subjects and describes its rows. `driver` measures the rows, prints them and saves
 //! them. Run `make bench TABLES="…"`. Not here: benchmarks of single components (micro.rs).

@@ -58,8 +58,8 @@ pub struct RunFlags {
 
 /// Run a workload script against the cluster
 ///
-/// Scripts use the same commands as the command line. See docs/workloads.md for the language and workloads/ for
-/// examples.
+/// Scripts use the same commands as the command line. See docs/reference/workloads.md for the language and workloads/
+/// for examples.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The script; - means standard input

@@ -54,7 +54,7 @@ The directories are only read, and no cluster is contacted. No acknowledged writ
   synod salvage saved.snap --data-dir /data/2
   synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
-Keep the old nodes off. See docs/operations.md, \"A lost majority\".";
+Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\".";
 
 /// Runs the command and returns the exit code.
 ///

@@ -59,7 +59,7 @@ pub struct SimArgs {
     /// Make the nodes break these rules, which the simulator should detect (`synod lesson` lists them)
     #[arg(long = "break", value_name = "RULES", value_delimiter = ',', value_parser = parse_rule)]
     pub broken: Vec<String>,
-    /// Ignore these checks to see the later effects of a broken rule (docs/invariants.md lists them)
+    /// Ignore these checks to see the later effects of a broken rule (docs/internals/invariants.md lists them)
     #[arg(long, value_name = "RULES", value_delimiter = ',', value_parser = parse_check)]
     pub overlook: Vec<String>,
     /// Nodes per cluster [default: random]

@@ -12,7 +12,8 @@
 //! 4. [`reply`] interprets the answer. [`AnswerKind`] names it, and [`Class`] determines the exit code.
 //! 5. [`render`] formats it as text or JSON.
 //!
-//! [`fault`] has the fault injection commands, and [`text`] decodes files and escapes output. `docs/testing.md` lists what a new command needs.
+//! [`fault`] has the fault injection commands, and [`text`] decodes files and escapes output.
+//! `docs/internals/testing.md` lists what a new command needs.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 

@@ -1,7 +1,7 @@
 //! Recovers a node from its data directory: opens it, reads its log, and returns the turn with the resulting machine.
 //!
 //! The node and the simulator both start here, each with its own files. Damage is reported, and survived where that is
-//! safe: `docs/safety.md`, "Damage".
+//! safe: `docs/internals/safety.md`, "Damage".
 
 use super::turn::Turn;
 use crate::machine::{DamageFinding, Machine, Origin, Settings};
@@ -62,7 +62,7 @@ pub fn recover<F: Files>(
     log::error!("{}", error.finding());
     log::error!(
         "what this node promised is lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again when its peers \
-         have shown it what that may have been (docs/operations.md, \"Damage\")"
+         have shown it what that may have been (docs/troubleshooting.md, \"Damage\")"
     );
     watch(Progress::LogLost);
     recover_once(files, options, settings, &findings(error), &mut watch)

@@ -47,7 +47,7 @@
 //! 3. [`redis`]: the Redis clients of the simulator and of torture, and the checker of their replies.
 //! 4. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
 //!
-//! `docs/testing.md` explains how to replay a seed and how to add a fault or a check.
+//! `docs/internals/testing.md` explains how to replay a seed and how to add a fault or a check.
 //!
 //! Not here: load and the history checker ([`synod_workload`]); the model checker, the files of the golden scripts and the fuzzers, which are in `tests/`.
 

@@ -112,8 +112,8 @@
 //! * Entries keep being chosen while a quorum is up, can write to disk, and exchanges messages in time.
 //!
 //! A proposed entry is not promised its slot: if the leader is replaced, another entry may be chosen there. Invariants
-//! have names such as `sync-before-promise`, which appear in comments, assertions and `docs/invariants.md`. [`rules`]
-//! lets the simulator break some of them on purpose, to show what each is for.
+//! have names such as `sync-before-promise`, which appear in comments, assertions and `docs/internals/invariants.md`.
+//! [`rules`] lets the simulator break some of them on purpose, to show what each is for.
 //!
 //! # Reading order
 //!
@@ -124,8 +124,8 @@
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.
 //!
-//! `docs/paxos.md` is a longer introduction with traces of a real cluster, and `docs/safety.md` has the proofs. The
-//! algorithm is from Lamport, "Paxos Made Simple" (2001).
+//! `docs/paxos.md` is a longer introduction with traces of a real cluster, and `docs/internals/safety.md` has the
+//! proofs. The algorithm is from Lamport, "Paxos Made Simple" (2001).
 //!
 //! Not here: the bytes of messages and records (`synod-proto`). The meaning of entries, batching, deduplication of
 //! retried writes, the barrier that a new leader applies before it serves, snapshots and the disk (`synod-engine`).

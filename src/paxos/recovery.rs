@@ -2,7 +2,8 @@
 //!
 //! The node has a new incarnation, which each peer stores before it answers. An answer has the form of a promise. A
 //! number of [`Membership::witnesses`] peers shares a node with every quorum that the lost state can have been part of.
-//! So each lost vote either is among the answers, or no longer counts. `docs/safety.md` has the proof. Invariants:
+//! So each lost vote either is among the answers, or no longer counts. `docs/internals/safety.md` has the proof.
+//! Invariants:
 //! * `recovery-counts-fresh-answers`: Only complete answers to this recovery's nonce count, and only from incarnations
 //!   that no other answer calls outdated.
 //! * `recover-before-votes`: The node votes again after it has stored the highest promise and the highest votes of the

@@ -2,8 +2,8 @@
 //!
 //! Each rule of Paxos is there for a reason. The simulator (`synod_lab::sim`) and test scripts run the code of a node with
 //! one rule broken, and show the consequences (`synod lesson`). A rule has the name of its invariant in
-//! `docs/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that a node
-//! runs. To find them, search for the name of the field.
+//! `docs/internals/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that
+//! a node runs. To find them, search for the name of the field.
 //!
 //! A node keeps all rules: `node::run` sets [`Rules::KEPT`], and no flag, message or record can change it.
 //!

@@ -3,7 +3,7 @@
 //! A workload runs a script of operations against a real cluster, and measures throughput and latency. It can also record a
 //! *history*: the call and the reply of every operation, with their times. The checker then decides whether the history is
 //! linearizable, that is, whether each operation could have taken effect at one instant between its call and its reply.
-//! `docs/workloads.md` defines the script language.
+//! `docs/reference/workloads.md` defines the script language.
 //!
 //! * [`script`]: the language of scripts. [`presets`]: the scripts of `synod bench`. [`generator`]: keys and values.
 //! * [`plan`]: the interpreter of a script, without I/O. [`runner`]: the event loop that carries out its actions.

@@ -1,4 +1,4 @@
-//! Each disaster in `docs/operations.md` with real nodes: the advice, and that following it brings the data back.
+//! Each disaster in `docs/troubleshooting.md` with real nodes: the advice, and that following it brings the data back.
 //!
 //! Not here: all combinations of the nodes' states (the unit tests of `cli::diagnosis`).
 

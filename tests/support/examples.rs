@@ -1,4 +1,5 @@
-//! The hex blocks of `protocol.md` and `docs/file-formats.md`, for the test that compares them and as fuzzer seeds.
+//! The hex blocks of `protocol.md` and `docs/internals/file-formats.md`, for the test that compares them and as fuzzer
+//! seeds.
 //!
 //! A block is fenced as ```` ```text example=NAME ````. Its first line is a caption. In every other line, the hex ends
 //! at two spaces.
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 pub(crate) const DOCUMENT: &str = include_str!("../../protocol.md");
 
 /// The files of a data directory.
-pub(crate) const FILE_FORMATS: &str = include_str!("../../docs/file-formats.md");
+pub(crate) const FILE_FORMATS: &str = include_str!("../../docs/internals/file-formats.md");
 
 /// A hex block of either document.
 pub(crate) struct Example {

@@ -1,7 +1,7 @@
-//! The commands in `docs/operations.md`, for tests that run them.
+//! The commands in `docs/operations.md` and `docs/troubleshooting.md`, for tests that run them.
 
-/// The whole page.
-pub const PAGE: &str = include_str!("../../docs/operations.md");
+/// Both pages.
+pub const PAGE: &str = concat!(include_str!("../../docs/operations.md"), include_str!("../../docs/troubleshooting.md"));
 
 /// The blocks of commands in the section with this heading.
 pub fn blocks<const COUNT: usize>(heading: &str) -> [String; COUNT] {

@@ -309,7 +309,8 @@ fn salvage(from: &[NodeId]) -> String {
 }
 
 fn see(section: &str) -> String {
-    format!("(docs/operations.md, \"{section}\")")
+    let page = if matches!(section, "Changing members" | "Restoring") { "operations" } else { "troubleshooting" };
+    format!("(docs/{page}.md, \"{section}\")")
 }
 
 fn sorted(mut nodes: Vec<NodeId>) -> Vec<NodeId> {

@@ -103,7 +103,7 @@ impl ClientRecords {
     }
 
     /// Decides whether a write of client `id`, which may run until `until`, is new, a repeat, or refused. The order of the
-    /// checks is part of the proof (`docs/safety.md`). Raises the client's low mark.
+    /// checks is part of the proof (`docs/internals/safety.md`). Raises the client's low mark.
     pub fn admit<B>(
         &mut self,
         (id, until): (u128, LogTime),

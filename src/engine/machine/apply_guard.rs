@@ -17,7 +17,7 @@ pub(crate) fn catch_panic(slot: Slot, apply: impl FnOnce()) -> Result<(), String
         format!(
             "slot {slot}: applying the entry panicked: {}; this is a bug or faulty memory: keep the data directory, \
              and if all nodes stop at this slot, run a corrected build, or save the data without this entry: \
-             `synod salvage --skip {slot}` (docs/operations.md, \"A lost majority\")",
+             `synod salvage --skip {slot}` (docs/troubleshooting.md, \"A lost majority\")",
             cause.unwrap_or("no message")
         )
     })

@@ -12,7 +12,7 @@
 //! * `repair-only-from-sound-state`: Only complete memory repairs files: not while the acceptor is down, nor in a node
 //!   whose state differs from others'.
 //!
-//! `docs/safety.md`, "Damage", has the argument. Not here: finding it (`storage::scrub`).
+//! `docs/internals/safety.md`, "Damage", has the argument. Not here: finding it (`storage::scrub`).
 
 use super::{Snapshots, TurnContext};
 use crate::damage::DamageLog;

@@ -7,7 +7,7 @@ use synod_paxos::{NodeId, Slot};
 /// The next step after damage that is not a torn tail. Every such error ends with it.
 const NEXT_STEP: &str = "this directory may have held a vote, or the only copy of the data: keep it as it is. If the other \
     nodes are running, `synod status` names the next step. A node without peers needs `synod salvage` or a backup \
-    (docs/operations.md, \"Damage\")";
+    (docs/troubleshooting.md, \"Damage\")";
 
 /// A file operation that failed. After a failed write or sync, the content of the disk is unknown for good. A second
 /// sync that succeeds would prove nothing, because the kernel has marked the pages clean.
@@ -341,7 +341,8 @@ impl fmt::Display for Finding<'_> {
                 f,
                 "{file} is a snapshot of cluster {cluster_id:016x}, and nothing else in its directory is of that cluster: to \
                  begin a new cluster with it, make directories by `synod restore`; if this node lost the rest of its \
-                 directory, keep the snapshot: `synod status` names the next step (docs/operations.md, \"Losing a disk\")"
+                 directory, keep the snapshot: `synod status` names the next step \
+                 (docs/troubleshooting.md, \"Losing a disk\")"
             ),
             OpenError::UnfinishedRestore { directory } => write!(
                 f,

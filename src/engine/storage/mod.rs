@@ -1,7 +1,7 @@
 //! The disk: a write-ahead log, snapshots and the identity of a data directory, over a small interface to files.
 //!
 //! A data directory contains `LOCK`, `IDENTITY`, the segments `wal-0000000001.log` … of the log, snapshots
-//! `snap-….snap`, and unfinished files (`*.tmp`). `docs/file-formats.md` describes every byte. Invariants:
+//! `snap-….snap`, and unfinished files (`*.tmp`). `docs/internals/file-formats.md` describes every byte. Invariants:
 //! * `synced-records-survive`: Every later [`Storage::recover`] reads back what [`Wal::sync`] confirmed, or refuses the
 //!   start with the file, the offset and the next step. What was not confirmed is read back whole or not at all.
 //! * `one-process-per-directory`: An advisory lock on `LOCK` admits one process at a time.

@@ -3,7 +3,7 @@
 //! `snap-<slot>.snap` contains a header (cluster, members, slot, digests, counts), blocks of items (`wire::state`) with
 //! a checksum over the head and one over the items, and a trailer with the digest of the content and a checksum over
 //! everything before it. The bytes depend on the state alone: two nodes that take a snapshot at the same slot write the
-//! same file. `docs/file-formats.md` has the layout. Invariants:
+//! same file. `docs/internals/file-formats.md` has the layout. Invariants:
 //! * `named-snapshot-is-whole`: A file with a final name is whole. It is written under a temporary name and synced
 //!   before it is renamed. So any fault in it is damage.
 //! * `snapshot-memory-is-bounded`: One block is in memory at a time, and no length is used before it is checked.

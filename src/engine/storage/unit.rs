@@ -11,8 +11,8 @@
 //! * The body has the checksum of the leader. It is checked when the body is read, and never computed again for an
 //!   append.
 //!
-//! `docs/file-formats.md` has the layout. Not here: where units are written (wal.rs), and the reaction to bad ones
-//! (recovery.rs).
+//! `docs/internals/file-formats.md` has the layout. Not here: where units are written (wal.rs), and the reaction to bad
+//! ones (recovery.rs).
 
 use bytes::Bytes;
 use std::fmt;

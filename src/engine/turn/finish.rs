@@ -64,7 +64,8 @@ impl<F: Files> Turn<F> {
         let files: Vec<&str> = self.snapshots.damage().findings().iter().map(|found| found.file.as_str()).collect();
         log::error!(
             "{} is damaged, and was not repaired before shutdown: {why}. Start this node only while a \
-             majority of the others is up: it recovers from them. A node without peers needs `synod salvage` or a backup (docs/operations.md, \"Damage\")",
+             majority of the others is up: it recovers from them. A node without peers needs `synod salvage` or \
+             a backup (docs/troubleshooting.md, \"Damage\")",
             files.join(", ")
         );
         Ok(())

@@ -1,5 +1,5 @@
 //! A node's status as JSON: what `json status` shows, and what a client receives for STATUS. The names are stable, and
-//! listed in `docs/debug-port.md`.
+//! listed in `docs/reference/debug-port.md`.
 
 use crate::faults::Faults;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! One protocol event of a node, as `tail` and reports show it.
 //!
-//! The names of the fields are stable, and documented in `docs/debug-port.md`. A field without a meaning for an event is
-//! left out.
+//! The names of the fields are stable, and documented in `docs/reference/debug-port.md`. A field without a meaning for
+//! an event is left out.
 //!
 //! Not here: events in the node's memory, which are smaller (`node::event_log`).
 

@@ -1,7 +1,7 @@
 //! The trace: what several nodes did, with all times on the clock of one of them.
 //!
 //! Times are microseconds since the start of the viewpoint's process. They are negative for what other nodes did before.
-//! The JSON is what the page of the debug port draws; its names are documented in `docs/debug-port.md`.
+//! The JSON is what the page of the debug port draws; its names are documented in `docs/reference/debug-port.md`.
 //!
 //! Not here: how it is made (`join`).
 

@@ -1,7 +1,8 @@
 //! What one node knows of the recent past: its events, requests and slots, with its own times.
 //!
-//! `report` at the debug port shows it. The names are stable, and documented in `docs/debug-port.md`. All times are
-//! microseconds since the start of the node. [`Trace::join`](super::Trace::join) brings several reports on one clock.
+//! `report` at the debug port shows it. The names are stable, and documented in `docs/reference/debug-port.md`. All
+//! times are microseconds since the start of the node. [`Trace::join`](super::Trace::join) brings several reports on
+//! one clock.
 //!
 //! Not here: how the node collects it (`node::event_log`, `node::debug`).
 

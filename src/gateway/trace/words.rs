@@ -1,7 +1,7 @@
 //! What each message between nodes means, and why it was safe to send at that moment.
 //!
 //! The one table for the page, `synod trace` and `synod explain`. `{from}`, `{to}`, `{ballot}` and `{slot}` stand for the
-//! fields of the message. The invariants are explained in `docs/invariants.md`.
+//! fields of the message. The invariants are explained in `docs/internals/invariants.md`.
 //!
 //! Not here: the fields of the messages (`protocol.md`).
 
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn the_invariants_exist() {
-        let register = include_str!("../../../docs/invariants.md");
+        let register = include_str!("../../../docs/internals/invariants.md");
         for words in WORDS {
             for name in words.invariants {
                 assert!(register.contains(&format!("\n| `{name}` |")), "{}: {name}", words.kind);

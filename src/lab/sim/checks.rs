@@ -3,7 +3,7 @@
 //! It keeps records of its own from what is written to disks and sent over the network: which records of each node are
 //! durable, and which slots are therefore chosen (a quorum of distinct nodes has accepted one entry at one ballot). A
 //! claim of a node is accepted only if these records prove it. A violation names the invariant that is broken, by its
-//! name in `docs/invariants.md`.
+//! name in `docs/internals/invariants.md`.
 //!
 //! | module | checks |
 //! |---|---|

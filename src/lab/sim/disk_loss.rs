@@ -141,7 +141,7 @@ pub(super) fn lose(cluster: &mut Cluster, node: usize) {
 }
 
 /// Takes a copy of the directory, or restores the one that was taken. A copy that some peer might not recognise as
-/// old is not restored: nothing protects against that (`docs/safety.md`, "Known limits").
+/// old is not restored: nothing protects against that (`docs/internals/safety.md`, "Known limits").
 pub(super) fn restore_copy(cluster: &mut Cluster, node: usize) {
     let sim_node = &cluster.nodes[node];
     if sim_node.has_foreign_data {

@@ -7,7 +7,7 @@
 //!
 //! `catalog`: the lessons. `marks`: finding their steps in a transcript. `page`: their text.
 //!
-//! `synod lesson` lists and shows them. `docs/testing.md` explains how to add one.
+//! `synod lesson` lists and shows them. `docs/internals/testing.md` explains how to add one.
 //!
 //! Not here: the code that keeps or breaks a rule (search for the name of its field in [`Rules`]), printing
 //! (`cli::lesson`).

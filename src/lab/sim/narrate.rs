@@ -216,7 +216,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
     (told, true)
 }
 
-/// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
+/// The invariants that the checker knows (`docs/internals/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.

@@ -1,4 +1,5 @@
-//! The replica's part in changing the members ([`crate::configuration`]). `docs/safety.md` has the proofs. Invariants:
+//! The replica's part in changing the members ([`crate::configuration`]). `docs/internals/safety.md` has the proofs.
+//! Invariants:
 //! * `alpha-window`: A leader sends ACCEPT for a slot, and votes there, only if the slot is at most α above the last
 //!   applied one, and not above the last slot of its configuration. It then knows the voters of the slot.
 //! * `ballot-has-one-configuration`: A node drops messages of other configurations. If its own ballots are ahead of its

@@ -1,6 +1,7 @@
 //! Reading and writing a whole collection in parts, for export and import (version 3).
 //!
-//! Elements are raw subkeys and values. Their meaning depends on the collection's kind (`docs/file-formats.md`).
+//! Elements are raw subkeys and values. Their meaning depends on the collection's kind
+//! (`docs/internals/file-formats.md`).
 
 use super::txn::Ttl;
 use bytes::Bytes;

@@ -69,7 +69,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The record's name in logs, inspection and `docs/file-formats.md`.
+    /// The record's name in logs, inspection and `docs/internals/file-formats.md`.
     pub fn name(&self) -> &'static str {
         match self {
             Record::Promised(_) => "PROMISED",

@@ -165,7 +165,7 @@ fn kill_and_start_need_a_cluster() {
 
 #[test]
 fn the_scripts_of_the_documentation_can_be_read() {
-    let page = include_str!("../../../docs/workloads.md");
+    let page = include_str!("../../../docs/reference/workloads.md");
     let blocks: Vec<&str> = page.split("```workload\n").skip(1).collect();
     assert!(blocks.len() >= 7, "{}", blocks.len());
     for block in blocks {

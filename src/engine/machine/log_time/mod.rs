@@ -13,7 +13,7 @@
 //!   date of its entry or of a later one, and a new leader begins after that date.
 //!
 //! Together with `void-older-ballots` and `log-time-never-gains`, these give the two promises to users, `no-early-expiry` and
-//! `uncertain-write-is-decided`. The argument is in `docs/safety.md`.
+//! `uncertain-write-is-decided`. The argument is in `docs/internals/safety.md`.
 //!
 //! Not here: what stamps and ballots do to the state (`kv::timeline`), and reads that wait for an expiry
 //! (`clients::reads`).

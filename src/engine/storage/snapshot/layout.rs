@@ -1,4 +1,4 @@
-//! Layout of a snapshot file: header, head of a block, trailer. `docs/file-formats.md` has the bytes.
+//! Layout of a snapshot file: header, head of a block, trailer. `docs/internals/file-formats.md` has the bytes.
 
 use super::super::error::{Damage, DamageKind, OpenError};
 use crate::kv::Timeline;

@@ -1,5 +1,5 @@
 //! The text protocol of the debug port, usable with `nc`, and of debug sessions on the binary port.
-//! `docs/debug-port.md` describes it.
+//! `docs/reference/debug-port.md` describes it.
 //!
 //! Each line is a command. The last line of a reply begins with `OK` or `ERR <code>`, and no other line does. One command
 //! runs at a time. `tail -f` and `watch` continue until the next line arrives. All output is bounded.

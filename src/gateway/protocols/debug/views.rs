@@ -1,5 +1,5 @@
 //! The results of the commands, each as one JSON object. `reply` generates the text. The names are stable, and
-//! documented in `docs/debug-port.md`.
+//! documented in `docs/reference/debug-port.md`.
 
 use super::command;
 use crate::config::DebugListen;
