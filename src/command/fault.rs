@@ -20,12 +20,13 @@ pub const FAULT_MAX: Duration = Duration::from_secs(600);
 pub const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The forms of `fault` with their effects, for `help` and for error messages.
-pub const FAULT_FORMS: [(&str, &str); 11] = [
+pub const FAULT_FORMS: [(&str, &str); 12] = [
     ("fault acceptor down [5s]", "the acceptor fails, and restarts from the disk"),
     ("fault acceptor up", "it restarts now"),
     ("fault drop <peer>[:in|:out] [30%] [10s]", "drop the messages on a link"),
     ("fault delay <peer> 20ms [10s]", "delay the messages on a link, in both directions"),
     ("fault isolate [10s]", "cut off from all peers"),
+    ("fault lose-votes [10s]", "once it has proposed its next write, it hears no peer for this long"),
     ("fault pause 2s", "the whole event loop sleeps"),
     ("fault slow-sync 50ms [10s]", "every sync takes this much longer"),
     ("fault duel [5s]", "campaigns whenever it does not lead, without asking first: two such nodes duel"),
@@ -70,6 +71,8 @@ pub enum FaultCommand {
     },
     /// All messages from and to all peers are lost.
     Isolate { duration: Duration },
+    /// All messages from peers are lost, beginning when the node next proposes a write.
+    LoseVotes { duration: Duration },
     /// The whole event loop sleeps.
     Pause { duration: Duration },
     /// Every sync takes longer.
@@ -115,6 +118,7 @@ impl FaultCommand {
                 duration: duration_or_default(rest)?,
             }),
             ["isolate", rest @ ..] => Ok(FaultCommand::Isolate { duration: duration_or_default(rest)? }),
+            ["lose-votes", rest @ ..] => Ok(FaultCommand::LoseVotes { duration: duration_or_default(rest)? }),
             ["pause", time] => Ok(FaultCommand::Pause { duration: bounded(time, PAUSE_MAX)? }),
             ["slow-sync", by, rest @ ..] => {
                 Ok(FaultCommand::SlowSync { by: bounded(by, PAUSE_MAX)?, duration: duration_or_default(rest)? })
@@ -188,6 +192,7 @@ impl fmt::Display for FaultCommand {
                 write!(f, "fault delay {} {} {}", peer.0, format_duration(*by), format_duration(*duration))
             }
             FaultCommand::Isolate { duration } => write!(f, "fault isolate {}", format_duration(*duration)),
+            FaultCommand::LoseVotes { duration } => write!(f, "fault lose-votes {}", format_duration(*duration)),
             FaultCommand::Pause { duration } => write!(f, "fault pause {}", format_duration(*duration)),
             FaultCommand::SlowSync { by, duration } => {
                 write!(f, "fault slow-sync {} {}", format_duration(*by), format_duration(*duration))
@@ -292,6 +297,7 @@ mod tests {
             ("fault isolate 3s", FaultCommand::Isolate { duration: second(3) }),
             ("fault pause 2s", FaultCommand::Pause { duration: second(2) }),
             ("fault slow-sync 50ms 8s", FaultCommand::SlowSync { by: Duration::from_millis(50), duration: second(8) }),
+            ("fault lose-votes 3s", FaultCommand::LoseVotes { duration: second(3) }),
             ("fault duel 3s", FaultCommand::Duel { duration: second(3) }),
             ("fault acceptor up", FaultCommand::AcceptorUp),
             ("fault corrupt", FaultCommand::Corrupt),

@@ -24,6 +24,8 @@ use synod_proto::units::{format_duration, format_time_left};
 
 /// Most manual faults at the same time.
 pub const FAULTS_MAX: usize = 64;
+/// How long `fault lose-votes` waits for a write.
+const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// Shortest time between two random failures or restarts, so that they do not occupy the event loop.
 const CHANGE_MIN: Duration = Duration::from_millis(5);
 /// Gives nodes with the same seed different random sequences, so that their acceptors do not fail together.
@@ -61,6 +63,8 @@ pub struct Faults {
 struct ActiveFault {
     command: FaultCommand,
     until: Time,
+    /// It has no effect until this node proposes a write.
+    awaits_write: bool,
 }
 
 /// The random failures of the acceptor.
@@ -111,18 +115,29 @@ impl Faults {
             | FaultCommand::Drop { duration, .. }
             | FaultCommand::Delay { duration, .. }
             | FaultCommand::Isolate { duration }
+            | FaultCommand::LoseVotes { duration }
             | FaultCommand::Duel { duration }
             | FaultCommand::SlowSync { duration, .. } => {
-                let until = now + *duration;
+                let awaits_write = matches!(fault, FaultCommand::LoseVotes { .. });
+                let until = now + if awaits_write { WRITE_WAIT } else { *duration };
                 self.active.retain(|fault| fault.until > now);
                 if self.active.len() >= FAULTS_MAX {
                     return Err(TooManyFaults);
                 }
-                self.active.push(ActiveFault { command: fault.clone(), until });
+                self.active.push(ActiveFault { command: fault.clone(), until, awaits_write });
             }
         }
         log::warn!("injected: {fault}");
         Ok(())
+    }
+
+    /// This node sends an ACCEPT with a write, which starts the faults that wait for one.
+    pub fn on_write_proposed(&mut self, now: Time) {
+        for fault in self.active.iter_mut().filter(|fault| fault.awaits_write && fault.until > now) {
+            if let FaultCommand::LoseVotes { duration } = fault.command {
+                (fault.awaits_write, fault.until) = (false, now + duration);
+            }
+        }
     }
 
     /// The effect on a frame that this node sends to `peer`.
@@ -140,6 +155,7 @@ impl Faults {
         for fault in self.active.iter().filter(|fault| fault.until > now) {
             match fault.command {
                 FaultCommand::Isolate { .. } => return Delivery::Drop,
+                FaultCommand::LoseVotes { .. } if way == Direction::In && !fault.awaits_write => return Delivery::Drop,
                 FaultCommand::Drop { peer, direction, percent, .. }
                     if peer == with
                         && (direction == way || direction == Direction::Both)
@@ -206,8 +222,11 @@ impl Faults {
     pub fn names(&self, now: Time) -> Vec<String> {
         let left = |until: Time| format_time_left(millis(until.since(now)).max(1));
         let manual = self.active.iter().filter(|fault| fault.until > now);
-        let mut names: Vec<String> =
-            manual.map(|fault| format!("{}, {} left", name(&fault.command), left(fault.until))).collect();
+        let describe = |fault: &ActiveFault| {
+            let state = if fault.awaits_write { " waits for a write," } else { "" };
+            format!("{},{state} {} left", name(&fault.command), left(fault.until))
+        };
+        let mut names: Vec<String> = manual.map(describe).collect();
         if let Some(duration) = self.pause {
             names.push(format!("pause {}, about to begin", format_duration(duration)));
         }
@@ -315,6 +334,23 @@ mod tests {
         assert_eq!(faults.sync_delay(at(10_000)), Duration::ZERO);
         assert_eq!(faults.names(at(4000)).len(), 1);
         assert_eq!(faults.names(at(10_000)), [""; 0]);
+    }
+
+    #[test]
+    fn votes_are_lost_from_the_next_write_on_however_late_it_comes() {
+        let (mut faults, peer) = (faults(), NodeId(2));
+        inject(&mut faults, 0, "fault lose-votes 3s");
+        assert_eq!(faults.on_receive(at(20_000), peer), Delivery::Pass);
+        assert_eq!(faults.names(at(20_000)), ["lose-votes 3s, waits for a write, 40s left"]);
+        faults.on_write_proposed(at(20_000));
+        faults.on_write_proposed(at(21_000));
+        assert_eq!(faults.on_send(at(22_999), peer), Delivery::Pass);
+        assert_eq!(faults.on_receive(at(22_999), peer), Delivery::Drop);
+        assert_eq!(faults.on_receive(at(23_000), peer), Delivery::Pass);
+
+        inject(&mut faults, 30_000, "fault lose-votes 3s");
+        faults.on_write_proposed(at(90_000));
+        assert_eq!(faults.on_receive(at(90_000), peer), Delivery::Pass, "it has ended without a write");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use synod_engine::machine::{Machine, Memory, Note, RequestId};
 use synod_gateway::buffers::{Flush, Output};
 use synod_gateway::faults::Delivery;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{Message, NodeId, Slot};
+use synod_paxos::{EntryKind, Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Record, Reply, Transfer, frame};
 
@@ -104,6 +104,9 @@ impl Environment<File> for Server {
             Ok(number) => number,
             Err(why) => return self.drop_frame(now, to, summary, why),
         };
+        if matches!(&frame, Frame::Paxos(Message::Accept { entry, .. }) if entry.kind == EntryKind::Batch) {
+            self.gateway.faults().on_write_proposed(now);
+        }
         match self.gateway.faults().on_send(now, to) {
             Delivery::Drop => self.drop_frame(now, to, summary, "fault"),
             Delivery::Delay(span) => {

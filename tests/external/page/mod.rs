@@ -115,7 +115,13 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
     let height = browser.eval("document.getElementById('diagram').clientHeight");
     assert!(height.as_u64() >= Some(320), "{height} pixels of the diagram");
 
+    // Each command takes longer than an election.
+    browser.eval(
+        "{ const send = fetch, late = (path) => new Promise((go) => setTimeout(go, path === 'do' ? 2000 : 0));
+           fetch = (path, options) => late(path).then(() => send(path, options)); true }",
+    );
     press(&mut browser, 5);
+    browser.wait_for("document.querySelector('#steps details[open] output').textContent.includes(' rescued it: ')");
     let buttons = "document.querySelectorAll('#steps details[open] .show:not([hidden])')";
     browser.wait_for(&format!("{buttons}.length === 3"));
     let mut show = |line: usize, kind: &str| {

@@ -4,11 +4,21 @@ const quote = (word) => `'${word.replaceAll("'", "'\\''")}'`;
 
 const put = (node, { key, value }) => [node, `put ${quote(key)} ${quote(value)}`];
 
+/** How the write of the rescue reached its slot. Empty until a trace shows that slot as applied. */
+function rescueOf(reply) {
+  const slot = seen.slots.get(reply.slot);
+  if (!slot?.ballot || !Object.values(slot.nodes).includes("applied")) return "";
+  const proposer = slot.ballot.split(".").at(-1);
+  return slot.taken_over
+    ? `Node ${proposer} rescued it: it found the write in phase 1, and proposed it again at ballot ${slot.ballot}.`
+    : `There was no rescue: node ${proposer} proposed it at ballot ${slot.ballot}, and got a majority itself.`;
+}
+
 /**
  * Each step has fields, buttons, and what to watch for: a sentence, and a test for the message or note that shows it.
  * A button sends its `commands`, each `[node, command]`, together, and then those of `next`. Both, and the tests, get the
  * values of the fields and the `leader` at the time of the click. `seconds`: how long its fault lasts. `follows`: the
- * diagram follows its request.
+ * diagram follows its request. `outcome`: what the trace shows of the reply, as a sentence.
  */
 const TOUR = [
   {
@@ -80,12 +90,13 @@ const TOUR = [
   },
   {
     title: "Rescue an accepted write",
-    about: "For 3 s, the leader can send but hears nothing. Then it gets a write.",
+    about: "The leader proposes a write, and from that moment hears nothing for 3 s.",
     fields: [{ name: "key", value: "color" }, { name: "value", value: "green" }],
     buttons: [{
       name: "Lose the votes",
-      commands: ({ leader }) => seen.trace.nodes.filter(({ id }) => id !== leader).map(({ id }) => [leader, `fault drop ${id}:in 3s`]),
+      commands: ({ leader }) => [[leader, "fault lose-votes 3s"]],
       next: (values) => [put(values.leader, values)],
+      outcome: rescueOf,
     }],
     watch: [
       [

@@ -1,6 +1,6 @@
 // Runs the tour: sends the commands of a step, and points at what they caused.
 
-/** How long a result stays, unless it lasts as long as a fault. */
+/** How long a result stays, unless it lasts as long as a fault or has an `outcome`. */
 const RESULT_SECONDS = 10;
 
 /** By step: when its button was pressed, and with which values. */
@@ -14,7 +14,7 @@ async function order(node, command) {
     const response = await request("do", { method: "POST", headers: { "X-Synod": "page" }, body: `${node} ${command}` });
     if (!response.ok) return { isDone: false, text: (await response.text()).trim() };
     const { code, text, reply } = await response.json();
-    return code ? { isDone: false, text: `${code}: ${text}` } : { isDone: true, text: answerOf(reply ?? {}) };
+    return code ? { isDone: false, text: `${code}: ${text}` } : { isDone: true, text: answerOf(reply ?? {}), reply };
   } catch {
     return { isDone: false, text: "The node did not answer." };
   }
@@ -34,7 +34,7 @@ function startTour() {
   byId("steps").addEventListener("toggle", revealStep, true);
   const clear = { commands: () => seen.trace.nodes.filter(({ up }) => up).map(({ id }) => [id, "fault clear"]) };
   byId("clear").addEventListener("click", () => {
-    for (const output of byId("steps").querySelectorAll("output")) say(output, "");
+    for (const output of byId("steps").querySelectorAll("output")) Object.assign(output, { textContent: "", complete: null });
     carryOut(clear, {}, byId("clear").nextElementSibling);
   });
 }
@@ -114,6 +114,7 @@ function showTour() {
     item.querySelector(".caution").hidden = !caution;
     say(item.querySelector(".caution"), caution || "");
     findWatched(step, item);
+    item.querySelector("output").complete?.();
   });
   byId("no-faults").hidden = trace.allow_faults;
   for (const control of byId("try").querySelectorAll("button:not(.show), input, select")) control.disabled = !trace.allow_faults;
@@ -124,14 +125,23 @@ function showTour() {
 async function carryOut(button, values, output) {
   const send = (commands) => Promise.all(commands.map(([node, command]) => order(node, command)));
   clearTimeout(output.timer);
-  Object.assign(output, { className: "", textContent: "…" });
+  Object.assign(output, { className: "", textContent: "…", complete: null });
   showNewest();
   wanted.request = button.follows ? { key: values.key, afterUs: seen.untilUs } : null;
   let results = await send(button.commands(values));
   if (button.next && results.every((result) => result.isDone)) results = await send(button.next(values));
   const failed = results.find((result) => !result.isDone);
   Object.assign(output, { className: failed ? "failed" : "done", textContent: (failed ?? results[0])?.text ?? "" });
-  output.timer = setTimeout(() => say(output, ""), 1_000 * ((!failed && button.seconds) || RESULT_SECONDS));
+  if (!failed && button.outcome) {
+    // The trace that explains the reply may take long to arrive, so this result stays.
+    const [{ text, reply }] = results;
+    output.complete = () => {
+      const outcome = button.outcome(reply);
+      if (outcome) Object.assign(output, { textContent: `${text} ${outcome}`, complete: null });
+    };
+  } else {
+    output.timer = setTimeout(() => say(output, ""), 1_000 * ((!failed && button.seconds) || RESULT_SECONDS));
+  }
   refresh();
 }
 
