@@ -31,7 +31,7 @@
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
-##   make test-recipes [PYTHON=python3]                 the Python programs of docs/recipes.md, while a leader is killed
+##   make test-recipes [PYTHON=python3]                 the recipes in Python and Node.js, and the API behind nginx, while nodes are killed
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root

@@ -1,44 +1,55 @@
 //! Runs the code of `docs/recipes.md` while the cluster's leader is killed, and checks what each recipe promises.
 //!
-//! Both languages have programs with the same names and arguments, so each scenario runs once for each. Those in Python
-//! belong to `make test-recipes`.
+//! All languages have programs with the same names and arguments, so each scenario runs once for each. Those in Python and
+//! Node.js belong to `make test-recipes`.
 
-use crate::support::run::with_path;
+mod proxy;
+
+use crate::support::run::{Run, synod, with_path};
 use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::API_ADDRESS;
 
-const PAGE: &str = include_str!("../docs/recipes.md");
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The TTL in the recipes for discovery and elections.
 const TTL: Duration = Duration::from_secs(5);
-/// The user's own programs, which the recipes call. The first report fails.
-const PROGRAMS: [(&str, &str); 3] = [
-    ("reload", "echo $(cat config.tsv)"),
-    ("serve", "exec sleep 120"),
+/// The commands that the tests give to the recipes. The first report fails, and so does the first run of the job `fails`.
+/// The first run of the job `hangs` never ends.
+const COMMANDS: [(&str, &str); 2] = [
     ("report", "echo run >>runs; until [ -e finish ]; do sleep 0.1; done; [ $(wc -l <runs) -gt 1 ]"),
+    ("job", r#"echo "$1"; mkdir "$1" 2>/dev/null || exit 0; case $1 in fails) exit 1 ;; hangs) sleep 120 ;; esac"#),
 ];
 
 #[derive(Clone, Copy)]
 enum Language {
     Shell,
     Python,
+    Node,
 }
 
-/// The code blocks of the page, by the file name in the comment that begins each.
-fn blocks() -> BTreeMap<&'static str, &'static str> {
-    let fenced = PAGE.split("\n```").skip(1).step_by(2);
-    let named = fenced.map(|block| {
+fn page(name: &str) -> String {
+    fs::read_to_string(Path::new(ROOT).join("docs").join(name)).expect("the page exists")
+}
+
+/// The code blocks of the page, by the file name in the comment that begins each, and the files for Node.js.
+fn files() -> BTreeMap<String, String> {
+    let page = page("recipes.md");
+    let blocks = page.split("\n```").skip(1).step_by(2).map(|block| {
         let (_language, code) = block.split_once('\n').expect("a fence ends its line");
         let name = code.strip_prefix("# ").and_then(|rest| rest.split_whitespace().next());
-        (name.expect("a block begins with its file name"), code)
+        (name.expect("a block begins with its file name").into(), format!("{code}\n"))
     });
-    named.collect()
+    let examples = fs::read_dir(Path::new(ROOT).join("examples/recipes")).expect("the folder exists").map(|file| {
+        let file = file.expect("an entry");
+        (file.file_name().to_string_lossy().into(), fs::read_to_string(file.path()).expect("text"))
+    });
+    blocks.chain(examples).collect()
 }
 
 /// A cluster, and a directory with the page's files. Dropping it kills the programs that it has started.
@@ -52,13 +63,8 @@ struct Scene {
 impl Scene {
     fn new(language: Language) -> Scene {
         let directory = tempfile::tempdir().expect("a directory");
-        for (name, code) in blocks() {
-            fs::write(directory.path().join(name), format!("{code}\n")).expect("written");
-        }
-        for (name, code) in PROGRAMS {
-            let path = directory.path().join(name);
-            fs::write(&path, format!("#!/bin/sh\n{code}\n")).expect("written");
-            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("executable");
+        for (name, code) in files().into_iter().chain(COMMANDS.map(|(name, code)| (name.into(), code.into()))) {
+            fs::write(directory.path().join(name), code).expect("written");
         }
         Scene { language, cluster: start_cluster(3, &["--api-listen", API_ADDRESS]), directory, programs: Vec::new() }
     }
@@ -72,6 +78,7 @@ impl Scene {
         let (interpreter, extension) = match self.language {
             Language::Shell => ("sh".into(), "sh"),
             Language::Python => (std::env::var("PYTHON").unwrap_or("python3".into()), "py"),
+            Language::Node => ("node".into(), "mjs"),
         };
         let url = |id| format!("http://{}", self.cluster.api_address(id));
         let mut words = line.split(' ');
@@ -133,6 +140,12 @@ impl Scene {
         kill_process(Pid::from_child(&self.programs[program]), signal).expect("it runs");
     }
 
+    /// Kills a program with its children, as if its machine had died.
+    fn kill(&mut self, program: usize) {
+        let _ = kill_process_group(Pid::from_child(&self.programs[program]), Signal::KILL);
+        let _ = self.programs[program].wait();
+    }
+
     fn wait_for_exit(&mut self, program: usize) -> Option<i32> {
         self.wait_until("the program exits", |scene| !scene.is_running(program));
         self.programs[program].wait().expect("a child").code()
@@ -160,8 +173,7 @@ impl Drop for Scene {
     fn drop(&mut self) {
         for program in 0..self.programs.len() {
             if self.is_running(program) {
-                let _ = kill_process_group(Pid::from_child(&self.programs[program]), Signal::KILL);
-                let _ = self.programs[program].wait();
+                self.kill(program);
             }
             if std::thread::panicking() {
                 let errors = self.read(&format!("{program}.err"));
@@ -251,7 +263,10 @@ fn election(language: Language) {
     }
 
     scene.signal(second, Signal::KILL);
-    wait_for_leader(&mut scene, 3);
+    let third = wait_for_leader(&mut scene, 3);
+    scene.signal(third, Signal::TERM);
+    scene.wait_for_exit(third);
+    assert_eq!(scene.client().get("lock/primary").expect("the cluster answers"), None, "a stopped leader resigns");
 
     // Each line is a token and an invoice number.
     let mut invoices: Vec<_> = candidates.iter().flat_map(|leader| scene.numbers(*leader)).collect();
@@ -262,7 +277,7 @@ fn election(language: Language) {
 
 fn job_that_runs_once(language: Language) {
     let mut scene = Scene::new(language);
-    let machines = [(); 3].map(|()| scene.start("nightly"));
+    let machines = [(); 3].map(|()| scene.start("nightly sh report"));
     let runs = |scene: &Scene| scene.read("runs").lines().count();
     scene.wait_until("one machine begins", |scene| runs(scene) > 0);
     scene.kill_leader();
@@ -274,20 +289,74 @@ fn job_that_runs_once(language: Language) {
     let mut codes = machines.map(|machine| scene.wait_for_exit(machine));
     codes.sort_unstable();
     assert_eq!(codes, [Some(0), Some(0), Some(1)]);
-    scene.run("nightly");
-    assert_eq!(runs(&scene), 2, "one run has failed and one has succeeded; a late machine adds none");
+    assert_eq!(runs(&scene), 2, "one run has failed and one has succeeded");
+    assert_eq!(scene.run("nightly"), "", "a late machine runs nothing");
+    let mut client = scene.client();
+    for mark in ["lock/nightly", "done/nightly"] {
+        client.del(mark).expect("the cluster answers");
+    }
+    assert_eq!(scene.run("nightly").lines().count(), 1, "the next night, it prints the date");
+}
+
+fn job_queue(language: Language) {
+    let mut scene = Scene::new(language);
+    let mut client = scene.client();
+    let mut has_done = |count: &str| client.get("jobs-done").expect("it answers").is_some_and(|it| it.value == count);
+    for job in ["hangs", "fails", "@$(text)"] {
+        scene.run(&format!("enqueue {job}"));
+    }
+    let dies = scene.start("work sh job");
+    scene.wait_until("the oldest job begins", |scene| scene.directory.path().join("hangs").exists());
+    let workers = [(); 2].map(|()| scene.start("work sh job"));
+    let runs = |scene: &Scene| {
+        let mut runs = Vec::from_iter(workers.map(|worker| scene.output(worker)).concat().lines().map(String::from));
+        runs.sort();
+        runs
+    };
+    scene.wait_until("the other jobs are done", |_| has_done("2"));
+    assert_eq!(runs(&scene), ["@$(text)", "fails", "fails"]);
+
+    scene.kill(dies);
+    scene.kill_leader();
+    scene.wait_until("another worker takes over", |_| has_done("3"));
+    assert_eq!(runs(&scene), ["@$(text)", "fails", "fails", "hangs"]);
+    assert_eq!(scene.client().count(synod::kv::Range::of_prefix("jobs/")).expect("the cluster answers"), 0);
 }
 
 #[test]
-fn the_scenarios_run_every_block_of_the_page() {
-    let started = ["publish", "configure", "register", "discover", "campaign", "nightly"];
-    let started = started.iter().flat_map(|name| [format!("{name}.sh"), format!("{name}.py")]);
-    let mut expected: Vec<String> = started.chain(["lead.sh".into(), "synod.py".into()]).collect();
-    expected.sort();
-    assert_eq!(blocks().into_keys().collect::<Vec<_>>(), expected);
+fn only_a_valid_users_file_with_an_admin_is_installed() {
+    let mut scene = Scene::new(Language::Shell);
+    let (mut client, file) = (scene.client(), scene.directory.path().join("users"));
+    let first = "ops no-secret admin\n";
+    client.put("synod/users", first).expect("the cluster answers");
+    let watch = scene.start("users users");
+    scene.wait_until("the file is written", |scene| scene.read("users") == first);
+    synod(["user", "list"]).env("SYNOD_USERS", file).run().shows(0, "ops");
+
+    for invalid in ["ops admin\n", "", "shop no-secret read\n", "admin no-secret read=admin\n"] {
+        client.put("synod/users", invalid).expect("the cluster answers");
+    }
+    client.del("synod/users").expect("the cluster answers");
+    scene.wait_until("all are refused", |scene| scene.read(&format!("{watch}.err")).matches("unchanged").count() == 5);
+    assert_eq!(scene.read("users"), first);
+
+    let second = format!("{first}shop no-secret read\n");
+    client.put("synod/users", second.clone()).expect("the cluster answers");
+    scene.wait_until("the file is replaced", |scene| scene.read("users") == second);
 }
 
-macro_rules! in_both_languages {
+/// Only `traefik.sh` has no scenario.
+#[test]
+fn the_scenarios_know_every_file() {
+    let started = ["publish", "configure", "register", "discover", "campaign", "nightly", "enqueue", "work"];
+    let started = started.iter().flat_map(|name| ["sh", "py", "mjs"].map(|extension| format!("{name}.{extension}")));
+    let others = ["lead.sh", "users.sh", "traefik.sh", "synod.py", "synod.mjs"];
+    let mut expected: Vec<String> = started.chain(others.map(String::from)).collect();
+    expected.sort();
+    assert_eq!(files().into_keys().collect::<Vec<_>>(), expected);
+}
+
+macro_rules! in_all_languages {
     ($($scenario:ident),*) => {$(
         mod $scenario {
             #[test]
@@ -300,8 +369,14 @@ macro_rules! in_both_languages {
             fn in_python() {
                 super::$scenario(super::Language::Python);
             }
+
+            #[test]
+            #[ignore = "needs Node.js: make test-recipes"]
+            fn in_node() {
+                super::$scenario(super::Language::Node);
+            }
         }
     )*};
 }
 
-in_both_languages!(configuration, discovery, election, job_that_runs_once);
+in_all_languages!(configuration, discovery, election, job_that_runs_once, job_queue);
