@@ -38,7 +38,7 @@ use std::io;
 use std::sync::Arc;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
 use synod_proto::kv::{Expect, Ttl, Txn, Versioned};
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{Code, MembersRequest, RequestOp, Served};
 
 mod driver;
 mod guard;
@@ -50,7 +50,7 @@ mod ranges;
 mod signal;
 mod watch;
 
-pub use crate::blocking::{Cas, Error, LockOptions, Settled, Snapshot, TxnDone};
+pub use crate::blocking::{Cas, Error, LockOptions, MembersView, Settled, Snapshot, TxnDone};
 pub use lease::Lease;
 pub use lock::{Lock, Once};
 pub use ranges::Entries;
@@ -201,6 +201,15 @@ impl Client {
     /// The revision of the last change in the store.
     pub async fn revision(&self) -> Result<u64, Error> {
         self.send(calls::revision()).await
+    }
+
+    /// The members, and the state of a change in progress. Without a leader, this is the view of another node, and its
+    /// `leader` is `None`.
+    pub async fn members(&self) -> Result<MembersView, Error> {
+        match self.call(RequestOp::Members(Box::new(MembersRequest::LIST))).await? {
+            Served::Members(view) => Ok(*view),
+            _ => Err(Error::NotDone(Failure::new(Cause::Protocol, "another answer than the members"))),
+        }
     }
 
     /// Decides a write whose outcome was unknown: [`Error::unknown_write`]. The cluster remembers a write for about 15

@@ -2,6 +2,7 @@
 
 mod browser;
 mod foreign_sites;
+mod interfaces;
 mod keys;
 mod login;
 mod playground;
