@@ -1,7 +1,8 @@
-//! Redis clients at the leader of three nodes, and at one `redis-server` that syncs every write.
+//! Redis clients at the leader of a cluster, and at one `redis-server` that syncs every write.
 
 use crate::background::beside;
 use crate::cluster::Cluster;
+use crate::conditions::Delays;
 use crate::driver::Bound::{AtLeast, AtMost};
 use crate::driver::{Driver, Row};
 use crate::figure::{Figures, MIB, RATE};
@@ -16,6 +17,13 @@ use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const SCRIPT: &str = "redis.call('hset', KEYS[1], 'data', ARGV[1]) redis.call('pexpire', KEYS[1], 60000) \
     return redis.call('incr', 'jobs')";
+/// Nodes, commands in flight on each connection, and the target shares of Redis: of SET, of GET, and of the others.
+const SHARES: [(u16, usize, [f64; 3]); 4] =
+    [(1, 1, [1.0, 1.0, 1.0]), (1, 16, [1.0, 1.0, 0.8]), (3, 1, [0.7, 0.9, 0.7]), (3, 16, [0.75, 0.75, 0.5])];
+/// Tests of `redis-benchmark`. The last four each add to one collection.
+const TESTS: [&str; 6] = ["SET", "GET", "LPUSH", "SADD", "HSET", "ZADD"];
+/// Random numbers from this range hardly repeat. Adding a member again is no write for Redis, which then does not sync.
+const DISTINCT: usize = 1_000_000_000;
 /// A command, and its target as a multiple of SET's share of Redis. `VALUE` stands for a value, and LPOP empties the
 /// list that LPUSH has filled.
 const COMMANDS: [(&[&str], f64); 8] = [
@@ -37,7 +45,7 @@ const TYPES: [(&str, &str, &str, usize); 5] = [
     ("stream", "XADD", "* f ELEMENT", 1),
 ];
 
-/// Three nodes and a `redis-server`.
+/// A cluster and a `redis-server`.
 pub(crate) struct Servers {
     pub(crate) cluster: Cluster,
     /// The Redis ports of the leader and of that server.
@@ -47,7 +55,12 @@ pub(crate) struct Servers {
 
 impl Servers {
     pub(crate) fn start(settings: &Settings) -> Servers {
-        let mut cluster = Cluster::start(settings, &["--redis-listen", REDIS_ADDRESS]);
+        Servers::of_nodes(settings, 3)
+    }
+
+    fn of_nodes(settings: &Settings, nodes: u16) -> Servers {
+        let flags = settings.flags(&["--redis-listen", REDIS_ADDRESS]);
+        let mut cluster = Cluster::start_build(&settings.synodd(), nodes, Delays::default(), &flags);
         let (leader, redis) = (cluster.wait_for_leader(), RedisServer::start(&settings.redis_server, Duration::ZERO));
         Servers {
             subjects: [("Synod", cluster.redis_address(leader)), ("Redis", redis.address)],
@@ -57,11 +70,14 @@ impl Servers {
     }
 }
 
-/// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command.
-fn redis_benchmark(settings: &Settings, address: SocketAddr, pipeline: usize, words: &[&str]) -> Figures {
-    let requests = settings.requests * if pipeline > 1 { 4 } else { 1 };
-    // Adding a member again is no write for Redis, which then does not sync.
-    let keys = if words[0] == "SADD" { 1_000_000_000 } else { 10_000 };
+/// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command, whose random numbers
+/// are below `keys`.
+fn redis_benchmark(
+    settings: &Settings,
+    address: SocketAddr,
+    (requests, pipeline, keys): (usize, usize, usize),
+    words: &[&str],
+) -> Figures {
     let (ip, port, clients, size) = (address.ip(), address.port(), settings.clients_or(50), settings.size_or(256));
     let options = format!("-h {ip} -p {port} -c {clients} -d {size} -n {requests} -P {pipeline} -r {keys} --csv");
     let value = "x".repeat(size);
@@ -78,21 +94,50 @@ pub(crate) fn last_line(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().into()
 }
 
-pub(crate) fn strings(settings: &Settings, driver: &mut Driver) {
-    let mut servers = Servers::start(settings);
-    let (most, nearly_all) = (&[("Redis", AtLeast(0.7))], &[("Redis", AtLeast(0.9))]);
-    let rows = [(("SET", 1), most), (("GET", 1), nearly_all), (("SET", 16), most), (("GET", 16), most)];
-    let rows = rows.map(|(load, targets)| Row { name: format!("{}, {} in flight", load.0, load.1), load, targets });
-    driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |address, (command, pipeline)| {
-        redis_benchmark(settings, *address, *pipeline, &["-t", command])
-    });
+pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
+    for (nodes, pipeline, shares) in SHARES {
+        let mut servers = Servers::of_nodes(settings, nodes);
+        let targets = shares.map(|share| [("Redis", AtLeast(share))]);
+        let row = |(index, load): (usize, &&'static str)| {
+            let name = format!("{load}, nodes: {nodes}, in flight: {pipeline}");
+            Row { name, load: *load, targets: &targets[index.min(2)] }
+        };
+        let rows = Vec::from_iter(TESTS.iter().enumerate().map(row));
+        let shape = (settings.requests * if pipeline > 1 { 4 } else { 1 }, pipeline, settings.keys_or(1_000_000));
+        driver.rows(settings.rounds_or(5), &mut servers.subjects, &rows, |address, test| {
+            redis_benchmark(settings, *address, shape, &["-t", test])
+        });
+    }
+}
+
+/// Two single nodes, whose collections have ten million elements and one million.
+pub(crate) fn growth(settings: &Settings, driver: &mut Driver) {
+    for test in &TESTS[2..] {
+        let add = |address, count, pipeline| {
+            redis_benchmark(settings, address, (count, pipeline, DISTINCT), &["-t", test, "-d", "16"])
+        };
+        let mut nodes = [("large", 10), ("small", 1)].map(|(name, factor)| {
+            let servers = Servers::of_nodes(settings, 1);
+            add(servers.subjects[0].1, factor * settings.keys_or(1_000_000), 200);
+            (name, servers)
+        });
+        let large = nodes[0].1.subjects[0].1;
+        driver.row(settings.rounds_or(3), &mut nodes, (test, &[("small", AtLeast(0.7))]), |servers| {
+            add(servers.subjects[0].1, 2 * settings.requests, 16)
+        });
+        let pinger = connect(large);
+        let ping = || drop(ask(&pinger, "PING"));
+        let (pings, _) = beside(|work| work.probe(Duration::from_millis(1), ping), || add(large, 1_000_000, 16));
+        driver.check(format!("{test}, large: longest PING, ms"), pings.at(1.0), AtMost(20.0));
+    }
 }
 
 pub(crate) fn types(settings: &Settings, driver: &mut Driver) {
     let mut servers = Servers::start(settings);
     let rows = COMMANDS.map(|(load, _)| Row { name: load[0].into(), load, targets: &[] });
     let measured = driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |address, words| {
-        redis_benchmark(settings, *address, 1, words)
+        let keys = if words[0] == "SADD" { DISTINCT } else { 10_000 };
+        redis_benchmark(settings, *address, (settings.requests, 1, keys), words)
     });
     let share = |row: usize| measured[row].ratio("Redis", RATE).median();
     for (row, (words, least)) in COMMANDS.into_iter().enumerate().skip(1) {

@@ -93,7 +93,7 @@ pub(crate) struct Settings {
     /// leases: their TTL. expiry: time from the first key until all expire, in which they must be written
     #[arg(long, env = "TTL", value_parser = parse_positive_duration)]
     pub(crate) ttl: Option<Duration>,
-    /// redis, redis-types: commands of one measurement; four times as many in pipelines
+    /// redis, redis-types: commands of one measurement; four times as many in pipelines, and twice as many in growth
     #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
     pub(crate) requests: usize,
     /// bullmq: jobs of one measurement
