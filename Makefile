@@ -181,6 +181,7 @@ test-slow:
 	$(TEST) --doc
 
 test-upgrade:
+	CARGO="$(CARGO)" tests/upgrade/build-releases
 	$(TEST) --test upgrade -- --nocapture
 
 test-members:

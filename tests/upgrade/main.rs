@@ -45,7 +45,7 @@ fn a_cluster_of_0aa015b_is_upgraded_under_load() {
 }
 
 fn upgrade(from: Release) {
-    // The compiler of one test would starve the nodes of the other.
+    // The load of one test would starve the nodes of the other.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let (release, present) = (Build::release(from), Build::present());
