@@ -41,6 +41,10 @@ pub(super) enum Replaced<'a> {
 }
 
 impl Journal {
+    pub(super) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
     pub(super) fn push(&mut self, place: Place, replaced: Replaced<'_>) {
         let before = match replaced {
             Replaced::Draft(draft) => Before::Draft(draft),

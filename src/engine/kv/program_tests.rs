@@ -491,6 +491,21 @@ fn a_program_sees_the_stored_collection_after_refused_effects_and_after_a_load()
 }
 
 #[test]
+fn a_long_unit_is_undone_without_restoring_each_element() {
+    let mut log = Programs::new();
+    log.run(|view| fill(view, b"k", 0..5_000));
+    let mut keys = unit_keys::UnitKeys::new(&log.state, Overlay::default(), log.state.applied().next(), log.now);
+    let pop = Effect::Cut { key: b"k", rank: 0, count: 1 };
+    draft::apply(pop, &mut keys);
+    keys.commit();
+    let before = format!("{:?}", keys.stored(b"k"));
+    (0..4_000).for_each(|_| draft::apply(pop, &mut keys));
+    assert!(keys.overlay.journal.change_count() < 1_000);
+    keys.undo();
+    assert_eq!(format!("{:?}", keys.stored(b"k")), before);
+}
+
+#[test]
 fn a_program_may_return_to_any_of_its_many_keys() {
     let mut log = Programs::new();
     let predicted = log.run(|view| {

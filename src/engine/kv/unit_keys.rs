@@ -18,6 +18,8 @@ use synod_paxos::{LogTime, Slot};
 
 /// Maximum elements that one effect removes in place. For more, a clone is cheaper than keeping each.
 const CUT_IN_PLACE_MAX: usize = 8;
+/// Maximum elements that an undo restores one by one. They all go into one layer, where each costs more than the last.
+const JOURNALED_MAX: usize = 512;
 /// Keys for which [`Overlay::resting`] keeps memory between programs.
 const KEPT_KEYS: usize = 64;
 
@@ -188,6 +190,9 @@ impl<'a> UnitKeys<'a> {
 
     /// Changes the collection at `key`. `change` shows each subkey that it touches, with its old value.
     fn change_elements(&mut self, key: &[u8], change: impl FnOnce(&mut Tree, &mut dyn FnMut(&[u8], Option<&[u8]>))) {
+        if self.overlay.journal.change_count() >= JOURNALED_MAX {
+            self.edit(key);
+        }
         let place = self.note_change(key, false);
         let pending = self.overlay.keys.at_mut(place);
         let (needs_journal, is_own) = (pending.undo == Some(Undo::ByElement), pending.base_slot == self.slot);
