@@ -81,6 +81,9 @@ export async function* follow(prefix) {
   }
 }
 
+/** The process that `succeeds` has started last. */
+let command;
+
 /** Renews a lease during `work`, and releases it afterwards or on a signal. If renewing fails, the process ends first. */
 async function renewed(path, work) {
   let [last, timer, isOver] = [performance.now(), undefined, false];
@@ -88,7 +91,7 @@ async function renewed(path, work) {
     const sent = performance.now();
     await send('PUT', path, undefined, { totalMs: last + 0.8 * TTL_MS - sent });
     last = sent;
-    if (!isOver) timer = setTimeout(() => renew().catch(lose), TTL_MS / 4);
+    if (!isOver) timer = setTimeout(() => renew().catch(lose), Math.max(0, sent + TTL_MS / 4 - performance.now()));
   };
   const lose = (error) => {
     if (isOver) return;
@@ -100,7 +103,10 @@ async function renewed(path, work) {
     clearTimeout(timer);
     return send('DELETE', path).catch(() => {}); // it expires anyway
   };
-  const stop = () => release().then(() => process.exit(143));
+  const stop = () => {
+    command?.kill('SIGKILL'); // it must not run beside that of the next holder
+    release().then(() => process.exit(143));
+  };
   process.on('SIGTERM', stop).on('SIGINT', stop);
   try {
     await renew();
@@ -132,6 +138,7 @@ export async function lock(name, { holder = hostname(), wait = true }, work) {
 
 /** Whether a command succeeds. Unlike `spawnSync`, it lets the renewals go on. */
 export async function succeeds([program, ...args]) {
-  const [code] = await once(spawn(program, args, { stdio: 'inherit' }), 'exit');
+  command = spawn(program, args, { stdio: 'inherit' });
+  const [code] = await once(command, 'exit');
   return code === 0;
 }
