@@ -94,6 +94,7 @@ pub(crate) fn last_line(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().into()
 }
 
+/// As in a plain run of `redis-benchmark -r`, GET finds only the keys that SET has happened to write.
 pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
     for (nodes, pipeline, shares) in SHARES {
         let mut servers = Servers::of_nodes(settings, nodes);
