@@ -1,7 +1,8 @@
 //! A collection as JSON Lines, which `export` writes and `import` reads.
 //!
 //! A line has the key, the type and some elements. All lines of a collection but the last have `"more":true`, and all
-//! but the first have `"continued":true`. So a missing beginning or end is noticed. `docs/client.md` has the format.
+//! but the first have `"continued":true`. So a missing beginning or end is noticed.
+//! `docs/reference/cli-formats.md` has the format.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
