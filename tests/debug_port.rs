@@ -163,8 +163,9 @@ fn documented_names() -> BTreeMap<String, Vec<String>> {
     for line in page.lines() {
         if let Some(heading) = line.strip_prefix("## `") {
             command = heading.split([' ', '`']).next().unwrap().to_string();
-        } else if let Some(row) = line.strip_prefix("| `") {
-            names.entry(command.clone()).or_default().push(row.split('`').next().unwrap().to_string());
+        } else if line.starts_with("| `") {
+            let fields = line.split('|').nth(1).unwrap().split('`').skip(1).step_by(2);
+            names.entry(command.clone()).or_default().extend(fields.map(String::from));
         }
     }
     names
