@@ -49,9 +49,9 @@ fn every_step_of_an_exercise_or_a_solution_has_a_button() {
         let script = Script::parse(text.as_bytes()).expect("a script");
         let commands = script.commands();
         for done in 1..commands.len() {
-            let command = commands[done].split(" x=").next().unwrap_or_default();
+            let command = Vec::from_iter(commands[done].split(' ').filter(|word| !word.contains('='))).join(" ");
             let offered = moves(&play(&commands[..done]).scene());
-            assert!(offered.contains(&command.into()), "{name}: {command} in {offered:?}");
+            assert!(offered.contains(&command), "{name}: {command} in {offered:?}");
         }
     }
 }
@@ -63,7 +63,7 @@ fn a_solution_succeeds_at_its_last_step_and_only_with_its_rule_switched_off() {
         let mut commands = script.commands();
         let run = play(&commands);
         let sentence = run.conflict().unwrap_or_else(|| panic!("{rule} is not solved"));
-        assert!(sentence.contains("x=1") && sentence.contains("a no-op"), "{sentence}");
+        assert!(sentence.contains("x=1") && sentence.contains("x=2"), "{sentence}");
         assert_eq!(play(&commands[..commands.len() - 1]).conflict(), None, "{rule}");
 
         let kept = commands[0].replace(&format!(" {}=off", rule.replace('-', "_")), "");
@@ -77,15 +77,15 @@ fn a_solution_succeeds_at_its_last_step_and_only_with_its_rule_switched_off() {
 #[test]
 fn the_rescue_is_readable_and_marked() {
     let script = Script::parse(exercise("rescue").as_bytes()).expect("a script");
-    let scene = play(&script.commands()[..7]).scene();
+    let scene = play(&script.commands()[..8]).scene();
     let messages = list(&scene["messages"]);
     let promise = messages.iter().find(|message| message["kind"] == "PROMISE");
     let promise = promise.expect("node 2 has promised");
     assert_eq!(promise["value"], "x=1 @1.1");
-    assert_eq!(promise["fields"][2], json!(["accepted", "slot 3: x=1 at 1.1"]));
+    assert_eq!(promise["fields"][2], json!(["accepted", "slot 1: x=1 at 1.1"]));
     assert_eq!(
         promise["why"],
-        "Node 3 now has 2 promises, a quorum, and leads at 2.3. In them it finds x=1 in slot 3. That may be chosen \
+        "Node 3 now has 2 promises, a quorum, and leads at 2.3. In them it finds x=1 in slot 1. That may be chosen \
          already, so it proposes it again."
     );
     let marked = messages.iter().filter(|message| message["mark"] == true);
@@ -93,8 +93,71 @@ fn the_rescue_is_readable_and_marked() {
     assert_eq!(marked, [json!(["ACCEPT", "2.3", "x=1"])]);
     let card = &scene["cards"][2];
     assert_eq!(card["facts"][0], json!(["promised", "2.3"]));
-    assert_eq!(card["facts"][1], json!(["votes", "1 of 2, slot 3"]));
-    assert_eq!(card["rows"][1], json!({ "label": "slot 3", "text": "x=1 @2.3", "tone": "accepted" }));
+    assert_eq!(card["facts"][1], json!(["votes", "1 of 2, slot 1"]));
+    assert_eq!(card["rows"][0], json!({ "label": "slot 1", "text": "x=1 @2.3", "tone": "accepted" }));
+}
+
+#[test]
+fn an_acknowledged_write_is_overwritten_only_if_the_new_leader_ignores_a_promise() {
+    let overwritten = "Node 1 chose x=1 for slot 1, and node 3 chose y=2.";
+    for (name, data, conflict) in [("rescue", "x=1, y=2", None), ("rescue-ignored", "y=2", Some(overwritten))] {
+        let run = try_play(exercise(name).as_bytes()).expect("a script");
+        assert!(run.text.contains("n1 answers put x=1: written, slot=1"), "{name}");
+        assert_eq!(run.scene()["cards"][2]["facts"][3], json!(["data", data]));
+        assert_eq!(run.conflict(), conflict);
+    }
+}
+
+#[test]
+fn exercises_have_no_housekeeping() {
+    for (name, text) in EXERCISES {
+        let first = text.lines().find(|line| line.contains(" ACCEPT ballot=")).expect("a proposal");
+        assert!(first.contains("slot=1 chosen_upto=0 put x=1"), "{name}: {first}");
+        assert!(!text.contains("barrier") && !text.contains("version"), "{name}");
+    }
+}
+
+#[test]
+fn five_nodes_that_are_left_alone_choose_a_write_within_twenty_steps() {
+    let mut commands = vec!["cluster 5 plain pre_vote=off".to_owned()];
+    loop {
+        let run = play(&Vec::from_iter(commands.iter().map(String::as_str)));
+        if run.text.contains("answers put x=1: written") {
+            break;
+        }
+        assert!(commands.len() <= 20, "{}", run.text);
+        commands.push(run.scene()["next"].as_str().expect("a move").into());
+    }
+}
+
+#[test]
+fn each_rule_of_the_story_mends_the_run_before_it() {
+    let catalog = get_catalog();
+    let ends = list(&catalog["story"]).iter().map(|chapter| {
+        let customers = list(&list(&chapter["pictures"]).last().expect("a step")["customers"]).iter();
+        let booked = customers.filter(|customer| customer["state"] == "booked");
+        let rules = list(&chapter["rules"]).iter().filter(|rule| **rule == true).count();
+        json!([rules, Vec::from_iter(booked.map(|customer| &customer["name"]))])
+    });
+    let expected = json!([
+        [0, ["Ann", "Bob"]],
+        [1, ["Bob"]],
+        [1, []],
+        [2, ["Bob"]],
+        [2, ["Ann", "Bob"]],
+        [3, ["Bob"]],
+        [3, ["Ann", "Bob"]],
+        [4, ["Ann"]],
+        [4, ["Bob"]]
+    ]);
+    assert_eq!(Value::from_iter(ends), expected);
+
+    // Bob's server proposes Ann, because a promise has reported her.
+    let adoption = &catalog["story"][7];
+    assert!(list(&adoption["messages"]).iter().any(|message| message["text"] == "promised; I voted Ann at 1.1"));
+    assert_eq!(adoption["pictures"][2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
+    assert_eq!(adoption["pictures"][3]["servers"][2]["seat"], "Ann");
+    assert_eq!(adoption["pictures"][3]["customers"][1]["state"], "refused");
 }
 
 #[test]
@@ -116,9 +179,8 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
     for seed in 0..3 {
         println!("seed {seed}");
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut commands = vec![
-            [LED, "cluster 3 version=2 pre_vote=off", "cluster 5 led by n1 version=2"][seed as usize % 3].to_owned(),
-        ];
+        let mut commands =
+            vec![[LED, "cluster 3 plain pre_vote=off", "cluster 5 led by n1 version=2"][seed as usize % 3].to_owned()];
         let run = loop {
             let run = play(&Vec::from_iter(commands.iter().map(String::as_str)));
             if commands.len() == 40 {
@@ -130,7 +192,7 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
                 None => random.choice(moves(&scene)).expect("a move"),
             };
             commands.push(match &command[..3] {
-                "put" => format!("{command} x={}", commands.len()),
+                "put" if !command.contains('=') => format!("{command} x={}", commands.len()),
                 "get" => format!("{command} x"),
                 _ => command,
             });
@@ -142,12 +204,15 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
 
 #[test]
 #[ignore = "plays all golden scripts a second time: make test-page"]
-fn every_golden_script_opens_and_only_the_challenges_break_agreement() {
+fn every_golden_script_opens_and_agreement_breaks_only_without_a_rule() {
     for path in crate::scripts::scripts() {
         let text = std::fs::read_to_string(&path).expect("a script can be read");
         let run = try_play(text.as_bytes()).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let is_challenge = CHALLENGES.iter().any(|(_, challenge)| *challenge == text);
-        assert_eq!(run.conflict().is_some(), is_challenge, "{}", path.display());
+        let is_unsafe = ["story/alone", "story/race", "story/overwrite", "rescue-ignored"]
+            .iter()
+            .any(|name| path.ends_with(format!("{name}.script")));
+        assert_eq!(run.conflict().is_some(), is_challenge || is_unsafe, "{}", path.display());
         assert!(!list(&run.scene()["cards"]).is_empty());
     }
 }
@@ -174,6 +239,7 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
         ("> put n1 x=1".into(), "line 1: the first command must be `cluster`"),
         ("> cluster 300".into(), "line 1: \"300\" is not a number from 1 to 9"),
         ("> cluster 3 golden=off".into(), "line 1: there is no rule \"golden\""),
+        ("> cluster 3 plain version=3".into(), "line 1: a plain cluster is founded already, and has version 2"),
         (saved.replacen("x=1", "x=2", 1), "line 6: the script has \"n1 -> n2 n3  ACCEPT"),
         (saved[..saved.find("n2 -> n1").expect("a vote")].into(), "line 7: the output \"n2 -> n1"),
         (saved.replace("> settle", "settle"), "line 7: \"settle\" is neither a command nor its output"),
@@ -205,12 +271,22 @@ fn request(address: SocketAddr, head: &str, body: &str) -> String {
     response
 }
 
-#[test]
-fn the_server_is_on_loopback_and_serves_only_its_own_page() {
+fn serve() -> SocketAddr {
     let server = Server::bind(0).expect("a free port");
     let address = server.address().expect("an address");
-    assert!(address.ip().is_loopback());
     std::thread::spawn(|| server.serve());
+    address
+}
+
+fn get_catalog() -> Value {
+    let response = request(serve(), "GET /catalog.json HTTP/1.1\r\nHost: localhost", "");
+    serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+}
+
+#[test]
+fn the_server_is_on_loopback_and_serves_only_its_own_page() {
+    let address = serve();
+    assert!(address.ip().is_loopback());
     let _idle = TcpStream::connect(address).expect("the playground listens");
     let (script, long) = ("> cluster 3", "#".repeat(BYTES_MAX + 1));
     let own = "HTTP/1.1\r\nHost: localhost\r\nX-Synod: page";

@@ -12,11 +12,15 @@ use synod_redis::program::{Body, Outcome as UnitOutcome, Program};
 /// Longest value that is shown. For longer ones, only the length is shown.
 const VALUE_SHOWN_MAX: usize = 40;
 
-pub(crate) fn of_op(op: &Op) -> String {
-    let text = |bytes: &[u8]| match bytes.len() {
+pub(crate) fn of_value(bytes: &[u8]) -> String {
+    match bytes.len() {
         0..=VALUE_SHOWN_MAX => String::from_utf8_lossy(bytes).into_owned(),
         long => format!("<{long} bytes>"),
-    };
+    }
+}
+
+pub(crate) fn of_op(op: &Op) -> String {
+    let text = of_value;
     match op {
         Op::Open | Op::Close => format!("{} session", op.name()),
         Op::Settle => "settle".into(),

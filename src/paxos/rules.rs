@@ -5,7 +5,9 @@
 //! `docs/internals/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that
 //! a node runs. To find them, search for the name of the field.
 //!
-//! A node keeps all rules: `node::run` sets [`Rules::KEPT`], and no flag, message or record can change it.
+//! [`Basics`] go further: without them, the algorithm is not Paxos yet. The playground's story adds them one at a time.
+//!
+//! A node keeps all rules: `node::run` sets [`Rules::KEPT`], and no flag, message or record can change it or the basics.
 //!
 //! Not here: the worlds that show a broken rule (`synod_lab::sim::lessons`), and rules that could only be broken by
 //! additional code.
@@ -106,6 +108,24 @@ pub struct Rules {
     /// A node that hears no leader asks its peers before it takes a new ballot. Otherwise a node that returns from a
     /// partition deposes a leader that served everybody else. (Liveness.)
     pub pre_vote: bool,
+}
+
+/// What Paxos adds to a vote by majority. `true`, the default: it is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Basics {
+    /// A higher ballot replaces a vote. Otherwise an acceptor keeps its first vote, and a tie lasts for ever.
+    pub ballots: bool,
+    /// A proposer collects promises before it proposes. Otherwise an older ballot can still reach a quorum after a newer
+    /// one has begun.
+    pub promises: bool,
+    /// A new leader proposes the entries that its promises report. Otherwise it overwrites chosen entries with its own.
+    pub adoption: bool,
+}
+
+impl Default for Basics {
+    fn default() -> Basics {
+        Basics { ballots: true, promises: true, adoption: true }
+    }
 }
 
 /// No rule has this name.

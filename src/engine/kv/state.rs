@@ -245,7 +245,7 @@ impl State {
         Applied::Done(Done { slot, revision: self.store.revision(), answer: Answer::Version(self.version) })
     }
 
-    /// Puts a version in force. Only a salvage does so without an entry, if that entry is lost.
+    /// Puts a version in force. Only a salvage, if that entry is lost, and the playground do so without an entry.
     pub(crate) fn raise_version(&mut self, version: u16) {
         if !self.has_timeline() && version >= TIMELINE_VERSION {
             self.timeline.begin(self.log_time, self.store.last_expiry());

@@ -27,6 +27,7 @@ use super::watches::Watches;
 use crate::kv::State;
 use crate::program::Executor;
 use std::time::Duration;
+use synod_paxos::rules::Basics;
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -135,6 +136,18 @@ impl Machine {
     /// Makes this node cut every batch above `bytes` into a chain, once the version in force allows that. For tests.
     pub fn set_entry_bytes(&mut self, bytes: usize) {
         self.entry_bytes = bytes.min(BODY_BYTES_MAX);
+    }
+
+    /// Leaves the log to the clients: the version in the settings is in force without an entry, and a new leader proposes
+    /// no barrier. Agreement does not depend on either, but the guarantees of log time do. For the playground.
+    pub fn omit_housekeeping(&mut self) {
+        self.state.raise_version(self.settings.version);
+        self.time.has_barriers = false;
+    }
+
+    /// See [`Replica::set_basics`].
+    pub fn set_basics(&mut self, basics: Basics) {
+        self.replica.set_basics(basics);
     }
 
     /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].

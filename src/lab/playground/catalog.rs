@@ -1,4 +1,4 @@
-//! The exercises and challenges. Each is a golden script in `scripts`, so a test notices if the nodes stop doing what
+//! The story, the exercises and the challenges. Each is a golden script in `scripts`, so a test notices if the nodes stop doing what
 //! its comments say.
 //!
 //! The first line of a script is its title, and the rest of that comment introduces it. The comment before a command is the
@@ -6,6 +6,7 @@
 //! its introduction that begins with `Hint:` is shown on request.
 
 use super::script::Script;
+use super::story;
 use crate::sim::lessons::LESSONS;
 use serde_json::{Value, json};
 use synod_gateway::trace::words;
@@ -16,13 +17,27 @@ macro_rules! scripts {
     };
 }
 
-/// The names and scripts of the exercises, in order. The duel has two parts.
+/// The names and scripts of the story's chapters, in order.
+pub const STORY: &[(&str, &str)] = scripts![
+    "story/alone",
+    "story/majority",
+    "story/tie",
+    "story/ballots",
+    "story/race",
+    "story/promises",
+    "story/overwrite",
+    "story/adoption",
+    "story/highest"
+];
+
+/// The same for the exercises. The rescue and the duel have two parts.
 pub const EXERCISES: &[(&str, &str)] =
-    scripts!["one-value", "acceptors-fail", "rescue", "duel", "duel-with-backoff", "partition"];
+    scripts!["one-value", "acceptors-fail", "rescue", "rescue-ignored", "duel", "duel-with-backoff", "partition"];
 
 /// The same for the challenges. Each has the name of the rule that it switches off.
 pub const CHALLENGES: &[(&str, &str)] = scripts![
     "majority",
+    "adoption",
     "count-votes-once",
     "promise-survives-restart",
     "sync-before-promise",
@@ -45,7 +60,9 @@ pub(super) fn to_json() -> Value {
     let lessons = lessons.map(
         |lesson| json!({ "name": lesson.name, "rule": lesson.rule, "broken": lesson.broken, "topic": lesson.topic }),
     );
+    let chapter = |(_, text): &(&str, &str)| story::chapter(&Script::parse(text.as_bytes()).expect("a test plays it"));
     json!({
+        "story": Vec::from_iter(STORY.iter().map(chapter)),
         "exercises": outlines(EXERCISES),
         "challenges": outlines(CHALLENGES),
         "lessons": Vec::from_iter(lessons),

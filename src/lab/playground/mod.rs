@@ -5,7 +5,8 @@
 //! and any run can be saved.
 //!
 //! * [`script`]: reads a script within bounds, and replays it. `scene`: the result as JSON for the page.
-//! * [`catalog`]: the exercises and challenges, which are scripts, too. `lesson`: a lesson's smallest failing run.
+//! * [`catalog`]: the story, exercises and challenges, which are scripts, too. `story`: the story's pictures.
+//!   `lesson`: a lesson's smallest failing run.
 //! * [`server`]: HTTP on loopback. `page`: the playground's own parts of the web UI.
 //!
 //! Not here: the diagram, the cards and the styles, which the live view shares (`synod_gateway::page`).
@@ -16,3 +17,4 @@ mod page;
 mod scene;
 pub mod script;
 pub mod server;
+mod story;

@@ -35,7 +35,7 @@ struct Step {
 
 /// A script that has been played to its end.
 pub struct Run {
-    stage: Stage,
+    pub(super) stage: Stage,
     /// The script with its output.
     pub text: String,
 }
@@ -136,6 +136,11 @@ impl Script {
     /// # Errors
     /// A command is impossible, the recorded output differs, the run is too long, or a node fails an assertion.
     pub fn play(&self) -> Result<Run, ScriptError> {
+        self.play_and_watch(|_| {})
+    }
+
+    /// As [`Script::play`], and shows the stage to `watch` after each line.
+    pub(super) fn play_and_watch(&self, mut watch: impl FnMut(&Stage)) -> Result<Run, ScriptError> {
         let is_recorded = self.steps.iter().any(|step| !step.output.is_empty());
         let (mut stage, mut text) = (Stage::with_journal(), String::new());
         let comment = |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("# {line}\n")));
@@ -146,6 +151,7 @@ impl Script {
                 Err(format!("a node stops at a failed assertion: {assertion}"))
             });
             let output = played.map_err(|cause| ScriptError::at(step.line, cause))?;
+            watch(&stage);
             // A value may contain line ends.
             let output = Vec::from_iter(output.iter().flat_map(|line| line.split(['\r', '\n'])));
             if is_recorded {

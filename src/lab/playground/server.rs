@@ -4,7 +4,7 @@
 //! | request | response |
 //! |---|---|
 //! | `GET /` | the page |
-//! | `GET /catalog.json` | exercises, challenges and lessons |
+//! | `GET /catalog.json` | the story with its pictures; exercises, challenges and lessons |
 //! | `POST /run` with a script | the scene after its last command, and the script with its output |
 //! | `POST /load` with a script | its commands and comments, if it plays to its end |
 //! | `POST /lesson` with a name | the lesson's smallest failing run |
@@ -19,7 +19,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError, TryLockError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_gateway::http::standalone::{self, PageRequest};
@@ -31,6 +31,9 @@ const CONNECTIONS_MAX: usize = 32;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The simulator runs on these threads, and needs as much stack as on the main thread.
 const STACK_BYTES: usize = 8 << 20;
+
+/// The story is played once, for the first request.
+static CATALOG: LazyLock<String> = LazyLock::new(|| catalog::to_json().to_string());
 
 /// A playground that listens.
 pub struct Server {
@@ -111,7 +114,7 @@ impl Site {
     fn respond(&self, request: &PageRequest<'_>) -> Response {
         match (request.method, request.path) {
             ("GET" | "HEAD", "/") => Response::html(&PAGE.html, PAGE.security_policy.clone()),
-            ("GET" | "HEAD", "/catalog.json") => Response::json(catalog::to_json().to_string()),
+            ("GET" | "HEAD", "/catalog.json") => Response::json(CATALOG.clone()),
             ("POST", "/run") => play(request.body, |_, run| run.scene()),
             ("POST", "/load") => play(request.body, |script, _| script.outline()),
             ("POST", "/lesson") => self.lesson(&String::from_utf8_lossy(request.body)),

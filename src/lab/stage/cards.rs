@@ -1,8 +1,11 @@
-//! The state of each node in a learner's terms: its promise, its accepted values with their ballots, and its votes.
+//! The state of each node in a learner's terms: its promise, its accepted values with their ballots, its votes and its data.
 
+use super::why::listed;
 use super::words::value_of;
 use super::{Node, Stage};
-use std::collections::BTreeMap;
+use crate::text::of_value;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::kv::Op;
 use synod_paxos::{Ballot, Entry, NodeId, Replica, Role, Slot};
 use synod_proto::wire::Record;
 
@@ -44,6 +47,7 @@ impl Stage {
                 (node.holds_sync && node.pending.is_empty(), "slow disk"),
                 (!node.pending.is_empty(), "sync running"),
             ];
+            let data = self.data(node).unwrap_or("–".into());
             Card {
                 id: *id,
                 role: match replica.map(Replica::role) {
@@ -53,11 +57,24 @@ impl Stage {
                     Some(Role::Follower) => "follower",
                 },
                 problems: problems.iter().filter(|(has, _)| *has).map(|(_, name)| *name).collect(),
-                facts: vec![promise(node, replica), count(replica), timer(node, replica)],
+                facts: vec![promise(node, replica), count(replica), timer(node, replica), ("data", data)],
                 rows: (first..first + SLOTS_SHOWN).map(|slot| row(node, replica, Slot(slot))).collect(),
             }
         };
         self.nodes.iter().map(card).collect()
+    }
+
+    /// What a node has applied to the keys that the client has put.
+    pub(super) fn data(&self, node: &Node) -> Option<String> {
+        let keys = self.requests.iter().filter_map(|request| match request.op.write()? {
+            Op::Put { key, .. } => Some(key),
+            _ => None,
+        });
+        let pairs = BTreeSet::from_iter(keys).into_iter().filter_map(|key| {
+            let found = node.machine.as_ref()?.state().get(key)?;
+            Some(format!("{}={}", String::from_utf8_lossy(key), of_value(&found.value)))
+        });
+        listed(pairs.collect())
     }
 }
 

@@ -5,6 +5,9 @@
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
+//! cluster 3 plain [led by n1]  without housekeeping, so that the first write is in slot 1: version 2 is in force from
+//!                              the start, and a new leader sends no barrier, and no heartbeat before its timer fires
+//! cluster 3 [ballots=off] [promises=off] [adoption=off]    leaves out these `Basics` of Paxos
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
@@ -71,6 +74,7 @@ use std::time::Duration;
 use synod_engine::kv::{Op, Range};
 use synod_engine::machine::{Input, Memory};
 use synod_paxos::NodeId;
+use synod_paxos::rules::Basics;
 use synod_proto::wire::{Record, RequestOp};
 
 impl Stage {
@@ -171,7 +175,7 @@ impl Stage {
                 self.node(self.known(id)?).clock_error_ms = sign * duration(span)?.as_millis() as i64;
             }
             ("campaign", [id]) => self.wait_for_role(self.running(id)?, "candidate", false)?,
-            ("elect", [id]) => self.wait_for_role(self.running(id)?, "leader", true)?,
+            ("elect", [id]) => self.elect(self.running(id)?)?,
             ("cut", [id]) => {
                 let id = self.known(id)?;
                 self.journal_event(id, "is cut off", Tone::Bad);
@@ -227,9 +231,19 @@ impl Stage {
 
     /// Founds a cluster without output. With `led by`, it also elects the leader and opens the client's session.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
-        let (options, words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
+        let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
+        let mut keeps = |off: &str| options.extract_if(.., |option| *option == off).count() == 0;
+        self.basics =
+            Basics { ballots: keeps("ballots=off"), promises: keeps("promises=off"), adoption: keeps("adoption=off") };
+        self.is_plain = words.extract_if(.., |word| *word == "plain").count() > 0;
+        if self.is_plain {
+            options.insert(0, "version=2");
+        }
         for id in &ids {
             self.add(settings(*id, ids.clone(), &options)?);
+        }
+        if self.is_plain && (words == ["apart"] || self.nodes.values().any(|node| node.settings.version != 2)) {
+            return Err("a plain cluster is founded already, and has version 2 of the protocol".into());
         }
         let entry_bytes = options.iter().find_map(|option| option.strip_prefix("entry_bytes="));
         self.entry_bytes =

@@ -258,6 +258,7 @@ impl Stage {
             after: machine.replica(),
             answers: &journal.messages[first_answer..],
             awaits_sync: node.holds_sync && !node.pending.is_empty(),
+            basics: self.basics,
         };
         journal.messages[index].why = reaction.explain(message.kind, paxos_message(&message.input));
     }

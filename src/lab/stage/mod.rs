@@ -7,8 +7,8 @@
 //!
 //! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `members`, `programs` and
 //!   `snapshots`. `words` and `facts` format the output.
-//! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` describes the
-//!   nodes, and `moves` lists what can happen next.
+//! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` and `roles`
+//!   describe the nodes, and `moves` lists what can happen next.
 //!
 //! Not here: the scripts themselves (`tests/scripts`).
 
@@ -24,6 +24,7 @@ mod members;
 pub(crate) mod moves;
 mod network;
 mod programs;
+pub(crate) mod roles;
 mod snapshots;
 mod time;
 mod why;
@@ -40,9 +41,9 @@ use synod_engine::machine::{Directive as Effect, Input, Machine, Note, Settings}
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
-use synod_paxos::rules::Rules;
+use synod_paxos::rules::{Basics, Rules};
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{Ballot, Incarnation, NodeId, Slot, Start};
+use synod_paxos::{Ballot, Incarnation, Message, NodeId, Slot, Start};
 use synod_proto::wire::{Record, Request};
 use words::Line;
 
@@ -136,6 +137,9 @@ pub struct Stage {
     barriers: BTreeSet<Slot>,
     /// Leaders cut a longer batch into a chain; `None`: as real nodes do.
     entry_bytes: Option<usize>,
+    /// The nodes do no housekeeping.
+    is_plain: bool,
+    basics: Basics,
     shown: Shown,
     is_quiet: bool,
     lines: Vec<Line>,
@@ -232,6 +236,10 @@ impl Stage {
         node.settings.start = next;
         let mut machine = Machine::new(node.settings.clone());
         machine.set_executor(Box::<synod_redis::Executor>::default());
+        machine.set_basics(self.basics);
+        if self.is_plain {
+            machine.omit_housekeeping();
+        }
         if let Some(bytes) = self.entry_bytes {
             machine.set_entry_bytes(bytes);
         }
@@ -425,10 +433,16 @@ impl Stage {
         let mut effects = Vec::new();
         machine.step(now, input, &mut effects);
         machine.apply(now, &mut effects);
-        self.barriers.extend(effects.iter().filter_map(|effect| match effect {
+        let first_open = effects.iter().find_map(|effect| match effect {
             Effect::Note(Note::Paxos(synod_paxos::Note::Leads { first_open, .. })) => Some(*first_open),
             _ => None,
-        }));
+        });
+        if !self.is_plain {
+            self.barriers.extend(first_open);
+        } else if first_open.is_some() {
+            // A new leader's first heartbeats are lost without a trace.
+            effects.retain(|effect| !matches!(effect, Effect::Send { message: Message::Heartbeat(_), .. }));
+        }
         self.show_applied(id);
         self.journal_chosen(id);
         self.perform(id, effects);

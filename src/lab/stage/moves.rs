@@ -1,7 +1,7 @@
 //! What can happen next on the stage. Each move is a command of a script, so any run can be saved as one.
 
-use super::Stage;
 use super::network::selection;
+use super::{Node, Stage};
 use synod_paxos::{NodeId, Role};
 
 /// The name of a button, and its command.
@@ -63,8 +63,14 @@ impl Stage {
         waiting
     }
 
-    /// What would happen next in a real cluster: the oldest message arrives, a sync ends, or time passes.
+    /// What would happen next in a real cluster: the oldest message arrives, a sync ends, or time passes. In a plain one,
+    /// the first leader gets a write, or it would have nothing to choose.
     pub(crate) fn next_move(&self) -> Option<String> {
+        let leads = |node: &Node| matches!(node.machine.as_ref().map(|it| it.replica().role()), Some(Role::Leader(_)));
+        let leader = self.nodes.iter().find(|(_, node)| leads(node));
+        if let Some((id, _)) = leader.filter(|_| self.is_plain && self.requests.is_empty()) {
+            return Some(format!("put {id} x=1"));
+        }
         if !self.network.is_empty() {
             return Some(format!("deliver {}", selection(&self.network, 0)));
         }

@@ -59,6 +59,15 @@ impl Stage {
         Ok(())
     }
 
+    /// Waits until the node leads, and the others have heard of it.
+    pub(super) fn elect(&mut self, id: NodeId) -> StageResult {
+        self.wait_for_role(id, "leader", true)?;
+        if self.is_plain {
+            self.advance_time(&[id], self.nodes[&id].settings.heartbeat, true);
+        }
+        Ok(())
+    }
+
     /// Waits until the node has this role. `delivers`: the network settles after each deadline.
     pub(super) fn wait_for_role(&mut self, id: NodeId, role: &str, delivers: bool) -> StageResult {
         for _ in 0..DEADLINES_MAX {

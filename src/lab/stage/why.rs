@@ -8,6 +8,7 @@
 use super::journal::{MessageRecord, Tone};
 use super::words::value_of;
 use synod_paxos::message::AcceptedEntry;
+use synod_paxos::rules::Basics;
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Replica, Role, Slot};
 
 /// Maximum number of entries that one list names.
@@ -23,11 +24,15 @@ pub(super) struct Reaction<'a> {
     pub(super) answers: &'a [MessageRecord],
     /// The script holds the receiver's sync back.
     pub(super) awaits_sync: bool,
+    pub(super) basics: Basics,
 }
 
 impl Reaction<'_> {
     pub(super) fn explain(&self, kind: &str, message: Option<&Message>) -> String {
         let reaction = match message {
+            Some(Message::Accept { .. }) if self.answer("NACK").is_some() && !self.basics.ballots => {
+                "refuses with a NACK: without ballots, it keeps to the proposal that came first.".into()
+            }
             Some(message) if self.answer("NACK").is_some() => format!(
                 "refuses with a NACK: it has promised {}, and {} is lower.",
                 self.before.promised(),
@@ -150,6 +155,7 @@ impl Reaction<'_> {
             Some(rescues) => {
                 format!("In them it finds {rescues}. That may be chosen already, so it proposes it again.")
             }
+            None if !self.basics.adoption => "It ignores what they report.".into(),
             None => "They report no write that it has to finish.".into(),
         };
         format!("now has {quorum} promises, a quorum, and leads at {ballot}. {duty}")
@@ -239,7 +245,7 @@ pub(super) fn named(entry: &Entry) -> String {
     }
 }
 
-fn listed(mut items: Vec<String>) -> Option<String> {
+pub(super) fn listed(mut items: Vec<String>) -> Option<String> {
     if items.len() > LISTED_MAX {
         let more = items.len() - LISTED_MAX;
         items.truncate(LISTED_MAX);

@@ -188,6 +188,9 @@ impl Replica {
         }
         phase1.is_durable = true;
         self.election.on_ballot_synced(now);
+        if !self.basics.promises {
+            return self.become_leader(now, out);
+        }
         self.send_prepare(now, out);
         self.add_own_promise(now, ballot, out);
     }

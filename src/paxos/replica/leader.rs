@@ -83,10 +83,13 @@ impl Replica {
         let Proposer::Candidate { phase1, .. } = &self.proposer else {
             return;
         };
-        let (ballot, report) = (phase1.ballot, phase1.report(&self.config.membership, self.config.rules));
+        let (ballot, mut report) = (phase1.ballot, phase1.report(&self.config.membership, self.config.rules));
+        if !self.basics.adoption {
+            report.accepted.clear();
+        }
         let (members, promised) = (&self.config.membership, phase1.promised_by());
         assert!(
-            members.is_majority(promised),
+            members.is_majority(promised) || !self.basics.promises,
             "majority: {ballot} leads with {} promises in {members}",
             promised.len()
         );

@@ -53,6 +53,7 @@ use super::read_lease::Grants;
 use super::recovery::Recovery;
 use super::rounds::{Freshness, Pauser};
 use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter};
+use crate::rules::Basics;
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
 use claims::{Claim, Claims};
@@ -124,6 +125,7 @@ enum AcceptorState {
 #[derive(Clone, Debug)]
 pub struct Replica {
     config: Config,
+    basics: Basics,
     acceptor: AcceptorState,
     /// The leases that the acceptor has granted.
     grants: Grants,
@@ -170,6 +172,7 @@ impl Replica {
         let mut incarnations = Incarnations::new(config.node, config.incarnation);
         incarnations.set_voters(config.membership.voters());
         Replica {
+            basics: Basics::default(),
             acceptor: AcceptorState::Up(Acceptor::default()),
             grants: Grants::under(config.rules),
             suspends: SuspendDetector::default(),
@@ -204,6 +207,11 @@ impl Replica {
     pub fn start(&mut self, now: Time) {
         self.forget_chosen();
         self.election.wait_for_leader(now);
+    }
+
+    /// Leaves out parts of Paxos, which makes it unsafe. For the playground.
+    pub fn set_basics(&mut self, basics: Basics) {
+        self.basics = basics;
     }
 
     /// Sets whether this node may vote: it is founded and has its durable state.

@@ -146,6 +146,9 @@ impl Replica {
         if self.contradicts(ballot, slot, entry) {
             return self.refuse(from, PeerFault::TwoEntries { ballot, slot }, out);
         }
+        if self.keeps_first_vote(slot, entry) {
+            return out.send(from, Message::Nack { ballot, promised: self.promised() });
+        }
         if !self.on_leader_contact(now, ballot, out) {
             return;
         }
@@ -164,6 +167,12 @@ impl Replica {
         vote.is_some_and(|vote| vote.ballot == ballot && vote.entry != *entry)
     }
 
+    /// Without ballots, nothing tells an acceptor which of two entries is the newer one.
+    fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
+        !self.basics.ballots
+            && self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry != *entry)
+    }
+
     /// Accepts `entry`, and writes the vote if it is new. False: this node does not vote for it.
     pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         self.assert_may_vote(slot);
@@ -174,6 +183,9 @@ impl Replica {
             // The slot is chosen, and every promise says so. Only the promise and the watermark must be durable.
             self.record_chosen_upto(out);
             return self.promise(ballot, out);
+        }
+        if self.keeps_first_vote(slot, entry) {
+            return false;
         }
         if !self.is_in_reach(slot) || self.acceptor().is_some_and(|acceptor| !acceptor.has_room_for(slot)) {
             return false;

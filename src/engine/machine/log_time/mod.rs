@@ -62,6 +62,8 @@ pub(super) struct Timekeeper {
     election_timeout: Duration,
     counts_downtime: bool,
     reserve_for_votes: u64,
+    /// False only in the playground. The last recovered slot then takes the place of the barrier.
+    pub(super) has_barriers: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -118,6 +120,7 @@ impl Timekeeper {
             election_timeout: settings.election_timeout,
             counts_downtime: settings.count_downtime,
             reserve_for_votes: settings.disk_reserve / RESERVE_FOR_VOTES,
+            has_barriers: true,
         }
     }
 
@@ -344,7 +347,10 @@ impl Timekeeper {
     fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
         let has_timeline = state.has_timeline();
         let stamp = Stamp { ballot: if has_timeline { ballot } else { Ballot::ZERO }, ..Stamp::default() };
-        let slot = replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads");
+        let slot = match self.has_barriers {
+            true => replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads"),
+            false => replica.first_open().prev(),
+        };
         let term = self.term.get_or_insert_with(|| Term {
             ballot,
             quorum: replica.membership().quorum(),

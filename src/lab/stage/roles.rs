@@ -1,0 +1,69 @@
+//! The first slot as the proposer, the acceptor and the learner of each node see it, for the playground's story.
+
+use super::words::value_of;
+use super::{Node, Stage};
+use synod_paxos::rules::Basics;
+use synod_paxos::{Ballot, NodeId, Replica, Role, Slot};
+use synod_proto::wire::Record;
+
+pub(crate) const FIRST_SLOT: Slot = Slot(1);
+
+pub(crate) struct Roles {
+    pub(crate) id: NodeId,
+    pub(crate) is_up: bool,
+    /// It has campaigned at some time.
+    pub(crate) has_campaigned: bool,
+    pub(crate) attempt: Option<(Ballot, Progress)>,
+    /// The acceptor's promise and last vote, as its disk has them.
+    pub(crate) promised: Ballot,
+    pub(crate) vote: Option<(Ballot, String)>,
+    /// The keys and values that it has applied.
+    pub(crate) data: Option<String>,
+}
+
+/// How far a proposer has come.
+pub(crate) enum Progress {
+    Promises(usize),
+    Votes(String, usize),
+    Chosen(String),
+}
+
+impl Stage {
+    pub(crate) fn roles(&self) -> Vec<Roles> {
+        let roles = |(id, node): (&NodeId, &Node)| {
+            let mut records = node.disk.records().iter().rev();
+            Roles {
+                id: *id,
+                is_up: node.machine.is_some(),
+                has_campaigned: records.clone().any(|record| matches!(record, Record::Used(_))),
+                attempt: node.machine.as_ref().and_then(|machine| attempt(machine.replica())),
+                promised: node.disk.promised(),
+                vote: records.find_map(|record| match record {
+                    Record::Accepted { slot: FIRST_SLOT, ballot, entry } => Some((*ballot, value_of(entry))),
+                    _ => None,
+                }),
+                data: self.data(node),
+            }
+        };
+        self.nodes.iter().map(roles).collect()
+    }
+
+    /// Whether a quorum is a majority, and what the nodes add to that.
+    pub(crate) fn basics(&self) -> (bool, Basics) {
+        (self.nodes.values().all(|node| node.settings.rules.majority), self.basics)
+    }
+}
+
+fn attempt(replica: &Replica) -> Option<(Ballot, Progress)> {
+    let Role::Leader(ballot) = replica.role() else {
+        return replica.promise_count().map(|(ballot, count)| (ballot, Progress::Promises(count)));
+    };
+    let progress = match replica.open_entry(FIRST_SLOT).zip(replica.open_votes(FIRST_SLOT)) {
+        Some((entry, voters)) => Progress::Votes(value_of(entry), voters.len()),
+        None => match replica.learner().entry(FIRST_SLOT) {
+            Some(entry) => Progress::Chosen(value_of(entry)),
+            None => Progress::Promises(replica.membership().quorum()),
+        },
+    };
+    Some((ballot, progress))
+}
