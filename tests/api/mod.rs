@@ -3,8 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 
 mod client;
+mod locks;
 mod schema;
 
+use crate::support::run::Run;
 use crate::support::{TestCluster, http_get, start_cluster};
 use client::Api;
 use schema::Document;
@@ -29,12 +31,18 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     transactions(api);
     leases(api);
     watches(api, connect);
-    assert_eq!(document.unseen(), [""; 0]);
+    whole_prefixes(api, connect);
+    locks::at_one_node(api);
+    let members = cluster.synod(["--output", "json", "members"]).run().json();
+    assert_eq!(api.get("/v1/members").ok()["members"], members["members"]);
     let absolute = http_get(cluster.debug_address(1), "http://localhost/v1/keys/color?raw", "localhost");
     assert_eq!(absolute, (200, "red".into()));
     // The web UI finds it at its own origin, and load balancers find a health check.
     assert_eq!(http_get(cluster.debug_address(1), "/v1/keys/color?raw", "localhost").1, "red");
     assert_eq!(http_get(cluster.api_address(1), "/readyz", "localhost").0, 200);
+    api.send("DELETE /v1/keys?all", &[], "").ok();
+    assert_eq!(api.get("/v1/keys?count_only").ok()["count"], 0);
+    assert_eq!(document.unseen(), [""; 0]);
 }
 
 fn keys(api: &mut Api<'_>) {
@@ -71,6 +79,8 @@ fn conditions(api: &mut Api<'_>) {
     for (line, header, value, status) in [
         ("GET /v1/keys/color", differs, "", 304),
         ("GET /v1/keys/color", matches, "", 200),
+        ("GET /v1/keys/color", &format!("If-Match: W/{tag}"), "", 412),
+        ("PUT /v1/keys/color", &format!("If-Match: W/{tag}"), "green", 412),
         ("PUT /v1/keys/color", "If-None-Match: *", "green", 412),
         ("PUT /v1/keys/color", matches, "red", 200),
         ("PUT /v1/keys/color", matches, "green", 412),
@@ -81,6 +91,7 @@ fn conditions(api: &mut Api<'_>) {
         ("PUT /v1/keys/new", "If-None-Match: *", "", 200),
         ("DELETE /v1/keys/new", "If-None-Match: *", "", 412),
         ("DELETE /v1/keys/new", "If-Match: *", "", 200),
+        ("DELETE /v1/keys/new", "If-Match: *", "", 412),
         ("DELETE /v1/keys/new", "If-None-Match: *", "", 404),
     ] {
         assert_eq!(api.send(line, &[header], value).status, status, "{line} {header}");
@@ -150,7 +161,7 @@ fn transactions(api: &mut Api<'_>) {
     let version = api.put("/v1/keys/stock?ttl_ms=600000", "1").ok()["version"].clone();
     let sale = json!({
         "if": [
-            { "key": "stock", "number": { ">": 0 } }, { "key": "stock", "version": version },
+            { "key": "stock", "number": { "gt": 0 } }, { "key": "stock", "version": version },
             { "key": "color", "value": "red" }, { "key": "sold", "exists": false },
         ],
         "then": [
@@ -225,6 +236,39 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let list = json!([{ "change": "put", "key": "jobs", "value": "", "type": "list" }]);
     assert_eq!(jobs.changes(1), [(pushed, list)]);
     assert_eq!(api.get("/v1/watch?key=k&after=99999999").error(), "410 compacted");
+}
+
+/// More values than a page holds, and more keys than a transaction deletes.
+fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
+    let mut revision = 0;
+    for part in ["a", "b", "c"] {
+        let put = |number| json!({ "op": "put", "key": format!("p/{part}{number}"), "value": "v".repeat(1000) });
+        let written = api.post("/v1/txn", &[], &json!({ "then": (0..500).map(put).collect::<Value>() })).ok();
+        revision = written["revision"].as_u64().unwrap();
+    }
+    api.put("/v1/keys/p0", "").ok();
+    let (mut watch, mut resumed) = (connect(), connect());
+    watch.get("/v1/watch?prefix=p/&initial");
+    let mut events = watch.events();
+    while !events.iter().any(|(name, ..)| name == "progress") {
+        events.extend(watch.events());
+    }
+    let (_, exact_at, _) = events.pop().unwrap();
+    assert!(exact_at > Some(revision) && events.len() > 1 && events.iter().all(|(_, id, _)| id.is_none()));
+    let values = Vec::from_iter(events.iter().flat_map(|(.., data)| data["changes"].as_array().unwrap()));
+    assert_eq!(values.len(), 1500);
+    assert_eq!(
+        values[1499],
+        &json!({ "change": "put", "key": "p/c99", "value": "v".repeat(1000), "version": revision })
+    );
+    resumed.send("GET /v1/watch?prefix=p/&initial", &[&format!("Last-Event-ID: {revision}")], "");
+
+    assert_eq!(api.send("DELETE /v1/keys?prefix=p/", &[], "").ok()["count"], 1500);
+    let deleted = watch.changes(2);
+    assert_eq!(Vec::from_iter(deleted.iter().map(|(_, changes)| changes.as_array().unwrap().len())), [1000, 500]);
+    assert_eq!(resumed.changes(2), deleted);
+    assert_eq!(api.send("DELETE /v1/keys?prefix=p/", &[], "").ok()["count"], 0);
+    api.get("/v1/keys/p0").ok();
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Holds requests and responses to the OpenAPI file. It knows the part of OpenAPI that the file uses, and fails on any other.
 
 use super::client::Response;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use synod_gateway::check_api_request;
 
 const OPENAPI: &str = include_str!("../../src/gateway/protocols/api/openapi.json");
 
@@ -60,6 +61,7 @@ impl Document {
 
     pub(super) fn check_event(&self, name: &str, data: &Value) {
         let schema = match name {
+            "initial" => "InitialEvent",
             "progress" => "ProgressEvent",
             "change" => "ChangeEvent",
             "end" => "Error",
@@ -100,25 +102,38 @@ impl Document {
         self.seen.borrow_mut().insert(item);
     }
 
+    pub(super) fn accepts(&self, schema: &Value, value: &Value) -> bool {
+        let schema = self.resolve(schema);
+        entries(schema).all(|(keyword, rule)| {
+            let list = || rule.as_array().unwrap().iter();
+            let fitting = || list().filter(|part| self.accepts(part, value)).count();
+            match keyword.as_str() {
+                "type" if value.is_null() => schema["nullable"] == true,
+                "type" => rule == type_of(value),
+                "enum" => list().any(|it| it == value),
+                "required" => list().all(|name| value.get(name.as_str().unwrap()).is_some()),
+                "properties" => entries(value).all(|(name, it)| self.accepts(&rule[name], it)),
+                "additionalProperties" => entries(value).all(|(name, _)| schema["properties"].get(name).is_some()),
+                "minProperties" => Some(entries(value).count() as u64) >= rule.as_u64(),
+                "maxProperties" => Some(entries(value).count() as u64) <= rule.as_u64(),
+                "minimum" => value.as_i64() >= rule.as_i64(),
+                "maximum" => value.as_i64() <= rule.as_i64(),
+                "maxItems" => value.as_array().map(|items| items.len() as u64) <= rule.as_u64(),
+                "not" => !self.accepts(rule, value),
+                "anyOf" => fitting() > 0,
+                "oneOf" => fitting() == 1,
+                "items" | "description" | "format" | "default" | "nullable" => true,
+                other => panic!("this test does not know {other}"),
+            }
+        })
+    }
+
+    /// Also notes the fields that it sees.
     fn validate(&self, schema: &Value, value: &Value, at: &str) {
         let at = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next()).unwrap_or(at);
         let schema = self.resolve(schema);
         assert!(schema["type"].is_string(), "{at} has no schema");
-        for (keyword, rule) in entries(schema) {
-            let list = || rule.as_array().unwrap();
-            let holds = match keyword.as_str() {
-                "type" if value.is_null() => schema["nullable"] == true,
-                "type" => rule == type_of(value),
-                "enum" => list().contains(value),
-                "required" => list().iter().all(|name| value.get(name.as_str().unwrap()).is_some()),
-                "additionalProperties" => entries(value).all(|(name, _)| schema["properties"].get(name).is_some()),
-                "minimum" => value.as_i64() >= rule.as_i64(),
-                "maxItems" => value.as_array().map(|items| items.len() as u64) <= rule.as_u64(),
-                "properties" | "items" | "description" | "format" | "default" | "nullable" => true,
-                other => panic!("{at}: this test does not know {other}"),
-            };
-            assert!(holds, "{at}: {value} breaks {keyword}: {rule}");
-        }
+        assert!(self.accepts(schema, value), "{at}: {value} does not fit {schema}");
         for (name, field) in entries(value).filter(|_| schema["properties"].is_object()) {
             self.see(format!("{at}.{name}"));
             self.validate(&schema["properties"][name], field, &format!("{at}.{name}"));
@@ -142,5 +157,50 @@ fn type_of(value: &Value) -> &'static str {
         Value::String(_) => "string",
         Value::Array(_) => "array",
         Value::Object(_) => "object",
+    }
+}
+
+/// Code generators make a 32-bit field of an integer without a format, and an identifier of each property's name.
+#[test]
+fn every_integer_has_a_format_and_every_property_a_name_in_letters() {
+    let document = Document::new();
+    let mut rest = vec![&document.root];
+    while let Some(value) = rest.pop() {
+        assert!(value["type"] != "integer" || value["format"].is_string(), "{value}");
+        for (name, _) in entries(&value["properties"]) {
+            assert!(name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_'), "{name}");
+        }
+        rest.extend(entries(value).map(|(_, field)| field).chain(value.as_array().into_iter().flatten()));
+    }
+}
+
+#[test]
+fn the_schemas_and_the_server_accept_the_same_combinations_of_fields() {
+    let document = Document::new();
+    let samples = json!({
+        "key": "k", "key_base64": "aw==", "value": "v", "value_base64": "dg==", "lease": "lock/a/1", "exists": true,
+        "lease_base64": "bG9jay9hLzE=", "version": 1, "number": { "ge": 1 }, "ttl_ms": 1, "keep_ttl": true, "by": 1,
+        "holder": "h", "wait_ms": 1,
+    });
+    let schemas = &document.root["components"]["schemas"];
+    let verbs = schemas["Action"]["properties"]["op"]["enum"].as_array().unwrap();
+    let actions = verbs.iter().map(|op| ("Action", json!({ "op": op })));
+    for (name, base) in actions.chain([("Condition", json!({})), ("Claim", json!({}))]) {
+        let fields = Vec::from_iter(entries(&schemas[name]["properties"]).filter(|(field, _)| *field != "op"));
+        for chosen in 0..1 << fields.len() {
+            let mut object = base.clone();
+            for (_, (field, _)) in fields.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1) {
+                object[field] = samples[field].clone();
+            }
+            let (path, body) = match name {
+                "Action" => ("txn", json!({ "then": [object] }).to_string()),
+                "Condition" => ("txn", json!({ "if": [object] }).to_string()),
+                _ => ("locks/a", object.to_string()),
+            };
+            let headers =
+                format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+            let checked = check_api_request(format!("POST /v1/{path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes());
+            assert_eq!(document.accepts(&schemas[name], &object), checked.is_ok(), "{object}: {checked:?}");
+        }
     }
 }

@@ -163,7 +163,10 @@ fn fuzzed_http_requests_get_one_response_however_their_bytes_arrive() {
 
 #[test]
 fn fuzzed_api_requests_are_accepted_or_refused_the_same_however_they_arrive() {
-    const WORDS: [&str; 16] = [
+    const WORDS: [&str; 19] = [
+        "/v1/locks/",
+        "&all&initial",
+        "\"wait_ms\":18446744073709551615,",
         "/v1/keys/",
         "/v1/leases/",
         "?limit=18446744073709551616&",
@@ -182,16 +185,18 @@ fn fuzzed_api_requests_are_accepted_or_refused_the_same_however_they_arrive() {
         "-9223372036854775808",
     ];
     let txn = r#"{"if":[{"key":"k","number":{">":0}}],"then":[{"op":"incr","key":"k","by":-1}]}"#;
-    let post = format!(
-        "POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{txn}",
-        txn.len()
-    );
+    let post = |path: &str, body: &str| {
+        let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        format!("POST {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}")
+    };
     let seeds = words_of(&[
         "GET /v1/keys?prefix=a%2F&delimiter=/&limit=5 HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /v1/watch?key=k HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: 7\r\n\r\n",
         "PUT /v1/keys/k?ttl_ms=5 HTTP/1.1\r\nHost: localhost\r\nIf-Match: \"3\"\r\nIdempotency-Key: a\r\nContent-Length: 1\r\n\r\nv",
         "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\nab\r\n1\r\nc\r\n0\r\nT: t\r\n\r\n",
-        &post,
+        "DELETE /v1/keys?prefix=a/ HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        &post("/v1/txn", txn),
+        &post("/v1/locks/a", r#"{"lease":"lock/a/1","holder":"h","wait_ms":500}"#),
     ]);
     let target = Target { words: &WORDS, ..Target::new("api", seeds, 10_000) };
     fuzz(&target, |input| {

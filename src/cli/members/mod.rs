@@ -11,6 +11,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End, Failure};
+use synod_command::render::members_json;
 use synod_command::text::escape;
 use synod_node::cluster_list::ClusterList;
 use synod_node::console::{print, print_error, print_note, report, signals};
@@ -240,7 +241,7 @@ fn checked(op: MembersOp) -> Result<MembersOp, String> {
 fn list(global: &Global, view: &MembersView) -> io::Result<u8> {
     let found = diagnosis::ask(global)?;
     let text = match global.output {
-        Output::Json => escape::json_line(diagnosis::added_to(show::json(view), found.as_ref())),
+        Output::Json => escape::json_line(diagnosis::added_to(members_json(view), found.as_ref())),
         Output::Text => show::list(view) + &diagnosis::text(found.as_ref()),
     };
     print(text.as_bytes())?;
@@ -261,7 +262,7 @@ fn change(
             notes.announce(op, &after);
             report(
                 match global.output {
-                    Output::Json => escape::json_line(show::json(&after)),
+                    Output::Json => escape::json_line(members_json(&after)),
                     Output::Text => show::result(op, before, &after),
                 }
                 .as_bytes(),

@@ -2,7 +2,7 @@
 
 use super::member;
 use crate::cli::status::table;
-use serde_json::{Value, json};
+use synod_command::render::{may_fail, role_name};
 use synod_node::console::counted;
 use synod_paxos::{MemberRole, NodeId};
 use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
@@ -24,42 +24,6 @@ pub(super) fn is_voter(member: &MemberView) -> bool {
 fn ids(view: &MembersView, is_wanted: impl Fn(&MemberView) -> bool) -> Vec<NodeId> {
     let wanted = view.members.iter().filter(|member| is_wanted(member));
     wanted.map(|member| member.node).collect()
-}
-
-/// How many voters may fail while the others keep a majority.
-fn may_fail(view: &MembersView) -> usize {
-    ids(view, is_voter).len().saturating_sub(1) / 2
-}
-
-fn role_name(role: MemberRole) -> &'static str {
-    match role {
-        MemberRole::Voter => "voter",
-        MemberRole::Learner => "learner",
-    }
-}
-
-pub(super) fn json(view: &MembersView) -> Value {
-    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    let members = view.members.iter().map(|member| {
-        json!({
-            "id": member.node.0,
-            "address": member.address,
-            "role": role_name(member.role),
-            "target": member.target.map_or("removed", role_name),
-            "preferred": member.is_preferred,
-            "lag": member.lag,
-            "problem": text(&member.problem),
-            "outdated_list": member.has_outdated_list,
-        })
-    });
-    json!({
-        "config": view.config,
-        "complete": view.is_complete,
-        "leader": view.leader.map(|node| node.0),
-        "may_fail": may_fail(view),
-        "waits_for": text(&view.waits_for),
-        "members": members.collect::<Vec<Value>>(),
-    })
 }
 
 /// The table of members.

@@ -103,7 +103,7 @@ a change is in progress: n7 is not connected
     let start = show::how_to_start(&op("replace 3 7=[::1]:7007").expect("it is valid"), &view);
     let list = "--join db1:7001,db2:7001,db3:7001";
     assert!(start.as_ref().is_some_and(|text| text.ends_with(list)), "{start:?}");
-    assert_eq!(show::json(&view)["members"][2]["target"], "removed");
+    assert_eq!(members_json(&view)["members"][2]["target"], "removed");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
     let next = show::warnings(&add, &view, &view).remove(1);
     assert!(next.contains("'1=db1:7001,2=db2:7001,3=HOST:PORT,7=[::1]:7007'"), "{next}");
     assert!(show::list(&view).contains("\n3   unknown "));
-    assert_eq!(show::json(&view)["members"][2]["address"], "");
+    assert_eq!(members_json(&view)["members"][2]["address"], "");
     (view.members[3].address, view.members[3].problem) = ("db7:7009".into(), "advertises far:7001".into());
     let note = show::warnings(&add, &view, &view).remove(0);
     assert!(note.starts_with("note: n7 advertises far:7001 to clients, but its peers keep db7:7009"), "{note}");

@@ -111,7 +111,7 @@ impl Claim {
         // Rights to the key are rights to a prefix of it, so they cover this lease.
         let lease = Some(lease::id([&key[..], b"/"].concat(), id)).filter(|lease| lease.len() <= KEY_BYTES_MAX);
         Claim {
-            lock: Expiring { key, lease, ttl },
+            lock: Expiring { key, lease, is_borrowed: false, ttl },
             place: None,
             ticket: None,
             renew_at: Time::ZERO,
@@ -133,6 +133,21 @@ impl Claim {
         self.place = queue::place(&self.lock.key, self.id, self.lock.ttl.min(PLACE_TTL_MAX));
         self.begin();
         self
+    }
+
+    /// The same claim, after [`Claim::queued`], with both keys attached to an existing lease that has the claim's TTL. The
+    /// claim renews that lease while it waits, and never grants or revokes it.
+    #[must_use]
+    pub fn with_lease(mut self, lease: &Bytes) -> Claim {
+        for key in self.place.iter_mut().chain([&mut self.lock]) {
+            (key.lease, key.is_borrowed) = (Some(lease.clone()), true);
+        }
+        self
+    }
+
+    /// Whether this value of the lock's key is from a claim with the same holder and id.
+    pub fn is_own(&self, value: &[u8]) -> bool {
+        value.starts_with(self.owner.as_bytes())
     }
 
     /// The same for a lesson or test that breaks a rule.
@@ -298,7 +313,7 @@ impl Claim {
         let lock = found(answers.pop())?;
         if let Some((lock, _)) = &lock {
             self.is_kept |= is_kept(&lock.value);
-            if lock.value.starts_with(self.owner.as_bytes()) {
+            if self.is_own(&lock.value) {
                 self.state = State::Confirming(self.hold(lock.value.clone(), lock.created, (sent, now)));
                 return Ok(());
             }

@@ -13,6 +13,8 @@ pub(super) struct Expiring {
     pub(super) key: Bytes,
     /// `None`: the key has a TTL.
     pub(super) lease: Option<Bytes>,
+    /// The caller has granted the lease, and will revoke it.
+    pub(super) is_borrowed: bool,
     pub(super) ttl: Duration,
 }
 
@@ -24,8 +26,8 @@ impl Expiring {
             return vec![Action::put_with_ttl(key, value, self.ttl)];
         };
         // The grant fails if the lease is left from an earlier attempt. Then it may be about to expire.
-        let grant = Action::grant(lease.clone(), self.ttl);
-        vec![grant, self.renew(), Action::PutWithLease { key, value, lease }]
+        let grant = (!self.is_borrowed).then(|| Action::grant(lease.clone(), self.ttl));
+        grant.into_iter().chain([self.renew(), Action::PutWithLease { key, value, lease }]).collect()
     }
 
     pub(super) fn renew(&self) -> Action {
@@ -40,9 +42,9 @@ impl Expiring {
         [Action::del(self.key.clone())].into_iter().chain(self.revoke())
     }
 
-    /// Removes the lease, if there is one.
+    /// Removes the lease, if it has one of its own.
     pub(super) fn revoke(&self) -> Option<Action> {
-        self.lease.clone().map(|lease| Action::Revoke { lease })
+        self.lease.clone().filter(|_| !self.is_borrowed).map(|lease| Action::Revoke { lease })
     }
 
     pub(super) fn get(&self) -> Action {

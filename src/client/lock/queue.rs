@@ -16,7 +16,7 @@ pub(super) fn place(lock: &[u8], id: u64, ttl: Duration) -> Option<Expiring> {
     let name = lock.strip_prefix(PREFIX.as_bytes())?;
     let key = lease::id([QUEUE_PREFIX.as_bytes(), name, b"/"].concat(), id);
     let lease = Some(key.clone());
-    (key.len() <= KEY_BYTES_MAX).then_some(Expiring { key, lease, ttl })
+    (key.len() <= KEY_BYTES_MAX).then_some(Expiring { key, lease, is_borrowed: false, ttl })
 }
 
 /// The search for the waiter directly ahead of one's own place.

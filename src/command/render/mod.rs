@@ -4,12 +4,14 @@
 //! ends a reply of the debug port.
 
 mod json;
+mod members;
 
 pub use super::outcome::is_no;
 pub use super::quote::{field, quote};
 pub use json::{
     action_json, change_json, entry_json, json, lease_json, put_bytes, reply_json, typed_change_json, typed_entry_json,
 };
+pub use members::{may_fail, members_json, role_name};
 
 use super::outcome::AnswerKind;
 use super::reply::{LeaseReply, Reply, Shape};

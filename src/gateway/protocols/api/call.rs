@@ -5,19 +5,31 @@ use super::response::{ApiError, Response};
 use crate::context::Context;
 use bytes::Bytes;
 use std::fmt::Debug;
+use std::time::Duration;
 use synod_paxos::Slot;
-use synod_proto::kv::{ActionAnswer, Answer, Done, Op, Page, Query, Range, Txn};
-use synod_proto::wire::{Code, RequestOp};
+use synod_paxos::time::Time;
+use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Op, Page, Query, Range, Txn};
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// The protocol version that has leases, collections and tagged ranges.
 pub(super) const VERSION_WITH_TYPES: u16 = 3;
+/// A call with any number of operations gives up after this time, which is shorter than the timeouts of proxies.
+pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// One request, from its arguments to its response. At most one of its operations is a write.
+/// One request, from its arguments to its response. Under an idempotency key, at most one of its operations is a write.
 pub(super) trait Call: Debug + Send {
     /// The body has arrived.
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError>;
 
     /// The last operation was carried out.
+    fn on_served(&mut self, served: Served, _now: Time) -> Result<Progress, ApiError> {
+        match served {
+            Served::Done(done) | Served::StaleDone { done, .. } => self.on_done(done),
+            _ => Err(ApiError::unexpected()),
+        }
+    }
+
+    /// The same for a call that needs only the store's answer.
     fn on_done(&mut self, _: Done) -> Result<Progress, ApiError> {
         Err(ApiError::unexpected())
     }
@@ -26,13 +38,23 @@ pub(super) trait Call: Debug + Send {
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
         Err(ApiError::of_code(code, detail))
     }
+
+    /// The last operation may have had an effect.
+    fn on_unknown(&mut self, code: Code) -> ApiError {
+        ApiError::of_code(code, String::new())
+    }
+
+    /// A [`Progress::AwaitRemoval`] has ended. `None`: its time is up.
+    fn on_wake(&mut self, _removal: Option<&KeyChange>, _now: Time) -> Result<Progress, ApiError> {
+        Err(ApiError::unexpected())
+    }
 }
 
 /// What a call may use when it begins.
 pub(super) struct Facts<'a, 'b> {
     /// The highest protocol version that this node knows to be in force.
     pub(super) version: u16,
-    /// From the request's `Idempotency-Key`.
+    /// From the request's `Idempotency-Key`. A call that is idempotent by itself clears it.
     pub(super) name: Option<WriteName>,
     pub(super) context: &'a mut Context<'b>,
 }
@@ -42,10 +64,16 @@ pub(super) struct Facts<'a, 'b> {
 pub(super) enum Progress {
     Ask(RequestOp),
     Respond(Response),
-    /// The response is a stream of the changes after this revision.
+    /// Nothing is to be done until the key is removed after this revision, or until this time.
+    AwaitRemoval {
+        key: Bytes,
+        after: u64,
+        until: Time,
+    },
+    /// The response is a stream of the changes after this revision. `None`: it begins with the current values.
     Watch {
         range: Range,
-        after: u64,
+        after: Option<u64>,
     },
 }
 

@@ -71,7 +71,7 @@ impl WriteName {
 }
 
 /// 128 bits of the SHA-256 of some parts with their lengths.
-fn hash(parts: &[&[u8]]) -> u128 {
+pub(super) fn hash(parts: &[&[u8]]) -> u128 {
     let mut context = digest::Context::new(&SHA256);
     for part in parts {
         context.update(&(part.len() as u64).to_be_bytes());

@@ -4,7 +4,8 @@
 //! operations run through the connection's local client. A watch keeps its connection until one of them ends.
 //!
 //! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
-//! * `keys`, `list`, `txn`, `leases`, `watch`: the calls. `idempotency`: writes that run once, however often they are sent.
+//! * `keys`, `list`, `removal`, `txn`, `leases`, `locks`, `members`, `watch`: the calls.
+//! * `idempotency`: writes that run once, however often they are sent.
 //! * `response`, `json`: the bytes of responses and errors.
 //!
 //! The [rules for browsers](super::http::request) apply. In addition, a foreign page can send only GET and a POST of a form
@@ -18,6 +19,9 @@ mod json;
 mod keys;
 mod leases;
 mod list;
+mod locks;
+mod members;
+mod removal;
 mod request;
 mod response;
 mod routes;
@@ -35,13 +39,13 @@ use super::http::{HttpSession, known_hosts};
 use crate::access::{Identity, Right};
 use crate::audit;
 use crate::budget::Pressure;
-use crate::client::{Client, Limits};
+use crate::client::{Client, Limits, State};
 use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::kept_replies::Occasion;
 use crate::limits::{
-    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, HTTP_TIMEOUT,
-    SMALL_ANSWER_BYTES,
+    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_OUTPUT_LOW_BYTES,
+    HTTP_TIMEOUT, SMALL_ANSWER_BYTES,
 };
 use crate::local_client::{ClusterView, LocalClient, Next, Task};
 use crate::port::Port;
@@ -56,13 +60,18 @@ use request::Head;
 use response::{ApiError, Delivery, Response};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::{LeaseQuery, Query, Range, RangeContent};
+use synod_proto::kv::query::PAGE_BYTES_MAX;
+use synod_proto::kv::{KeyChange, LeaseQuery, Query, Range, RangeContent};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use watch::Stream;
 
 /// The request id of a connection's watch. The local client counts from 1.
 const WATCH_ID: u64 = 1 << 52;
+/// That of the watch for a call that waits. Its late replies must not reach the watch of a later request.
+const WAIT_ID: u64 = WATCH_ID + 1;
+/// That of the request that ends it. Nobody waits for the reply.
+const UNWATCH_ID: u64 = WATCH_ID + 2;
 
 /// One connection.
 #[derive(Debug)]
@@ -77,7 +86,7 @@ struct ApiSession {
     phase: Phase,
     /// How the response to the present request is sent.
     delivery: Delivery,
-    /// The end of the wait for the next request, or for the first reply to a watch.
+    /// The end of the wait for the next request, for the first reply to a watch, or of a call.
     until: Time,
 }
 
@@ -89,6 +98,8 @@ enum Phase {
     Receiving(Received),
     /// An operation of a call is under way.
     Running(Running),
+    /// A call waits for the removal of a key.
+    Waiting(Running),
     Watching(Stream),
 }
 
@@ -116,8 +127,8 @@ impl Session for ApiSession {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle => self.read_head(context, node),
             Phase::Receiving(received) => self.read_body(context, node, received),
-            // Only a watch is read meanwhile, to notice when its client leaves.
-            phase @ (Phase::Running(_) | Phase::Watching(_)) => {
+            // Only a watch or a wait is read meanwhile, to notice when its client leaves.
+            phase @ (Phase::Running(_) | Phase::Waiting(_) | Phase::Watching(_)) => {
                 self.phase = phase;
                 context.client.buffers.discard_input();
                 Step::NeedsInput
@@ -132,6 +143,7 @@ impl Session for ApiSession {
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
         match (&self.phase, pressure) {
             (Phase::Watching(_), _) => false,
+            (Phase::Waiting(_), _) => !client.buffers.input.is_empty(), // that is the next request
             (Phase::Running(_), _) | (_, Pressure::Full) => true,
             (_, Pressure::High) => client.unsent_bytes() > CLIENT_ANSWERS_CROWDED_BYTES,
             (_, Pressure::Low) => client.is_output_high(),
@@ -146,7 +158,7 @@ impl Session for ApiSession {
         let error = match code {
             // It would end up behind, or inside, a response that the client has not read.
             ErrorCode::SlowReader => return Bytes::new(),
-            _ if matches!(self.phase, Phase::Running(_) | Phase::Watching(_)) => return Bytes::new(),
+            _ if !matches!(self.phase, Phase::Idle | Phase::Receiving(_)) => return Bytes::new(),
             ErrorCode::TooSlow => ApiError::too_slow(),
             _ => ApiError::bad_request(detail),
         };
@@ -158,17 +170,32 @@ impl Session for ApiSession {
         self.follow(context, next);
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, _: u64, reply: Reply) {
-        if let Phase::Watching(stream) = &mut self.phase {
-            stream.on_reply(context, reply.outcome);
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        match (&mut self.phase, request, reply.outcome) {
+            (Phase::Watching(stream), WATCH_ID, outcome) => stream.on_reply(context, outcome),
+            (Phase::Waiting(_), WAIT_ID, Outcome::Done(Served::Changes(report))) => {
+                if let Some(removal) = report.changes.iter().find(|change| change.value.is_none()) {
+                    self.wake(context, Ok(Some(removal)));
+                }
+            }
+            (Phase::Waiting(_), WAIT_ID, Outcome::NotDone { code, detail, .. }) => {
+                self.wake(context, Err(ApiError::of_code(code, detail)));
+            }
+            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Err(ApiError::of_code(Code::Busy, String::new()))),
+            _ => {}
         }
+    }
+
+    fn on_written(&mut self, context: &mut Context<'_>) {
+        self.read_values(context);
     }
 
     fn deadline(&self) -> Option<Time> {
         match &self.phase {
-            Phase::Idle => Some(self.until),
+            Phase::Idle | Phase::Waiting(_) => Some(self.until),
             Phase::Receiving(_) => None, // the deadline of an unfinished request applies
             Phase::Running(_) => self.cluster.deadline(),
+            Phase::Watching(_) if self.cluster.is_busy() => self.cluster.deadline(),
             Phase::Watching(stream) => (!stream.has_begun()).then_some(self.until),
         }
     }
@@ -177,6 +204,11 @@ impl Session for ApiSession {
         match &mut self.phase {
             Phase::Running(running) => {
                 self.cluster.set_cluster(cluster_view(context, node, running.name));
+                let next = self.cluster.on_deadline(context.now);
+                self.follow(context, next);
+            }
+            Phase::Waiting(_) => self.wake(context, Ok(None)),
+            Phase::Watching(_) if self.cluster.is_busy() => {
                 let next = self.cluster.on_deadline(context.now);
                 self.follow(context, next);
             }
@@ -342,10 +374,9 @@ impl ApiSession {
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
         let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
-        let cluster = cluster_view(context, node, name);
-        self.cluster.set_cluster(cluster);
         let facts = &mut Facts { version: node.machine.cluster_version(), name, context };
-        let progress = call.begin(body, facts);
+        let (progress, name) = (call.begin(body, facts), facts.name);
+        self.cluster.set_cluster(cluster_view(context, node, name));
         let reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => reply_bytes(context, Some(node), op),
             _ => 0,
@@ -361,12 +392,19 @@ impl ApiSession {
                 audit::deletion(context, &op);
                 running.is_write = op.has_effect();
                 let limit = running.name.map_or(Duration::MAX, |_| idempotency::TIMEOUT_MAX);
-                let timeout = context.shared.config.request_timeout.min(limit);
                 self.phase = Phase::Running(running);
-                let next = (self.cluster).begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
-                self.follow(context, next);
+                self.run(context, op, limit);
             }
-            Ok(Progress::Watch { range, after }) => self.watch(context, range, after),
+            Ok(Progress::AwaitRemoval { key, after, until }) => {
+                (self.phase, self.until) = (Phase::Waiting(running), until);
+                let range = Range { content: RangeContent::Keys, ..Range::of_key(key) };
+                context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
+            }
+            Ok(Progress::Watch { range, after }) => {
+                self.phase = Phase::Watching(Stream::new(range, after, self.delivery));
+                self.until = context.now + context.shared.config.request_timeout;
+                self.continue_stream(context);
+            }
             // Escaping may have made it larger than the memory that was reserved. A write must get its answer.
             Ok(Progress::Respond(response))
                 if !running.is_write
@@ -380,9 +418,16 @@ impl ApiSession {
         }
     }
 
+    /// Begins an operation, which ends within `limit` and within `--request-timeout`.
+    fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
+        let timeout = context.shared.config.request_timeout.min(limit);
+        let next = (self.cluster).begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
+        self.follow(context, next);
+    }
+
     /// Does what the local client asks for.
     fn follow(&mut self, context: &mut Context<'_>, next: Next) {
-        match (next, &self.phase) {
+        match (next, &mut self.phase) {
             (Next::Ask(id, mut request), Phase::Running(running)) => {
                 if let Some(name) = running.name {
                     name.apply(&mut request);
@@ -393,6 +438,11 @@ impl ApiSession {
                 context.release(self.cluster.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
+            (Next::Ask(id, request), Phase::Watching(_)) => context.admit(id, request, Cost::reserving(PAGE_BYTES_MAX)),
+            (Next::End(outcome), Phase::Watching(stream)) => {
+                stream.on_reply(context, outcome);
+                self.continue_stream(context);
+            }
             _ => {}
         }
     }
@@ -402,23 +452,51 @@ impl ApiSession {
             return;
         };
         let progress = match outcome {
-            Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => running.call.on_done(done),
-            Outcome::Done(_) => Err(ApiError::unexpected()),
+            Outcome::Done(served) => running.call.on_served(served, context.now),
             Outcome::NotDone { code: Code::NumberReused, .. } if running.name.is_some() => Err(ApiError::key_reused()),
             Outcome::NotDone { code, detail, .. } => running.call.on_refused(code, detail),
-            Outcome::Unknown { code } => Err(ApiError::of_code(code, String::new())),
+            Outcome::Unknown { code } => Err(running.call.on_unknown(code)),
         };
+        self.resume(context, running, progress);
+    }
+
+    /// Ends the wait of a call: by a removal, by its time, or because its watch has ended.
+    fn wake(&mut self, context: &mut Context<'_>, removal: Result<Option<&KeyChange>, ApiError>) {
+        let Phase::Waiting(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
+            return;
+        };
+        context.admit(UNWATCH_ID, Request::without_session(RequestOp::Unwatch { request_id: WAIT_ID }), Cost::SMALL);
+        let progress = removal.and_then(|removal| running.call.on_wake(removal, context.now));
+        self.resume(context, running, progress);
+    }
+
+    fn resume(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
         if let Ok(Progress::Ask(op)) = &progress {
             running.reply_bytes = reply_bytes(context, None, op);
         }
         self.advance(context, running, progress);
     }
 
-    fn watch(&mut self, context: &mut Context<'_>, range: Range, after: u64) {
-        self.phase = Phase::Watching(Stream::new(&range, after, self.delivery));
-        self.until = context.now + context.shared.config.request_timeout;
-        let request = Request::without_session(RequestOp::Watch { range, after });
-        context.admit(WATCH_ID, request, Cost::SMALL);
+    /// Reads the stream's next values, or else begins its watch.
+    fn continue_stream(&mut self, context: &mut Context<'_>) {
+        match &self.phase {
+            Phase::Watching(stream) if stream.next_read().is_none() && context.client.state == State::Open => {
+                context.admit(WATCH_ID, Request::without_session(stream.watch()), Cost::SMALL);
+            }
+            _ => self.read_values(context),
+        }
+    }
+
+    /// A page is read only when the client has taken the last one, so a stream holds about one page.
+    fn read_values(&mut self, context: &mut Context<'_>) {
+        if let Phase::Watching(stream) = &self.phase
+            && context.client.state == State::Open
+            && !self.cluster.is_busy()
+            && (!stream.has_begun() || context.client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES)
+            && let Some(op) = stream.next_read()
+        {
+            self.run(context, op, Duration::MAX);
+        }
     }
 
     fn respond(&mut self, context: &mut Context<'_>, response: Response) {

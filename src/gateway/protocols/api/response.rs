@@ -84,7 +84,7 @@ impl Response {
         Response::new(JSON, body.into())
     }
 
-    pub(super) fn document(json: &'static str) -> Response {
+    pub(super) fn document(json: impl Into<Bytes>) -> Response {
         Response::new(JSON, json.into())
     }
 
@@ -200,6 +200,11 @@ impl ApiError {
             _ => return ApiError::new("503 Service Unavailable", code.name(), message).with_header("Retry-After", "1"),
         };
         ApiError::new(status, code.name(), message)
+    }
+
+    /// The request may have taken effect, or has done so in part.
+    pub(super) fn unknown(code: Code, advice: &str) -> ApiError {
+        ApiError::new(UNKNOWN, code.name(), format!("{}: {advice}", Cause::Code(code).words()))
     }
 
     pub(super) fn of_action(error: ActionError) -> ApiError {

@@ -5,7 +5,7 @@ use super::body::Body;
 use super::call::{Call, Facts, Progress};
 use super::request::{self, Head};
 use super::response::{ApiError, Response};
-use super::{keys, leases, list, txn, watch};
+use super::{keys, leases, list, locks, members, removal, txn, watch};
 use crate::access::Grant;
 use crate::protocols::http::request::Hosts;
 use bytes::{Bytes, BytesMut};
@@ -39,18 +39,21 @@ pub(super) enum Content {
 }
 
 /// The most frequent requests come first.
-pub(super) const ROUTES: [Route; 13] = [
+pub(super) const ROUTES: &[Route] = &[
     Route::new("GET", "/v1/keys/{key}", &["raw", "stale"], keys::get).conditional(),
     Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put).conditional().with(Content::Value),
     Route::new("DELETE", "/v1/keys/{key}", &[], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
     Route::new("POST", "/v1/txn", &[], txn::txn).with(Content::Json),
-    Route::new("GET", "/v1/watch", &["key", "prefix", "after", "keys_only"], watch::watch),
+    Route::new("GET", "/v1/watch", &["key", "prefix", "after", "initial", "keys_only"], watch::watch),
     Route::new("POST", "/v1/leases", &[], leases::grant).with(Content::Json),
     Route::new("GET", "/v1/leases", &["prefix", "start", "limit"], leases::list),
     Route::new("GET", "/v1/leases/{id}", &["start"], leases::show),
     Route::new("PUT", "/v1/leases/{id}", &[], leases::keep_alive),
     Route::new("DELETE", "/v1/leases/{id}", &[], leases::revoke),
+    Route::new("POST", "/v1/locks/{name}", &[], locks::lock).with(Content::Json),
+    Route::new("DELETE", "/v1/keys", &["prefix", "all"], removal::delete),
+    Route::new("GET", "/v1/members", &[], members::list),
     Route::new("GET", "/v1", &[], |_| Ok(Box::new(About::Node))),
     Route::new("GET", "/v1/openapi.json", &[], |_| Ok(Box::new(About::Api))),
 ];
@@ -148,6 +151,8 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
         super::idempotency::PartialName::of(&head)?;
         if head.path == "/v1/txn" {
             txn::parse(&body)?;
+        } else if let Some(name) = head.path.strip_prefix("/v1/locks/") {
+            locks::parse(&synod_client::lock::key_of(name), &body)?;
         }
         Ok(Some(input.len() - rest.len()))
     };

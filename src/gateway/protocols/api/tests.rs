@@ -1,5 +1,7 @@
 //! Connections, framing, users and limits. `tests/api` runs the calls against real nodes.
 
+mod calls;
+
 use super::routes::{Content, OPENAPI, ROUTES};
 use crate::config::{TlsConfig, TlsMode};
 use crate::limits::{API_IDLE_TIMEOUT, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX};
@@ -57,7 +59,7 @@ fn the_routes_are_those_of_the_openapi_file() {
     let paths = document["paths"].as_object().unwrap();
     let operations: usize = paths.values().map(|item| item.as_object().unwrap().len()).sum();
     assert_eq!(operations, ROUTES.len());
-    for route in &ROUTES {
+    for route in ROUTES {
         let (path, operation) = (route.path, &paths[route.path][route.method.to_lowercase()]);
         let names = |place: &str| -> BTreeSet<String> {
             let all = operation["parameters"].as_array().into_iter().flatten();
@@ -66,7 +68,8 @@ fn the_routes_are_those_of_the_openapi_file() {
         };
         assert_eq!(names("query"), route.parameters.iter().map(|it| it.to_string()).collect(), "{path}");
         assert_eq!(names("header").contains("If-Match"), route.is_conditional, "{path}");
-        assert_eq!(names("header").contains("Idempotency-Key"), route.method != "GET", "{path}");
+        let is_one_write = route.method != "GET" && !matches!(path, "/v1/keys" | "/v1/locks/{name}");
+        assert_eq!(names("header").contains("Idempotency-Key"), is_one_write, "{path}");
         assert_eq!(operation["requestBody"].is_null(), route.content == Content::Nothing, "{path}");
     }
 }
@@ -76,6 +79,7 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
     let txn = |body: &str| request("POST /v1/txn", JSON, body);
     let put = |headers: &str| request("PUT /v1/keys/k", headers, "v");
     let get = |target: &str| request(&format!("GET {target}"), "", "");
+    let lock = |name: &str, body: &str| request(&format!("POST /v1/locks/{name}"), JSON, body);
     let too_many = format!("{{\"if\":[{}{{}}]}}", "{},".repeat(1024));
     for (request, status, words) in [
         ("*1\r\n$4\r\nPING\r\n".into(), 400, "not an HTTP/1.1 request"),
@@ -91,6 +95,15 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (get("/v1/keys/100%"), 400, "write %25"),
         (get("/v1/keys?limit=0"), 400, "limit must be 1 to 10000"),
         (get("/v1/keys?limit=1&limit=2"), 400, "limit is repeated"),
+        (get("/v1/watch?key=k&initial&after=1"), 400, "initial cannot be combined"),
+        (request("DELETE /v1/keys?prefix=", "", ""), 400, "a prefix that is not empty"),
+        (request("DELETE /v1/keys?prefix=a&all", "", ""), 400, "give either"),
+        (request("DELETE /v1/keys?prefix=a", "Idempotency-Key: 1\r\n", ""), 400, "takes no Idempotency-Key"),
+        (lock("", "{}"), 400, "1 to 996 bytes"),
+        (lock(&"n".repeat(997), "{}"), 400, "1 to 996 bytes"),
+        (lock("a", r#"{"lease":"lock/ab/1"}"#), 400, "with the prefix lock/a/"),
+        (lock("a", r#"{"lease":"lock/a/1","wait_ms":60001}"#), 400, "at most 60000"),
+        (lock("a", &format!(r#"{{"lease":"lock/a/1","holder":"{}"}}"#, "h".repeat(4097))), 400, "at most 4096"),
         (get("/v1/watch"), 400, "either key or prefix"),
         (get(&format!("/v1/keys/{}", "k".repeat(40_000))), 431, "32768 bytes"),
         (request("PUT /v1/keys/k?ttl=5s", "", "v"), 400, "takes: ttl_ms, keep_ttl, lease"),

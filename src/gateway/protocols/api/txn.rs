@@ -59,17 +59,17 @@ struct ConditionBody {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with one comparison")]
 struct NumberTest {
-    #[serde(rename = "<")]
+    #[serde(rename = "lt", alias = "<")]
     less: Option<i64>,
-    #[serde(rename = "<=")]
+    #[serde(rename = "le", alias = "<=")]
     less_or_equal: Option<i64>,
-    #[serde(rename = "==", alias = "=")]
+    #[serde(rename = "eq", alias = "==", alias = "=")]
     equal: Option<i64>,
-    #[serde(rename = "!=")]
+    #[serde(rename = "ne", alias = "!=")]
     not_equal: Option<i64>,
-    #[serde(rename = ">=")]
+    #[serde(rename = "ge", alias = ">=")]
     greater_or_equal: Option<i64>,
-    #[serde(rename = ">")]
+    #[serde(rename = "gt", alias = ">")]
     greater: Option<i64>,
 }
 

@@ -2,6 +2,9 @@
 //!
 //! An event holds all changes of one revision, and its id is that revision. So a client that resumes after the last id
 //! that it has seen, at any node, neither misses nor repeats a change (`watch-without-gaps`).
+//!
+//! The current values come page by page, with the corrections of a [`Scan`]. Their events have no id, because nothing can
+//! resume before the last of them.
 
 use super::arguments::{Arguments, decimal};
 use super::call::{Call, Facts, Freshness, Progress};
@@ -11,14 +14,16 @@ use crate::context::Context;
 use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
-use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent, TypedValue};
-use synod_proto::wire::{Outcome, Served};
+use synod_client::tasks::scan::{Scan, Update};
+use synod_proto::kv::{Done, KeyChange, KeyChanges, Page, Query, Range, RangeContent, TypedValue};
+use synod_proto::wire::{Outcome, RequestOp, Served};
 
 /// A watch before its stream: a linearizable read finds the present revision, which this node alone may not know.
 #[derive(Debug)]
 struct Start {
     range: Range,
     after: Option<u64>,
+    is_initial: bool,
 }
 
 pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
@@ -37,12 +42,18 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
-    let after = last_id.or(arguments.number("after")?);
-    Ok(Box::new(Start { range, after }))
+    let (after, is_initial) = (arguments.number("after")?, arguments.flag("initial")?);
+    if is_initial && after.is_some() {
+        return Err(ApiError::bad_request("initial cannot be combined with after"));
+    }
+    Ok(Box::new(Start { range, after: last_id.or(after), is_initial: is_initial && last_id.is_none() }))
 }
 
 impl Call for Start {
     fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        if self.is_initial {
+            return Ok(Progress::Watch { range: self.range.clone(), after: None });
+        }
         let range = Range { limit: 1, content: RangeContent::Count, ..self.range.clone() };
         Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
     }
@@ -53,14 +64,16 @@ impl Call for Start {
             return Err(ApiError::compacted("this cluster has not reached that revision").at(done.revision));
         }
         let range = self.range.clone();
-        Ok(Progress::Watch { range, after })
+        Ok(Progress::Watch { range, after: Some(after) })
     }
 }
 
 /// The response to a watch.
 #[derive(Debug)]
 pub(super) struct Stream {
-    has_values: bool,
+    range: Range,
+    /// Reads the current values. `None`: they are sent, or not wanted.
+    scan: Option<Box<Scan>>,
     delivery: Delivery,
     /// The id of the last event, or the revision at which the stream begins.
     position: u64,
@@ -69,11 +82,12 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(range: &Range, after: u64, delivery: Delivery) -> Stream {
+    pub(super) fn new(range: Range, after: Option<u64>, delivery: Delivery) -> Stream {
         Stream {
-            has_values: range.content == RangeContent::Tagged,
+            scan: after.is_none().then(|| Box::new(Scan::new(range.clone()))),
+            range,
             delivery: Delivery { is_last: true, ..delivery },
-            position: after,
+            position: after.unwrap_or(0),
             has_begun: false,
         }
     }
@@ -82,14 +96,30 @@ impl Stream {
         self.has_begun
     }
 
+    /// The read of the next current values. `None`: the changes follow.
+    pub(super) fn next_read(&self) -> Option<RequestOp> {
+        self.scan.as_ref()?.next_op()
+    }
+
+    /// The request for the changes.
+    pub(super) fn watch(&self) -> RequestOp {
+        RequestOp::Watch { range: self.range.clone(), after: self.position }
+    }
+
+    /// Handles the outcome of [`Stream::next_read`], or a reply to [`Stream::watch`].
     pub(super) fn on_reply(&mut self, context: &mut Context<'_>, outcome: Outcome) {
         let error = match outcome {
             Outcome::Done(Served::Changes(changes)) => return self.report(context, &changes),
             Outcome::Done(Served::Compacted { .. }) => {
                 ApiError::compacted("this node no longer has all changes after that revision")
             }
+            Outcome::Done(served) => match self.scan.as_mut().map(|scan| scan.receive(served)) {
+                Some(Ok(Update::Read(page) | Update::Changed(page))) => return self.report_values(context, page),
+                Some(Ok(Update::Restart)) => ApiError::compacted("the keys change faster than they are received"),
+                Some(Err(_)) | None => ApiError::unexpected(),
+            },
             Outcome::NotDone { code, detail, .. } => ApiError::of_code(code, detail),
-            Outcome::Done(_) | Outcome::Unknown { .. } => ApiError::unexpected(),
+            Outcome::Unknown { .. } => ApiError::unexpected(),
         };
         self.end(context, error);
     }
@@ -105,14 +135,45 @@ impl Stream {
         context.finish(if self.delivery.is_http_1_1 { "0\r\n\r\n" } else { "" });
     }
 
+    /// Sends the head, unless that is done. Returns whether events may follow.
+    fn begin(&mut self, context: &mut Context<'_>) -> bool {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.send_head(context);
+        }
+        if self.delivery.is_head {
+            context.finish("");
+        }
+        !self.delivery.is_head
+    }
+
+    fn report_values(&mut self, context: &mut Context<'_>, page: Page) {
+        if !self.begin(context) {
+            return;
+        }
+        let puts = page.entries.into_iter().map(|entry| (entry.key, Some(entry.value)));
+        let changes = puts.chain(page.removed.into_iter().map(|key| (key, None)));
+        let mut events = Vec::new();
+        push_event(&mut events, "initial", None, |object| {
+            object.array("changes", changes, |object, (key, found)| {
+                let (version, value) = found.map(|found| (found.version, found.value)).unzip();
+                self.write_change(object, &KeyChange { revision: 0, key, value });
+                object.optional("version", version);
+            });
+        });
+        if let Some(revision) = self.scan.as_ref().and_then(|scan| scan.revision()) {
+            (self.scan, self.position) = (None, revision);
+            push_progress(&mut events, revision);
+        }
+        self.send(context, events);
+    }
+
     fn report(&mut self, context: &mut Context<'_>, report: &KeyChanges) {
         let mut events = Vec::new();
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        let is_first = !self.has_begun;
+        if !self.begin(context) {
+            return;
+        }
         if is_first {
-            self.send_head(context);
-            if self.delivery.is_head {
-                return context.finish("");
-            }
             push_progress(&mut events, self.position);
         }
         for changes in report.changes.chunk_by(|a, b| a.revision == b.revision) {
@@ -133,7 +194,7 @@ impl Stream {
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
         object.value("change", if change.value.is_some() { "put" } else { "delete" });
         object.bytes("key", &change.key);
-        match change.typed_value().filter(|_| self.has_values) {
+        match change.typed_value().filter(|_| self.range.content == RangeContent::Tagged) {
             Some(TypedValue::String(value)) => object.bytes("value", &value),
             // Clients may rely on a value in every put.
             Some(TypedValue::Collection(name)) => {

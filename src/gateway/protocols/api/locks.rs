@@ -1,0 +1,191 @@
+//! Locks. The node runs the client library's [`Claim`], so HTTP clients wait in the same queue as all others.
+//!
+//! The client brings a lease, which owns its place in the queue and then the lock. So the node keeps nothing between two
+//! requests: a repeat at any node finds the same place. Once the lease is revoked, no delayed request can take the lock.
+
+use super::arguments::Arguments;
+use super::call::{Call, Facts, Progress, WORK_TIME_MAX};
+use super::idempotency::hash;
+use super::json::{self, bytes_field};
+use super::response::{ApiError, Response};
+use bytes::Bytes;
+use serde::Deserialize;
+use std::time::Duration;
+use synod_client::lock::claim::{Claim, Step};
+use synod_client::lock::{QUEUE_PREFIX, TTL_MIN, key_of};
+use synod_client::{Cause, End, Failure, lease};
+use synod_paxos::time::Time;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::{Action, ActionAnswer, Answer, KeyChange, Txn};
+use synod_proto::wire::{Code, Served};
+
+/// The longest name that leaves space for the keys of its queue.
+const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - QUEUE_PREFIX.len() - 1 - lease::ID_DIGITS;
+const HOLDER_BYTES_MAX: usize = 4096;
+/// The node renews the lease during a wait, perhaps for a client that has died.
+const WAIT_MS_MAX: u64 = 60_000;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LockBody {
+    lease: Option<String>,
+    lease_base64: Option<String>,
+    holder: Option<String>,
+    wait_ms: Option<u64>,
+}
+
+/// What a request asks for.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    lease: Bytes,
+    holder: String,
+    wait: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Acquire {
+    key: Bytes,
+    wanted: Wanted,
+    /// `None`: the first operation is under way. It renews the lease, which shows its TTL, and reads the lock.
+    claim: Option<Claim>,
+    ttl: Duration,
+    /// When the wait ends.
+    until: Time,
+    /// When the last operation began.
+    sent: Time,
+    /// That of the last answer.
+    revision: u64,
+}
+
+pub(super) fn lock(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    match arguments.subject.len() {
+        1..=NAME_BYTES_MAX => Ok(Box::new(Acquire { key: key_of(&arguments.subject), ..Acquire::default() })),
+        _ => Err(ApiError::bad_request(format!("the name of a lock has 1 to {NAME_BYTES_MAX} bytes"))),
+    }
+}
+
+/// Reads the body of a request for the lock with this key.
+pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
+    let body: LockBody = json::read(body)?;
+    let lease = bytes_field("lease", body.lease, body.lease_base64).map_err(ApiError::bad_request)?;
+    // A lease that served other purposes too would keep an abandoned place, and block the queue.
+    let Some(lease) = lease.filter(|lease| lease.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"/"))) else {
+        let prefix = String::from_utf8_lossy(key);
+        let message = format!("a lock needs a lease of its own: grant one with the prefix {prefix}/ at /v1/leases");
+        return Err(ApiError::bad_request(message));
+    };
+    match (body.holder.unwrap_or_default(), body.wait_ms.unwrap_or(0)) {
+        (holder, _) if holder.len() > HOLDER_BYTES_MAX => {
+            Err(ApiError::bad_request(format!("holder has at most {HOLDER_BYTES_MAX} bytes")))
+        }
+        (holder, wait_ms @ ..=WAIT_MS_MAX) => Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms) }),
+        _ => Err(ApiError::bad_request(format!("wait_ms is at most {WAIT_MS_MAX}: repeat the request to wait longer"))),
+    }
+}
+
+impl Call for Acquire {
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        self.wanted = parse(&self.key, &body)?;
+        facts.name = None; // the lease names the claim
+        self.until = facts.context.now + self.wanted.wait;
+        let actions = [Action::keep_alive(self.wanted.lease.clone()), Action::get(self.key.clone())];
+        Ok(Progress::txn(Txn::default().then(actions)))
+    }
+
+    fn on_served(&mut self, served: Served, now: Time) -> Result<Progress, ApiError> {
+        let Served::Done(done) = &served else {
+            return Err(ApiError::unexpected());
+        };
+        self.revision = done.revision;
+        let answers = match &done.answer {
+            Answer::Txn(txn) => &txn.answers[..],
+            _ => &[],
+        };
+        for answer in answers {
+            if let ActionAnswer::Failed(error) = answer {
+                return Err(ApiError::of_action(*error).at(done.revision));
+            }
+        }
+        let Some(claim) = &mut self.claim else {
+            return self.on_renewed(answers, now);
+        };
+        claim.receive(self.sent, now, End::Done(served)).map_err(|_| ApiError::unexpected())?;
+        self.next(now)
+    }
+
+    /// A user without the right to the queue competes without it. After any other failure, another node may do better.
+    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
+        let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new() });
+        let claim = self.claim.as_mut().filter(|_| code == Code::Forbidden);
+        match claim.map(|claim| claim.receive(self.sent, self.sent, end)) {
+            Some(Ok(())) => self.next(self.sent),
+            _ => Err(ApiError::of_code(code, detail)),
+        }
+    }
+
+    fn on_unknown(&mut self, code: Code) -> ApiError {
+        ApiError::unknown(code, "the lease may have the lock; repeat the request, or revoke the lease")
+    }
+
+    fn on_wake(&mut self, removal: Option<&KeyChange>, now: Time) -> Result<Progress, ApiError> {
+        if let Some((claim, removal)) = self.claim.as_mut().zip(removal) {
+            claim.on_change(removal);
+        }
+        self.next(now)
+    }
+}
+
+impl Acquire {
+    fn on_renewed(&mut self, answers: &[ActionAnswer], now: Time) -> Result<Progress, ApiError> {
+        let [ActionAnswer::Number(ttl_ms), lock] = answers else {
+            return Err(ApiError::unexpected());
+        };
+        self.ttl = Duration::from_millis(ttl_ms.unsigned_abs());
+        if self.ttl < TTL_MIN {
+            let message = format!("the lease of a lock needs a ttl_ms of at least {}", TTL_MIN.as_millis());
+            return Err(ApiError::bad_request(message));
+        }
+        let Wanted { lease, holder, .. } = &self.wanted;
+        let claim = Claim::new(self.key.clone(), holder, hash(&[lease]) as u64, self.ttl);
+        match lock {
+            ActionAnswer::Found { value, .. } if claim.is_own(&value.value) => {
+                Ok(self.respond(Some((value.created, &value.value))))
+            }
+            _ => {
+                self.claim = Some(claim.queued().with_lease(lease));
+                self.next(now)
+            }
+        }
+    }
+
+    fn next(&mut self, now: Time) -> Result<Progress, ApiError> {
+        let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
+        self.sent = now;
+        Ok(match claim.next(now) {
+            Step::Done(hold) => self.respond(Some((hold.token(), hold.value()))),
+            Step::Run(_) if now > self.until + WORK_TIME_MAX => {
+                return Err(ApiError::of_code(Code::Busy, "the queue of the lock could not be read in time".into()));
+            }
+            Step::Run(op) => Progress::Ask(op),
+            Step::Wait { .. } if now >= self.until => self.respond(None),
+            Step::Wait { after, until } => Progress::AwaitRemoval {
+                key: claim.watched().clone(),
+                after: after.unwrap_or(self.revision),
+                until: until.min(self.until),
+            },
+        })
+    }
+
+    /// `held`: the token, and the value of the lock's key.
+    fn respond(&self, held: Option<(u64, &Bytes)>) -> Progress {
+        Progress::Respond(Response::json(|object| {
+            object.value("held", &held.is_some());
+            if let Some((token, owner)) = held {
+                object.value("token", &token);
+                object.value("owner", &String::from_utf8_lossy(owner));
+            }
+            object.value("ttl_ms", &self.ttl.as_millis());
+            object.value("revision", &self.revision);
+        }))
+    }
+}

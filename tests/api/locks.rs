@@ -1,0 +1,81 @@
+//! Locks over HTTP, beside those of the Rust client.
+
+use super::client::Api;
+use super::schema::Document;
+use crate::support::{PATIENCE, client, start_cluster};
+use serde_json::json;
+use synod::client::blocking::LockOptions;
+use synod::kv::Range;
+
+const JOB: &str = "/v1/locks/job";
+
+fn grant(api: &mut Api<'_>, ttl_ms: u64) -> String {
+    let granted = api.post("/v1/leases", &[], &json!({ "ttl_ms": ttl_ms, "prefix": "lock/job/" })).ok();
+    granted["id"].as_str().unwrap().into()
+}
+
+fn revoke(api: &mut Api<'_>, lease: &str) {
+    api.send(&format!("DELETE /v1/leases/{lease}"), &[], "").ok();
+}
+
+pub(super) fn at_one_node(api: &mut Api<'_>) {
+    let [first, gives_up, second] = [(); 3].map(|()| grant(api, 600_000));
+    let claim = |lease: &str| json!({ "lease": lease, "holder": "db1", "wait_ms": 1 });
+    let held = api.post(JOB, &[], &claim(&first)).ok();
+    let key = api.get("/v1/keys/lock/job").ok();
+    assert_eq!([&key["version"], &key["value"], &key["lease"]], [&held["token"], &held["owner"], &json!(first)]);
+    assert!(held["owner"].as_str().unwrap().starts_with("db1,id="));
+    for waiter in [&gives_up, &second, &gives_up] {
+        let waits = api.post(JOB, &[], &claim(waiter)).ok();
+        assert_eq!((&waits["held"], waits.get("token")), (&json!(false), None));
+    }
+    assert_eq!(api.post(JOB, &[], &claim(&first)).ok()["token"], held["token"]);
+    assert_eq!(api.get("/v1/keys?prefix=lock-queue/job/&count_only").ok()["count"], 2);
+
+    revoke(api, &first);
+    assert_eq!(api.post(JOB, &[], &claim(&first)).error(), "404 no_lease");
+    assert_eq!(api.post(JOB, &[], &claim(&second)).ok()["held"], false, "the lock is free, and another is ahead");
+    revoke(api, &gives_up);
+    assert!(api.post(JOB, &[], &claim(&second)).ok()["token"].as_u64() > held["token"].as_u64());
+    revoke(api, &second);
+    api.post("/v1/txn", &[], &json!({ "then": [{ "op": "grant", "lease": "lock/job/1", "ttl_ms": 2999 }] })).ok();
+    let brief = api.post(JOB, &[], &claim("lock/job/1")).error();
+    assert!(brief == "400 bad_request" || brief == "404 no_lease", "{brief}");
+    assert_eq!(api.get("/v1/keys?prefix=lock&count_only").ok()["count"], 0);
+}
+
+#[test]
+fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
+    let (mut cluster, document) = (start_cluster(3, &super::FLAGS[..2]), Document::new());
+    let (leader, addresses) = (cluster.wait_for_leader(), cluster.addresses());
+    let mut api = Api::connect(cluster.api_address(leader), &document);
+    let [holder, early, late] = [(); 3].map(|()| grant(&mut api, 600_000));
+    let mut join = |lease: &str| api.post(JOB, &[], &json!({ "lease": lease })).ok()["token"].as_u64();
+    let first = join(&holder);
+    assert_eq!(join(&early), None);
+    let mut reader = client(&addresses, PATIENCE);
+    let between = std::thread::spawn(move || {
+        let options = LockOptions { wait: 2 * PATIENCE, ttl: PATIENCE, ..LockOptions::default() };
+        client(&addresses, PATIENCE).lock("job", &options).unwrap().unwrap().token()
+    });
+    cluster.wait_for("it joins", |_| reader.count(Range::of_prefix("lock-queue/")).unwrap() == 2);
+    assert_eq!(join(&late), None);
+
+    cluster.kill_node(leader);
+    let follower = 6 - leader - cluster.wait_for_leader();
+    let address = cluster.api_address(follower);
+    let wait_for = |lease: String| {
+        std::thread::spawn(move || {
+            let (document, claim) = (Document::new(), json!({ "lease": lease, "wait_ms": 10_000 }));
+            let mut api = Api::connect(address, &document);
+            let responses = std::iter::repeat_with(|| api.post(JOB, &[], &claim)).take(10);
+            let token = responses.map(|it| it.json()).find_map(|body| body["token"].as_u64());
+            revoke(&mut api, &lease);
+            token
+        })
+    };
+    let (late, early) = (wait_for(late), wait_for(early));
+    reader.revoke_lease(holder).unwrap();
+    let tokens = [first, early.join().unwrap(), Some(between.join().unwrap()), late.join().unwrap()];
+    assert!(first.is_some() && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
