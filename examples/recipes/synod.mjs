@@ -19,9 +19,9 @@ export class SynodError extends Error {
   }
 }
 
-/** Tries the nodes in turn for `totalMs`, each for `attemptMs`. The idempotency key makes a write run once. */
+/** Tries the nodes in turn for `totalMs`, each for `attemptMs`. The idempotency key makes a POST run once. */
 export async function send(method, path, body, { totalMs = 10_000, attemptMs = 1000, read = (it) => it.json() } = {}) {
-  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID() };
+  const headers = method === 'POST' ? { 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID() } : {};
   if (process.env.SYNOD_SECRET) headers.Authorization = `Bearer ${process.env.SYNOD_SECRET}`;
   const deadline = performance.now() + totalMs;
   let cause = 'timed out';
@@ -127,12 +127,11 @@ export async function lease(prefix, work) {
 export async function lock(name, { holder = hostname(), wait = true }, work) {
   const key = `lock/${name}`;
   return lease(`${key}/`, async (own) => {
-    let reply;
-    for await (const _ of follow(key)) {
-      reply = await txn([{ key, exists: false }, { lease: own }], [{ op: 'put', key, value: holder, lease: own }]);
-      if (reply.held || !wait) break;
-    }
-    if (reply.held) return work({ key, version: reply.revision });
+    const claim = { lease: own, holder, wait_ms: wait ? 2000 : 0 };
+    do {
+      const { held, token } = await send('POST', `/v1/locks/${quote(name)}`, claim, { attemptMs: 4000 });
+      if (held) return work({ key, version: token });
+    } while (wait);
   });
 }
 
