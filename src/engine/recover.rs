@@ -159,10 +159,7 @@ fn note_origin<F: Files>(
         return machine.begin_from(Origin::Empty).map_err(RecoverError::OptionsMismatch);
     };
     let file = storage.files().path(&snapshot_name(summary.slot));
-    let origin = match *cluster_id {
-        0 => Origin::Backup(Base { slot: summary.slot, digest: summary.digest }),
-        id => Origin::Cluster(id),
-    };
+    let origin = Origin::of(*cluster_id, Base { slot: summary.slot, digest: summary.digest });
     let is_known = *cluster_id == 0 || machine.cluster_id() != 0 || machine.has_lost_memory();
     if !is_known {
         let cluster_id = *cluster_id;

@@ -176,7 +176,7 @@ impl Machine {
     ///
     /// # Errors
     /// The state is no part of the cluster whose roster is in the log. The node must not start.
-    pub(crate) fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
+    pub fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
         let is_checked = self.settings.rules.match_data_to_cluster;
         self.identity.begin_from(origin, is_checked)
     }

@@ -95,6 +95,7 @@ mod watchers;
 pub mod world;
 
 pub use crate::redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
+pub(crate) use disk_loss::foreign_backup::restore_foreign_backup;
 pub use faults::{Fault, FaultSet};
 pub use network::Host;
 pub use options::Options;

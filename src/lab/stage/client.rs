@@ -1,5 +1,6 @@
 //! The only client of a script: its requests and their replies.
 
+use super::journal::Tone;
 use super::{Stage, StageResult, facts};
 use crate::text::{of_reply, of_request};
 use synod_command::{TxnLines, parse_line};
@@ -78,6 +79,15 @@ impl Stage {
         let details = facts::of_reply(reply).filter(|_| self.shown.answers);
         self.report(line + &details.map_or(String::new(), |details| format!(" ({details})")));
         self.journal_reply(id, reply);
+        self.keep_for_contender(request.request as usize, reply);
+    }
+
+    /// Does what the gateway does when it loads a users file in which the client may read nothing.
+    pub(super) fn forbid_watches(&mut self, id: NodeId) {
+        self.journal_event(id, "loads a users file without the client's right", Tone::Plain);
+        let requests = (0..).zip(&self.requests).filter(|(_, request)| matches!(request.op, RequestOp::Watch { .. }));
+        let watches = requests.map(|(request, _)| RequestId { connection: CLIENT, request }).collect();
+        self.turn(id, vec![Input::ForbidWatches { watches }]);
     }
 
     /// Whether a write at this node needs no session: version 2 is in force, or will be once there is a leader.

@@ -17,6 +17,7 @@
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
 //! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! start n1 [advertise=a:1] [join=on] [n2=b:1]    join: without --cluster; n2: the address that it is given for n2
+//! foreign n1                   replaces the data directory by another cluster's backup, which has the keys k0 and k1
 //! reach n1 a:1                 the dials of its peers have reached n1 at this address
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
 //! meet n1 n2                   the two nodes dial each other
@@ -27,6 +28,9 @@
 //! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
 //! redis n1 RPUSH q a, LPOP q   the client sends a program; `WATCH key revision` first makes it one transaction
 //! watch n2 x                   the client watches the keys with prefix x, after the last revision that it was told
+//! forbid n2                    a new users file ends the client's right to the keys that it watches at n2
+//! lock n1 alice 3s             a process of this name asks for the lock `job`, with this TTL
+//! wake alice                   it reads the answer; shows who believes that they hold the lock
 //! fill n1 x 700000             puts a value of 700000 bytes
 //! again n2 [#2]                the client retries its last write (#2: the one before), with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
@@ -60,6 +64,7 @@
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
 //! damage n1                    flips a bit in the newest snapshot
 //! corrupt n1                   changes the applied state without a log entry
+//! never WORDS                  the run has failed as soon as a line of output contains these words
 //! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
 //! show answers, hide answers   shows only answers, with their details, refused connections, shortages of memory,
 //!                              halts and `status`; ends this
@@ -93,6 +98,7 @@ impl Stage {
             self.journal_losses(verb);
             self.failure.clone().map_or(result, Err)?;
         }
+        self.check_output();
         self.journal_step();
         Ok(self.take_lines())
     }
@@ -113,6 +119,7 @@ impl Stage {
                 self.crash(id);
             }
             ("erase", [id]) => self.erase(self.stopped(id)?),
+            ("foreign", [id]) => self.restore_foreign_backup(self.stopped(id)?),
             ("save", [id]) => self.save(self.known(id)?),
             ("restore", [id]) => self.restore(self.known(id)?)?,
             ("meet", [a, b]) if a != b => self.meet_again(self.known(a)?, self.known(b)?),
@@ -130,6 +137,9 @@ impl Stage {
                 let (range, after) = (Range::of_prefix((*prefix).to_owned()), self.watched_upto);
                 self.send_request(self.running(id)?, RequestOp::Watch { range, after });
             }
+            ("forbid", [id]) => self.forbid_watches(self.running(id)?),
+            ("lock", [id, name, ttl]) => self.ask_for_lock(self.running(id)?, name, duration(ttl)?)?,
+            ("wake", [name]) => self.wake(name)?,
             ("fill", [id, key, size]) => self.fill(self.running(id)?, key, number(size, 0..=1 << 20)?),
             ("redis", [id, words @ ..]) => self.send_program(self.running(id)?, words)?,
             ("again", [id]) => self.retry_write(self.running(id)?, 0)?,
@@ -217,6 +227,7 @@ impl Stage {
             ("snapshot", [id]) => self.take_snapshot(self.running(id)?)?,
             ("damage", [id]) => self.damage_snapshot(self.known(id)?)?,
             ("corrupt", [id]) => self.turn(self.running(id)?, vec![Input::Corrupt]),
+            ("never", [_, ..]) => self.never(words.join(" "))?,
             ("status", []) => self.show_status(),
             ("status", [id]) => self.report(self.status_line(self.known(id)?)),
             ("status", [id, facts @ ..]) => self.show_facts(self.running(id)?, facts)?,

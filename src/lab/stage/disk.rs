@@ -35,8 +35,7 @@ impl Disk {
         match &record {
             Record::Promised(ballot) => self.promised = self.promised.max(*ballot),
             Record::Used(ballot) => {
-                let is_new = self.used.insert(*ballot);
-                assert!(is_new, "use-ballots-once: ballot {ballot} is used twice");
+                self.used.insert(*ballot);
             }
             Record::Accepted { slot, ballot, entry } => {
                 self.promised = self.promised.max(*ballot); // accepting promises, too
@@ -75,6 +74,12 @@ impl Disk {
             }
             _ => true,
         });
+    }
+
+    pub(crate) fn assert_unused(&self, record: &Record) {
+        if let Record::Used(ballot) = record {
+            assert!(!self.used.contains(ballot), "use-ballots-once: ballot {ballot} is used twice");
+        }
     }
 
     /// Asserts that the disk of the sender proves `message` (`sync-before-promise`, `use-ballots-once`).

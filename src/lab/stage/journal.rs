@@ -18,7 +18,7 @@ use synod_proto::wire::{Outcome, Record, Reply, Request};
 /// Maximum number of events.
 const EVENTS_MAX: usize = 10_000;
 /// The client as an end of a message, and the whole cluster as the place of a note.
-const OUTSIDE: NodeId = NodeId(0);
+pub(super) const OUTSIDE: NodeId = NodeId(0);
 
 /// The record of a run. A *moment* is the number of an event.
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(crate) struct Journal {
     pub(crate) notes: Vec<NoteRecord>,
     /// For each line of commands, the moment after it.
     pub(crate) step_ends: Vec<usize>,
-    /// The first violation of agreement, as a sentence.
+    /// The first violation of agreement or of a `never` command, as a sentence.
     pub(crate) conflict: Option<String>,
     now: usize,
     /// For each slot, the first node that took an entry as chosen.
@@ -88,7 +88,7 @@ pub(crate) enum Tone {
     Plain,
     Good,
     Bad,
-    /// A violation of agreement.
+    /// A violation.
     Conflict,
 }
 
@@ -128,12 +128,19 @@ impl Journal {
     /// A node takes `entry` as chosen.
     fn check_agreement(&mut self, id: NodeId, slot: Slot, entry: &Entry) {
         let (first, chosen) = self.chosen.entry(slot).or_insert_with(|| (id, entry.clone()));
-        if chosen != entry && self.conflict.is_none() {
+        if chosen != entry {
             let (earlier, later) = (why::named(chosen), why::named(entry));
             let text = match *first == id {
                 true => format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0),
                 false => format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0),
             };
+            self.note_violation(text);
+        }
+    }
+
+    /// Only the first violation counts.
+    pub(super) fn note_violation(&mut self, text: String) {
+        if self.conflict.is_none() {
             self.note(OUTSIDE, text.clone(), Tone::Conflict);
             self.conflict = Some(text);
         }

@@ -5,8 +5,8 @@
 //! the script lets that node wait. A node's records are synced at the end of its turn, unless the script holds its disk
 //! back. Nothing is random, so a script always has the same output.
 //!
-//! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `members`, `programs` and
-//!   `snapshots`. `words` and `facts` format the output.
+//! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `locks`, `members`,
+//!   `programs` and `snapshots`. `words` and `facts` format the output, and `never` checks it.
 //! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` and `roles`
 //!   describe the nodes, and `moves` lists what can happen next.
 //!
@@ -20,9 +20,11 @@ mod disk;
 mod facts;
 pub mod handshake;
 pub(crate) mod journal;
+mod locks;
 mod members;
 pub(crate) mod moves;
 mod network;
+mod never;
 mod programs;
 pub(crate) mod roles;
 mod snapshots;
@@ -129,6 +131,10 @@ pub struct Stage {
     has_many_clients: bool,
     /// The revision up to which the client's watches have reported all changes.
     watched_upto: u64,
+    /// The processes that have asked for the lock, by name.
+    contenders: BTreeMap<String, locks::Contender>,
+    /// Words that no line of output may contain.
+    forbidden: Vec<String>,
     /// Number of starts of all nodes, which makes each start's token unique.
     starts: u64,
     /// Copies of data directories.
@@ -250,6 +256,7 @@ impl Stage {
         for record in node.disk.records() {
             machine.recover(record.clone())?;
         }
+        machine.begin_from(snapshots::origin(&node.files))?;
         let mut effects = Vec::new();
         machine.start(node.now, &mut effects);
         node.shown_applied = machine.state().applied();
@@ -397,10 +404,18 @@ impl Stage {
         let node = self.node(id);
         let unit = std::mem::take(&mut node.syncing);
         node.synced += unit as u64;
-        let up_to = node.synced;
         let records: Vec<Record> = node.pending.drain(..unit).collect();
+        // A real node has this switch in its `Turn`, whose part the stage plays.
+        let rules = node.settings.rules;
+        let up_to = node.synced + if rules.sync_covers_its_unit { 0 } else { node.pending.len() as u64 };
         self.journal_synced(id, &records);
-        records.into_iter().for_each(|record| self.node(id).disk.push(record));
+        let disk = &mut self.node(id).disk;
+        for record in records {
+            if rules.use_ballots_once {
+                disk.assert_unused(&record);
+            }
+            disk.push(record);
+        }
         self.step(id, Input::Synced { up_to });
     }
 

@@ -1,9 +1,11 @@
 //! Snapshots in scripts: one command writes a whole snapshot and truncates the log. The node's own [`SnapshotTransfer`]
 //! fetches them piece by piece, as the script delivers the messages.
 
+use super::journal::Tone;
 use super::{Stage, StageResult};
 use synod_engine::input::TurnInput;
 use synod_engine::kv::State;
+use synod_engine::machine::Origin;
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer, TransferContext};
 use synod_engine::snapshots::{Offer, SnapshotInfo};
 use synod_engine::storage::sim::SimDisk;
@@ -11,9 +13,12 @@ use synod_engine::storage::snapshot::{self, Header, Loading, SnapshotWriter, sna
 use synod_engine::storage::{Files, OpenError};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
+use synod_proto::wire::hello::Base;
 
 /// The work that a snapshot counts as.
 const SNAPSHOT_STEPS: u64 = 5_000;
+/// The length of the log behind a foreign backup: a session, and two writes.
+const FOREIGN_SLOTS: u64 = 3;
 
 type SimFile = <SimDisk as Files>::File;
 
@@ -50,6 +55,14 @@ impl Stage {
         let length = files.contents(&name).map_or(0, |bytes| bytes.len() as u64);
         assert!(files.flip_bit(&name, length / 2, 0));
         Ok(())
+    }
+
+    /// Replaces the data directory by one that `synod restore` has made of another cluster's backup.
+    pub(super) fn restore_foreign_backup(&mut self, id: NodeId) {
+        self.charge(SNAPSHOT_STEPS);
+        self.journal_event(id, "gets a backup of another cluster", Tone::Bad);
+        self.erase(id);
+        crate::sim::restore_foreign_backup(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
     }
 
     /// The state that a start loads from the newest snapshot.
@@ -156,6 +169,14 @@ impl Stage {
         self.node(id).disk.truncate(slot);
         self.sync(id);
     }
+}
+
+/// Whose state the newest snapshot holds. The start has loaded it already.
+pub(super) fn origin(files: &SimDisk) -> Origin {
+    let Some(slot) = newest(files) else { return Origin::Empty };
+    let loading = Loading::begin(files, &snapshot_name(slot), State::new()).expect("the header is whole");
+    let Header { cluster_id, summary, .. } = loading.reader().header();
+    Origin::of(*cluster_id, Base { slot: summary.slot, digest: summary.digest })
 }
 
 fn newest(files: &SimDisk) -> Option<Slot> {

@@ -65,6 +65,10 @@ impl Stage {
         let (state, mut highest) = (machine.state(), node.shown_ballot);
         let mut lines = Vec::new();
         for slot in (node.shown_applied.0 + 1..=state.applied().0).map(Slot) {
+            if !node.settings.rules.apply_without_holes && !machine.replica().learner().knows(slot) {
+                lines.push(format!("{id} skips slot={slot}"));
+                continue;
+            }
             let words = applied_entry(node, slot).map_or_else(String::new, |entry| {
                 let (stamp, _) = decoded(&entry);
                 // The state is already past all entries of the step. A barrier voids only those that follow it.

@@ -26,6 +26,14 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// The origin of a snapshot that ends at `base`. The header of a restored backup has the cluster id 0.
+    pub fn of(cluster_id: u64, base: Base) -> Origin {
+        match cluster_id {
+            0 => Origin::Backup(base),
+            id => Origin::Cluster(id),
+        }
+    }
+
     /// Checks that the state is part of the log of the cluster with this `name` and `roster`. `node` is this node.
     ///
     /// # Errors

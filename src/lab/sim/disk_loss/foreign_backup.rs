@@ -58,7 +58,7 @@ pub(in crate::sim) fn empty_foreign_directory(cluster: &mut Cluster, node: usize
 }
 
 /// Writes the directory that `synod restore` makes of a backup with this number of slots.
-fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
+pub(crate) fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
     let mut state = foreign_state(slots);
     let shelf = SimDisk::new(slots);
     let summary = state.begin_snapshot();
