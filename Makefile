@@ -18,12 +18,12 @@
 ## Clusters and lessons
 ##   make run-workload [WORKLOAD=file]                  run a workload script against the cluster of run-cluster
 ##   make clean-data                                    remove the data of run-cluster
-##   make lesson LESSON=name                            break one rule and show the smallest failure (see `synod lesson`)
+##   make lesson LESSON=name                            break one rule and show the damage (see `synod lesson`)
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
 ## Parts of test-all
 ##   make test-slow                                     the slowest unit and boundary tests, and the examples in rustdoc
-##   make lessons                                       test the shrinker, and find and shrink the failing run of every lesson
+##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
@@ -244,7 +244,7 @@ lesson: build-lab
 	@target/debug/synod lesson $(LESSON)
 
 lessons:
-	LESSONS=all $(TEST) --test all -- --include-ignored lesson shrink:: is_reduced
+	$(TEST) --test all -- --include-ignored lesson shrink:: is_reduced
 
 lessons-page: build-lab
 	@target/debug/synod lesson --page > target/lessons.md

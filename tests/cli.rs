@@ -498,23 +498,24 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     let rows = listed.lines().filter(|line| line.starts_with("  "));
     assert_eq!(rows.count(), LESSONS.len(), "{listed}");
     assert!(listed.contains("Begin with: synod lesson majority\n\nQuorums\n  majority "), "{listed}");
-    let short = synod("127.0.0.1:1", &["lesson", "majority"]);
-    let (told, progress) = (short.stdout, short.stderr);
-    assert!(told.lines().count() < 25 && progress.lines().count() < 10, "{progress}{told}");
-    assert!(told.contains(" counts its own vote as a quorum."), "{told}");
-    let lesson = synod("127.0.0.1:1", &["lesson", "majority", "--whole"]);
-    let told = lesson.ok().stdout;
+    let short = synod("127.0.0.1:1", &["lesson", "confirm-reads"]).ok().stdout;
+    let whole = synod("127.0.0.1:1", &["lesson", "confirm-reads", "--whole"]).ok().stdout;
     for words in [
-        "the rule:  A quorum is at least a majority, so any two quorums share a node.",
-        "starts with an empty disk",
-        "VIOLATION chosen-needs-quorum: ",
-        "with the rule kept, the same seed holds",
-        "to run it again: synod sim --seed ",
-        "--break majority ",
-        "```mermaid\nsequenceDiagram",
+        "the rule:  A leader answers a read only after a quorum has confirmed that it still leads.",
+        " 2. Cut off node 1.\n",
+        "      n2 answers put x=new: written",
+        "VIOLATION  This must never happen: n1 answers get x: found \"old\"",
+        "with the rule kept, the same moves do no harm",
+        "next: synod lesson recover-before-reads",
     ] {
-        assert!(told.contains(words), "{words}: {told}");
+        assert!(short.contains(words) && whole.contains(words), "{words}: {short}{whole}");
     }
+    let diagram = ["```mermaid\nsequenceDiagram", "    n2->>n3: ACCEPT 2.2 slot 2 x=new\n"];
+    for words in ["> cut n1\n", "n3 -> n2  PROMISE", "--break confirm-reads "].into_iter().chain(diagram) {
+        assert!(!short.contains(words) && whole.contains(words), "{words}: {short}{whole}");
+    }
+    let page = synod("127.0.0.1:1", &["lesson", "--page"]).ok().stdout;
+    assert_eq!(page.matches("```mermaid").count(), LESSONS.len());
     synod("127.0.0.1:1", &["lesson", "minority"]).shows(2, "");
 }
 

@@ -23,6 +23,7 @@ mod install;
 mod invariants;
 mod large_values;
 mod lease;
+mod lessons;
 mod liveness;
 mod lock;
 mod members;

@@ -209,10 +209,11 @@ fn every_golden_script_opens_and_agreement_breaks_only_without_a_rule() {
         let text = std::fs::read_to_string(&path).expect("a script can be read");
         let run = try_play(text.as_bytes()).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let is_challenge = CHALLENGES.iter().any(|(_, challenge)| *challenge == text);
+        let is_lesson = path.parent().is_some_and(|folder| folder.ends_with("lessons"));
         let is_unsafe = ["story/alone", "story/race", "story/overwrite", "rescue-ignored"]
             .iter()
             .any(|name| path.ends_with(format!("{name}.script")));
-        assert_eq!(run.conflict().is_some(), is_challenge || is_unsafe, "{}", path.display());
+        assert_eq!(run.conflict().is_some(), is_challenge || is_unsafe || is_lesson, "{}", path.display());
         assert!(!list(&run.scene()["cards"]).is_empty());
     }
 }
@@ -296,8 +297,7 @@ fn the_server_is_on_loopback_and_serves_only_its_own_page() {
         (format!("POST /run {own}"), script, 200, "timeout n3"),
         (format!("POST /load {own}"), "> cluster", 400, "line 1"),
         (format!("POST /load {own}"), &long, 413, "too long"),
-        (format!("POST /lesson {own}"), "golden", 400, "no such lesson"),
-        (format!("GET /lesson {own}"), "", 404, "no such page"),
+        (format!("GET /run {own}"), "", 404, "no such page"),
         (format!("POST /run {own}\r\nOrigin: http://other.test"), script, 403, "other sites"),
         ("POST /run HTTP/1.1\r\nHost: localhost".into(), script, 403, "X-Synod"),
         ("GET / HTTP/1.1\r\nHost: other.test".into(), "", 403, "Host is not known"),

@@ -28,15 +28,20 @@ fn golden_scripts_match_their_recorded_output() {
     assert_eq!(differing, 0, "scripts differ; if that is meant, record them: make scripts");
 }
 
-/// The scenarios, and the playground's story, exercises and solutions.
+/// The scenarios, and the playground's story, exercises, solutions and lessons.
 pub(crate) fn scripts() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths: Vec<PathBuf> = ["tests/scripts", "src/lab/playground/scripts", "src/lab/playground/scripts/story"]
-        .iter()
-        .flat_map(|folder| std::fs::read_dir(root.join(folder)).expect("the folder of scripts"))
-        .map(|entry| entry.expect("an entry of the folder").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "script"))
-        .collect();
+    let mut paths: Vec<PathBuf> = [
+        "tests/scripts",
+        "src/lab/playground/scripts",
+        "src/lab/playground/scripts/story",
+        "src/lab/playground/scripts/lessons",
+    ]
+    .iter()
+    .flat_map(|folder| std::fs::read_dir(root.join(folder)).expect("the folder of scripts"))
+    .map(|entry| entry.expect("an entry of the folder").path())
+    .filter(|path| path.extension().is_some_and(|extension| extension == "script"))
+    .collect();
     paths.sort();
     paths
 }

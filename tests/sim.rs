@@ -290,22 +290,18 @@ fn in_every_lesson_the_checker_notices_the_broken_rule() {
     }
 }
 
-/// Takes minutes, so only `make lessons` does it.
 #[test]
-fn every_lesson_has_a_smallest_run_and_a_diagram() {
-    if std::env::var("LESSONS").is_ok_and(|which| which == "all") {
-        for lesson in &LESSONS {
-            let name = lesson.name;
-            let smallest = lesson.run(&mut |line| eprintln!("{name}: {line}"));
-            let smallest = smallest.unwrap_or_else(|| panic!("{name}: no check notices"));
-            let story = lesson.story(&smallest, true, false);
-            // A question mark would stand for a name that no step has given a value.
-            let mut notes = story.lines().filter(|line| line.trim_start().starts_with('^'));
-            assert!(story.lines().count() < 30 && !notes.any(|note| note.contains('?')), "{story}");
-            let page = page(&[(lesson, smallest)]);
-            assert!(page.contains("```mermaid\nsequenceDiagram"), "{name}: {page}");
-        }
-    }
+#[ignore = "part of `make lessons`"]
+fn the_library_shows_a_lesson_by_its_smallest_run() {
+    let lesson = Lesson::named("majority").expect("a lesson");
+    let smallest = lesson.run(&mut |_| {}).expect("the checker notices");
+    let lines = smallest.transcript.lines();
+    let marked = Vec::from_iter(lesson.marks(&lines).iter().map(|mark| mark.line));
+    assert_eq!(marked, [lines.len() - 1]);
+    let (short, whole) = (lesson.story(&smallest, true, false), lesson.story(&smallest, true, true));
+    assert!(short.contains("chosen-needs-quorum: ") && short.contains("--break majority "), "{short}");
+    assert!(whole.contains("starts with an empty disk"), "{whole}");
+    assert!(page(&[(lesson, smallest)]).contains("```mermaid\nsequenceDiagram"));
 }
 
 fn fresh_seed() -> u32 {

@@ -8,7 +8,7 @@
 //! | network, disks, clocks | simulated | real |
 //! | a seed determines | the whole run | the schedule of faults |
 //! | checked | invariants, after every step | client histories and final states |
-//! | commands | `synod sim`, `synod lesson` | `synod cluster`, `synod cluster --torture` |
+//! | commands | `synod sim` | `synod cluster`, `synod cluster --torture` |
 //!
 //! # The simulator
 //!
@@ -26,7 +26,7 @@
 //!
 //! [`sim::run`] takes [`sim::Options`] and returns a [`sim::Report`] or the first [`sim::Violation`]. The same options
 //! always give the same run, so a failure can be replayed, and then shrunk to a small run that still fails. A *lesson*
-//! breaks one protocol rule on purpose, which shows both why the rule exists and that the checker notices. A test that
+//! breaks one protocol rule on purpose, and the checker must notice. A test that
 //! needs particular faults at particular moments uses a [`sim::Scenario`].
 //!
 //! # Local clusters
@@ -38,7 +38,8 @@
 //! # The stage and the playground
 //!
 //! On the [`stage`], a script decides each delivery, timeout and crash of a small cluster. Tests compare its output with a
-//! recording (*golden scripts*). The [`playground`] lets a learner write such a script by clicking.
+//! recording (*golden scripts*). The [`playground`] lets a learner write such a script by clicking, and
+//! `synod lesson` plays one for each broken rule.
 //!
 //! # Reading order
 //!

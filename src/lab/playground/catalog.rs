@@ -1,5 +1,5 @@
-//! The story, the exercises and the challenges. Each is a golden script in `scripts`, so a test notices if the nodes stop doing what
-//! its comments say.
+//! The story, exercises, challenges and lessons. Each is a golden script in `scripts`, so a test notices if the nodes stop
+//! doing what its comments say.
 //!
 //! The first line of a script is its title, and the rest of that comment introduces it. The comment before a command is the
 //! instruction for it, and the last comment is the conclusion. The commands of a challenge are its solution, and a line of
@@ -7,7 +7,7 @@
 
 use super::script::Script;
 use super::story;
-use crate::sim::lessons::LESSONS;
+use crate::sim::lessons::{LESSONS, Lesson};
 use serde_json::{Value, json};
 use synod_gateway::trace::words;
 
@@ -46,6 +46,39 @@ pub const CHALLENGES: &[(&str, &str)] = scripts![
     "highest-ballot-wins"
 ];
 
+/// The scripts of the lessons that have no challenge.
+const LESSON_SCRIPTS: &[(&str, &str)] = scripts![
+    "lessons/more-than-majority",
+    "lessons/use-ballots-once",
+    "lessons/apply-without-holes",
+    "lessons/backoff",
+    "lessons/pre-vote",
+    "lessons/sync-covers-its-unit",
+    "lessons/recover-before-votes",
+    "lessons/recover-from-the-whole",
+    "lessons/drop-forgotten-votes",
+    "lessons/match-data-to-cluster",
+    "lessons/confirm-reads",
+    "lessons/recover-before-reads",
+    "lessons/ask-for-position",
+    "lessons/wait-for-leases",
+    "lessons/run-writes-once",
+    "lessons/keep-client-records",
+    "lessons/expire-by-log-time",
+    "lessons/watch-without-gaps",
+    "lessons/lock-from-sending",
+    "lessons/permit-by-present-file",
+    "lessons/alpha-window",
+    "lessons/upgrade-with-all"
+];
+
+/// The script of a lesson: its own, or the solution of the challenge that breaks the same rule.
+pub fn script_of(lesson: &Lesson) -> &'static str {
+    let found =
+        LESSON_SCRIPTS.iter().chain(CHALLENGES).find(|(name, _)| name.trim_start_matches("lessons/") == lesson.name);
+    found.expect("a test plays every lesson").1
+}
+
 /// All that the page needs at its start.
 pub(super) fn to_json() -> Value {
     let outlines = |scripts: &[(&str, &str)]| {
@@ -56,10 +89,12 @@ pub(super) fn to_json() -> Value {
         };
         Vec::from_iter(scripts.iter().map(outline))
     };
-    let lessons = LESSONS.iter();
-    let lessons = lessons.map(
-        |lesson| json!({ "name": lesson.name, "rule": lesson.rule, "broken": lesson.broken, "topic": lesson.topic }),
-    );
+    let lessons = LESSONS.iter().map(|lesson| {
+        let mut outline = Script::parse(script_of(lesson).as_bytes()).expect("a test plays it").outline();
+        (outline["name"], outline["topic"]) = (lesson.name.into(), lesson.topic.into());
+        (outline["rule"], outline["broken"]) = (lesson.rule.into(), lesson.broken.into());
+        outline
+    });
     let chapter = |(_, text): &(&str, &str)| story::chapter(&Script::parse(text.as_bytes()).expect("a test plays it"));
     json!({
         "story": Vec::from_iter(STORY.iter().map(chapter)),

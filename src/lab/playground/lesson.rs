@@ -1,91 +1,179 @@
-//! A lesson's smallest failing run as a scene, with one step for each line of its transcript.
+//! A lesson as text, for `synod lesson`: its script is played with the rule broken, and once more with the rule kept.
 //!
-//! The simulator made this run, so the page can step through it but cannot take another course.
+//! Not here: the scripts ([`catalog`]), and the simulator's search for each broken rule ([`crate::sim::lessons`]).
 
-use crate::sim::lessons::Lesson;
-use crate::sim::shrink::SmallestRun;
-use crate::sim::{Host, Line, LineKind, Transit};
-use serde_json::{Value, json};
+use super::catalog;
+use super::script::{Run, Script, ScriptError};
+use crate::mermaid::Diagram;
+use crate::sim::lessons::{LESSONS, Lesson};
+use crate::stage::journal::{Fate, Journal, MessageRecord, NoteRecord, Tone};
+use std::collections::BTreeSet;
 
-/// Maximum number of lines at the end of a run. Before them, only the decisive ones are shown.
-const LINES_MAX: usize = 1_000;
+/// A step with more heartbeats than this only lets time pass, and the diagram leaves them out.
+const HEARTBEATS_MAX: usize = 4;
+/// Length of a line on the terminal, in characters.
+const WIDTH: usize = 110;
 
-pub(super) fn scene(lesson: &Lesson, run: &SmallestRun) -> Value {
-    let all = run.transcript.lines();
-    let marks = lesson.marks(&all);
-    let reason = |index: usize| marks.iter().find(|mark| mark.line == index).map(|mark| mark.note.as_str());
-    let first = all.len().saturating_sub(LINES_MAX);
-    let lines = all.iter().enumerate().map(|(index, line)| (index, line, reason(index)));
-    let lines: Vec<(usize, &Line, Option<&str>)> =
-        lines.filter(|(index, _, reason)| *index >= first || reason.is_some()).collect();
-    let (mut messages, mut notes, mut steps, mut last_node) = (Vec::new(), Vec::new(), Vec::new(), 1);
-    for (step, (_, line, reason)) in (1_u32..).zip(&lines) {
-        let at = f64::from(step);
-        let mut record = match &line.scene {
-            LineKind::Message { from, to, text, way } => {
-                let mut message = message(*from, *to, text);
-                match way {
-                    Transit::Arrived(sent) => {
-                        // It was sent after the steps before that time, and in any case before it arrived.
-                        let earlier = lines[..step as usize - 1].partition_point(|(_, line, _)| line.at <= *sent);
-                        (message["sent_us"], message["received_us"]) = ((earlier as f64 + 0.5).into(), at.into());
-                    }
-                    Transit::Lost(cause) => {
-                        (message["sent_us"], message["state"]) = (at.into(), "lost".into());
-                        message["reason"] = (*cause).into();
-                    }
-                }
-                last_node = last_node.max(column(*from)).max(column(*to));
-                message
+const HEAD: &str = "\
+# Lessons: rules broken on purpose
+
+Each lesson breaks one rule of the protocol in the code that a node runs, and plays a short script that ends in the
+damage. With the rule kept, the same moves do no harm. `synod playground --lesson NAME` opens a script, and lets you
+change it.
+
+In a diagram, arrows are messages and boxes are events at a node. To find the code of a rule, search for its name with
+underscores, such as `rules.confirm_reads`.
+";
+
+/// A lesson whose script has been played.
+pub struct Played {
+    lesson: &'static Lesson,
+    script: Script,
+    /// The run with the rule broken.
+    pub broken: Run,
+    /// The same moves with the rule kept.
+    pub kept: Run,
+}
+
+impl Played {
+    /// Plays the script of a lesson.
+    ///
+    /// # Errors
+    /// The nodes do not do what the script has recorded, which is a defect.
+    pub fn new(lesson: &'static Lesson) -> Result<Played, ScriptError> {
+        let script = Script::parse(catalog::script_of(lesson).as_bytes())?;
+        let moves = String::from_iter(script.commands().iter().map(|commands| format!("> {commands}\n")));
+        let kept = moves.replace(&format!(" {}=off", lesson.name.replace('-', "_")), "");
+        Ok(Played { lesson, broken: script.play()?, kept: Script::parse(kept.as_bytes())?.play()?, script })
+    }
+
+    /// Whether the script fails with the rule broken, and only then.
+    pub fn is_shown(&self) -> bool {
+        self.broken.conflict().is_some() && self.kept.conflict().is_none()
+    }
+
+    /// The lesson for a terminal. `is_whole`: with the commands, all their output and a diagram, instead of only the
+    /// answers to the client.
+    pub fn story(&self, is_whole: bool) -> String {
+        let Lesson { name, rule, broken, look, seed, .. } = self.lesson;
+        let mut told = format!("lesson {name}\n\n");
+        for (label, text) in [("the rule:  ", rule), ("broken:    ", broken), ("look for:  ", look)] {
+            told += &wrapped(label, text);
+        }
+        told.push('\n');
+        for (number, step) in self.script.steps.iter().enumerate() {
+            if number > 0 {
+                told += &wrapped(&format!("{number:>2}. "), &step.comment.join(" "));
             }
-            LineKind::Event { host: Some(host), text } | LineKind::Detail { host, text } => {
-                last_node = last_node.max(column(*host));
-                json!({ "node": column(*host), "at_us": at, "text": with_client(*host, text) })
+            if is_whole {
+                told += &format!("      > {}\n", step.commands);
             }
-            LineKind::Event { host: None, text } => json!({ "node": 0, "at_us": at, "text": text }),
-            LineKind::Violation { text } => json!({ "node": 0, "at_us": at, "text": text, "tone": "failed" }),
-        };
-        (record["id"], record["mark"], record["why"]) = (step.into(), reason.is_some().into(), (*reason).into());
-        steps.push(json!({ "text": line.to_string(), "decisive": reason }));
-        match line.scene {
-            LineKind::Message { .. } => messages.push(record),
-            _ => notes.push(record),
+            let shown = step.output.iter().filter(|(_, line)| is_whole || is_answer(line));
+            told.extend(shown.map(|(_, line)| format!("      {line}\n")));
+        }
+        told += &format!("\n{}", wrapped("VIOLATION  ", self.verdict()));
+        told += &wrapped("why:       ", &self.script.conclusion.join(" "));
+        let kept = self.kept.conflict().map_or("do no harm", |_| "FAIL, too, which is a defect");
+        told += &format!("\nwith the rule kept, the same moves {kept}\n");
+        told += &format!("to change them: synod playground --lesson {name}\n");
+        if is_whole {
+            told += &format!("the simulator finds it, too: {}\n", self.lesson.options(*seed).command());
+            told += &format!("\n```mermaid\n{}```\n", diagram(self.broken.stage.journal()));
+        } else {
+            told += &format!("all messages, and a diagram: synod lesson {name} --whole\n");
+        }
+        if let Some(next) = LESSONS.iter().skip_while(|lesson| lesson.name != *name).nth(1) {
+            told += &format!("\nnext: synod lesson {}\n", next.name);
+        }
+        told
+    }
+
+    fn verdict(&self) -> &str {
+        self.broken.conflict().unwrap_or("None was found, which is a defect.")
+    }
+}
+
+/// These lessons as one Markdown page.
+pub fn page(lessons: &[Played]) -> String {
+    let mut page = format!("{HEAD}\n");
+    page.extend(lessons.iter().map(|Played { lesson, .. }| format!("* [{0}](#{0}): {1}\n", lesson.name, lesson.rule)));
+    for played in lessons {
+        page += &format!("\n{}\n", played.lesson.text());
+        let steps = played.script.steps.iter().enumerate().skip(1);
+        page.extend(steps.map(|(number, step)| format!("{number}. {}\n", step.comment.join(" "))));
+        page += &format!("\n**Violation.** {}\n\n{}\n", played.verdict(), played.script.conclusion.join(" "));
+        page += &format!("\n```mermaid\n{}```\n", diagram(played.broken.stage.journal()));
+    }
+    page
+}
+
+/// Whether a line of output is one that a client sees.
+fn is_answer(line: &str) -> bool {
+    matches!(line.split(' ').nth(1), Some("answers" | "wakes:"))
+}
+
+/// A paragraph after its label, with a hanging indent.
+fn wrapped(label: &str, text: &str) -> String {
+    let (mut lines, mut length) = (label.to_owned(), 0);
+    for word in text.split_whitespace() {
+        if length > 0 && label.len() + length + 1 + word.len() > WIDTH {
+            lines += &format!("\n{:1$}", "", label.len());
+            length = 0;
+        }
+        let word = if length > 0 { format!(" {word}") } else { word.into() };
+        lines += &word;
+        length += word.len();
+    }
+    lines + "\n"
+}
+
+/// An arrow or a box of the diagram.
+enum Event<'a> {
+    Message(&'a MessageRecord),
+    Note(&'a NoteRecord),
+}
+
+/// The run as a Mermaid diagram. An arrow stands where its message arrives or is lost.
+fn diagram(journal: &Journal) -> String {
+    let step_of = |moment: usize| journal.step_ends.partition_point(|end| *end <= moment);
+    let is_heartbeat = |message: &MessageRecord| matches!(&*message.kind, "HEARTBEAT" | "HEARTBEAT_ACK" | "PROGRESS");
+    let mut heartbeats = vec![0; journal.step_ends.len() + 1];
+    for message in journal.messages.iter().filter(|message| is_heartbeat(message)) {
+        heartbeats[step_of(message.sent)] += 1;
+    }
+    let arrows = journal.messages.iter().filter_map(|message| match message.fate {
+        _ if is_heartbeat(message) && heartbeats[step_of(message.sent)] > HEARTBEATS_MAX => None,
+        Fate::Flying => None,
+        Fate::Arrived(at) => Some((at, Event::Message(message))),
+        Fate::Lost(_) => Some((message.sent, Event::Message(message))),
+    });
+    let mut events = Vec::from_iter(arrows.chain(journal.notes.iter().map(|note| (note.at, Event::Note(note)))));
+    events.sort_by_key(|(at, _)| *at);
+
+    let name = |node: u16| if node == 0 { "client".into() } else { format!("n{node}") };
+    let nodes = BTreeSet::from_iter(events.iter().flat_map(|(_, event)| match event {
+        Event::Message(message) => [message.from, message.to],
+        Event::Note(note) => [0, note.node.0],
+    }));
+    let across = format!("client,{}", name(nodes.last().copied().unwrap_or_default()));
+    let mut out = Diagram::default();
+    nodes.iter().for_each(|node| out.participant(name(*node), None));
+    for (_, event) in events {
+        match event {
+            Event::Message(message @ MessageRecord { from, to, fate: Fate::Lost(_), .. }) => {
+                out.lost(name(*from), name(*to), &label(message))
+            }
+            Event::Message(message) => out.message(name(message.from), name(message.to), &label(message)),
+            Event::Note(note) if note.tone == Tone::Conflict => out.note(&across, &["VIOLATION", &note.text]),
+            Event::Note(note) if note.node.0 == 0 => out.note(&across, &[&note.text]),
+            Event::Note(note) => out.note(name(note.node.0), &[&note.text]),
         }
     }
-    json!({
-        "nodes": Vec::from_iter(1..=last_node), "messages": messages, "notes": notes, "steps": steps,
-        "omitted": all.len() - lines.len(),
-    })
+    out.finish()
 }
 
-/// All clients share column 0.
-fn column(host: Host) -> usize {
-    match host {
-        Host::Node(index) => index + 1,
-        Host::Client(_) => 0,
-    }
-}
-
-fn with_client(host: Host, text: &str) -> String {
-    match host {
-        Host::Node(_) => text.into(),
-        Host::Client(_) => format!("{host} {text}"),
-    }
-}
-
-/// Splits a text such as `ACCEPT ballot 1.1 slot 3: put x=1` into the parts of an arrow's label.
-fn message(from: Host, to: Host, text: &str) -> Value {
-    let (kind, rest) = text.split_once(' ').unwrap_or((text, ""));
-    let word_after = |name: &str| rest.split_once(name)?.1.split([' ', ':', ',']).next();
-    let slot = word_after("slot ").or(word_after("slots ")).and_then(|slot| slot.parse::<u64>().ok());
-    let ballot = rest.strip_prefix("ballot ").and_then(|rest| rest.split([' ', ',']).next());
-    let value = match ballot {
-        Some(_) => rest.rsplit_once(": ").map(|(_, value)| value),
-        None => Some(rest),
-    };
-    json!({
-        "from": column(from), "to": column(to), "kind": with_client(from, kind.trim_end_matches(':')),
-        "ballot": ballot.map(|ballot| ballot.trim_end_matches(':')), "slot": slot, "value": value,
-        "state": "ok", "received_us": null, "fields": [["from", from.to_string()], ["to", to.to_string()], ["says", text]],
-    })
+fn label(message: &MessageRecord) -> String {
+    let ballot = message.ballot.map(|ballot| ballot.to_string());
+    let slot = message.slot.filter(|_| message.kind.starts_with("ACCEPT")).map(|slot| format!("slot {slot}"));
+    Vec::from_iter([Some(message.kind.clone()), ballot, slot, message.value.clone()].into_iter().flatten()).join(" ")
 }

@@ -5,14 +5,14 @@
 //! and any run can be saved.
 //!
 //! * [`script`]: reads a script within bounds, and replays it. `scene`: the result as JSON for the page.
-//! * [`catalog`]: the story, exercises and challenges, which are scripts, too. `story`: the story's pictures.
-//!   `lesson`: a lesson's smallest failing run.
+//! * [`catalog`]: the story, exercises, challenges and lessons, which are scripts, too. `story`: the story's pictures.
+//!   [`lesson`]: a lesson as text.
 //! * [`server`]: HTTP on loopback. `page`: the playground's own parts of the web UI.
 //!
 //! Not here: the diagram, the cards and the styles, which the live view shares (`synod_gateway::page`).
 
 pub mod catalog;
-mod lesson;
+pub mod lesson;
 mod page;
 mod scene;
 pub mod script;

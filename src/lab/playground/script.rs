@@ -18,19 +18,19 @@ const QUOTED_MAX: usize = 200;
 
 /// A script whose first step creates the cluster.
 pub struct Script {
-    steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
     /// The comment after the last step.
-    conclusion: Vec<String>,
+    pub(super) conclusion: Vec<String>,
 }
 
 /// A line of commands.
-struct Step {
+pub(super) struct Step {
     line: usize,
     /// The lines of the comment before it.
-    comment: Vec<String>,
-    commands: String,
+    pub(super) comment: Vec<String>,
+    pub(super) commands: String,
     /// The recorded output, with the numbers of its lines.
-    output: Vec<(usize, String)>,
+    pub(super) output: Vec<(usize, String)>,
 }
 
 /// A script that has been played to its end.
@@ -193,7 +193,7 @@ impl Step {
 }
 
 impl Run {
-    /// The checker's sentence, if two different values were chosen for one slot.
+    /// The checker's sentence, if two different values were chosen for one slot, or the output broke a `never` command.
     pub fn conflict(&self) -> Option<&str> {
         self.stage.journal().conflict.as_deref()
     }

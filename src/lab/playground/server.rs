@@ -7,19 +7,16 @@
 //! | `GET /catalog.json` | the story with its pictures; exercises, challenges and lessons |
 //! | `POST /run` with a script | the scene after its last command, and the script with its output |
 //! | `POST /load` with a script | its commands and comments, if it plays to its end |
-//! | `POST /lesson` with a name | the lesson's smallest failing run |
 //!
 //! Whatever takes work is a POST, which a page from another site cannot send (`page-sends-its-header`).
 
+use super::catalog;
 use super::page::PAGE;
 use super::script::{self, Run, Script};
-use super::{catalog, lesson};
-use crate::sim::lessons::Lesson;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, TryLockError};
+use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_gateway::http::standalone::{self, PageRequest};
@@ -29,7 +26,7 @@ use synod_gateway::http::{Hosts, Response};
 const CONNECTIONS_MAX: usize = 32;
 /// Time limit for receiving a request, and for sending its response.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The simulator runs on these threads, and needs as much stack as on the main thread.
+/// The stage runs on these threads, and needs as much stack as on the main thread.
 const STACK_BYTES: usize = 8 << 20;
 
 /// The story is played once, for the first request.
@@ -38,15 +35,6 @@ static CATALOG: LazyLock<String> = LazyLock::new(|| catalog::to_json().to_string
 /// A playground that listens.
 pub struct Server {
     listener: TcpListener,
-    site: Arc<Site>,
-}
-
-#[derive(Default)]
-struct Site {
-    /// The runs of the lessons that were opened.
-    lessons: Mutex<BTreeMap<&'static str, String>>,
-    /// Held during the search for a lesson's run, so that only one core is busy with that.
-    search: Mutex<()>,
 }
 
 impl Server {
@@ -56,8 +44,7 @@ impl Server {
     /// The port is in use, or not permitted.
     pub fn bind(port: u16) -> io::Result<Server> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-        let site = Arc::default();
-        Ok(Server { listener, site })
+        Ok(Server { listener })
     }
 
     /// The address that it listens on.
@@ -70,79 +57,56 @@ impl Server {
 
     /// Serves until the process ends. A connection that fails concerns only its client.
     pub fn serve(self) -> ! {
+        let connections = Arc::new(());
         loop {
             let Ok((mut stream, _)) = self.listener.accept() else {
                 thread::sleep(Duration::from_millis(50)); // probably out of file descriptors
                 continue;
             };
-            if Arc::strong_count(&self.site) > CONNECTIONS_MAX {
+            if Arc::strong_count(&connections) > CONNECTIONS_MAX {
                 let busy = Response::unavailable("the playground has too many connections; try again");
                 let _ = stream.write_all(busy.encode(false).as_bytes());
                 continue;
             }
-            let site = Arc::clone(&self.site);
-            let _ = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || site.converse(stream));
+            let connection = Arc::clone(&connections);
+            let _ = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+                let _counted = connection;
+                converse(stream)
+            });
         }
     }
 }
 
-impl Site {
-    fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
-        let (mut input, mut buffer, deadline) = (Vec::new(), vec![0; 64 * 1024], Deadline::start());
-        let response = loop {
-            let count =
-                deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))?;
-            input.extend_from_slice(&buffer[..count]);
-            match standalone::parse(&input, count == 0, &Hosts::new([]), script::BYTES_MAX) {
-                Some(Ok(request)) => break self.respond(&request).encode(request.method == "HEAD"),
-                Some(Err(refusal)) => break refusal,
-                None if count == 0 => return Ok(()),
-                None => {}
-            }
-        };
-        let (mut rest, deadline) = (response.as_bytes(), Deadline::start());
-        while !rest.is_empty() {
-            let count = deadline.wait_for(|left| stream.set_write_timeout(left).and_then(|()| stream.write(rest)))?;
-            rest = &rest[count..];
+fn converse(mut stream: TcpStream) -> io::Result<()> {
+    let (mut input, mut buffer, deadline) = (Vec::new(), vec![0; 64 * 1024], Deadline::start());
+    let response = loop {
+        let count = deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))?;
+        input.extend_from_slice(&buffer[..count]);
+        match standalone::parse(&input, count == 0, &Hosts::new([]), script::BYTES_MAX) {
+            Some(Ok(request)) => break respond(&request).encode(request.method == "HEAD"),
+            Some(Err(refusal)) => break refusal,
+            None if count == 0 => return Ok(()),
+            None => {}
         }
-        // Closing with unread input would reset the connection, and the client might miss a refusal.
-        stream.shutdown(Shutdown::Write)?;
-        while deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))? > 0 {}
-        Ok(())
+    };
+    let (mut rest, deadline) = (response.as_bytes(), Deadline::start());
+    while !rest.is_empty() {
+        let count = deadline.wait_for(|left| stream.set_write_timeout(left).and_then(|()| stream.write(rest)))?;
+        rest = &rest[count..];
     }
+    // Closing with unread input would reset the connection, and the client might miss a refusal.
+    stream.shutdown(Shutdown::Write)?;
+    while deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))? > 0 {}
+    Ok(())
+}
 
-    fn respond(&self, request: &PageRequest<'_>) -> Response {
-        match (request.method, request.path) {
-            ("GET" | "HEAD", "/") => Response::html(&PAGE.html, PAGE.security_policy.clone()),
-            ("GET" | "HEAD", "/catalog.json") => Response::json(CATALOG.clone()),
-            ("POST", "/run") => play(request.body, |_, run| run.scene()),
-            ("POST", "/load") => play(request.body, |script, _| script.outline()),
-            ("POST", "/lesson") => self.lesson(&String::from_utf8_lossy(request.body)),
-            _ => standalone::not_found(),
-        }
-    }
-
-    fn lesson(&self, name: &str) -> Response {
-        let Some(lesson) = Lesson::named(name.trim()) else {
-            return Response::bad_request("there is no such lesson; `synod lesson` lists them");
-        };
-        let lessons = || self.lessons.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(run) = lessons().get(lesson.name) {
-            return Response::json(run.clone());
-        }
-        // Requests do not queue, or they would use up the connections. The page asks again.
-        let _turn = match self.search.try_lock() {
-            Err(TryLockError::WouldBlock) => {
-                return Response::unavailable("the simulator is busy with a lesson; try again");
-            }
-            turn => turn,
-        };
-        let Some(run) = lesson.run(&mut |_| {}) else {
-            return Response::timeout("the simulator found no run that shows this lesson");
-        };
-        let scene = lesson::scene(lesson, &run).to_string();
-        lessons().insert(lesson.name, scene.clone());
-        Response::json(scene)
+fn respond(request: &PageRequest<'_>) -> Response {
+    match (request.method, request.path) {
+        ("GET" | "HEAD", "/") => Response::html(&PAGE.html, PAGE.security_policy.clone()),
+        ("GET" | "HEAD", "/catalog.json") => Response::json(CATALOG.clone()),
+        ("POST", "/run") => play(request.body, |_, run| run.scene()),
+        ("POST", "/load") => play(request.body, |script, _| script.outline()),
+        _ => standalone::not_found(),
     }
 }
 

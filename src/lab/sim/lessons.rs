@@ -1,36 +1,25 @@
-//! Lessons: one rule broken at a time, in a small world that shows the consequences.
+//! Lessons: one rule broken at a time, and the proof that the simulator notices.
 //!
-//! Each lesson breaks one of [`Rules`] and runs seeds of its own world until the checker reports a violation, in a run
-//! that has all steps of the lesson. That run is then reduced ([`shrink`](super::shrink)) without losing a step, so the
-//! text of a lesson is true of its run. With the rule kept, the same seed runs without a violation. Lessons explain the
-//! rules to readers, and they prove that the checker can notice broken ones.
+//! Each lesson breaks one of [`Rules`] and runs seeds of its own small world until the checker reports a violation. With
+//! the rule kept, the same seed runs without one.
 //!
-//! `catalog`: the lessons. `marks`: finding their steps in a transcript. `page`: their text.
+//! `catalog`: the lessons. `runs`: their smallest failing runs. `docs/internals/testing.md` explains how to add one.
 //!
-//! `synod lesson` lists and shows them. `docs/internals/testing.md` explains how to add one.
-//!
-//! Not here: the code that keeps or breaks a rule (search for the name of its field in [`Rules`]), printing
-//! (`cli::lesson`).
+//! Not here: the code that keeps or breaks a rule (search for the name of its field in [`Rules`]), and the scripts that
+//! `synod lesson` shows (`playground::lesson`).
 
 mod catalog;
-mod marks;
-mod page;
+mod runs;
 
 pub use catalog::LESSONS;
-pub use marks::Mark;
-pub use page::{list, page};
+pub use runs::{Mark, page};
 
 use super::faults::{Fault, FaultSet};
 use super::options::Options;
 use super::report::Violation;
-use super::shrink::{Budget, SmallestRun, shrink_by};
-use super::{Line, Report, Transcript, attempt};
+use super::{Transcript, attempt};
 use std::time::Duration;
 use synod_paxos::rules::Rules;
-
-/// The search for a smaller run is short, because a lesson shows only its steps.
-const SHRINK_RUNS_MAX: u32 = 300;
-const SHRINK_EVENTS_MAX: u64 = 300_000;
 
 /// A rule, the consequences of breaking it, and the world that shows them.
 #[derive(Clone, Copy, Debug)]
@@ -43,12 +32,10 @@ pub struct Lesson {
     pub rule: &'static str,
     /// What the nodes of the lesson do instead.
     pub broken: &'static str,
-    /// What to look for in the story.
+    /// What to look for in its script.
     pub look: &'static str,
-    /// The rule of the checker that the run breaks.
+    /// The rule of the checker that the simulator's run breaks.
     pub shows: &'static str,
-    /// The lines of a transcript that matter, each with a note. The last is the violation.
-    steps: &'static [marks::Step],
     /// The seed that shows it. If it no longer does, [`Lesson::find`] searches on.
     pub seed: u64,
     /// One of the seeds `1..=seeds` fails.
@@ -100,31 +87,11 @@ impl Lesson {
         }
     }
 
-    /// The steps of the lesson in a transcript, in the order of its lines. Empty if one of them is missing.
-    pub fn marks(&self, lines: &[Line]) -> Vec<Mark> {
-        marks::marks(self.steps, lines)
-    }
-
-    /// [`attempt`], except that a failure counts as another rule unless it shows the lesson with all its steps.
-    fn attempt(&self, options: &Options, transcript: &Transcript) -> Result<Report, Violation> {
-        attempt(options, transcript).map_err(|violation| {
-            // Most runs do not fail, so only these get a transcript with text.
-            let has_all_steps = || {
-                let whole = Transcript::whole();
-                attempt(options, &whole).is_err() && !self.marks(&whole.lines()).is_empty()
-            };
-            match violation.rule == self.shows && has_all_steps() {
-                true => violation,
-                false => Violation { rule: "another story", ..violation },
-            }
-        })
-    }
-
     /// A seed that fails in the way of the lesson, with its violation: the recorded one, else the first. `None`: the
-    /// checker does not notice the broken rule, or no run has all steps.
+    /// checker does not notice the broken rule.
     pub fn find(&self) -> Option<(u64, Violation)> {
         [self.seed].into_iter().chain(1..=self.seeds).find_map(|seed| {
-            let violation = self.attempt(&self.options(seed), &Transcript::default()).err()?;
+            let violation = attempt(&self.options(seed), &Transcript::default()).err()?;
             (violation.rule == self.shows).then_some((seed, violation))
         })
     }
@@ -134,14 +101,22 @@ impl Lesson {
         attempt(&self.kept(seed), &Transcript::default()).is_ok()
     }
 
-    /// The smallest run that shows the lesson. `progress` receives a line of text now and then. `None`: the checker
-    /// does not notice the broken rule.
-    pub fn run(&self, progress: &mut dyn FnMut(&str)) -> Option<SmallestRun> {
-        let (seed, _) = self.find()?;
-        let budget = Budget { runs: SHRINK_RUNS_MAX, events: SHRINK_EVENTS_MAX, nodes_min: self.nodes };
-        let mut runner = |options: &Options, transcript: &Transcript| self.attempt(options, transcript);
-        shrink_by(&self.options(seed), budget, progress, &mut runner)
+    /// The lesson's heading and introduction, in Markdown.
+    pub fn text(&self) -> String {
+        let Lesson { name, rule, broken, look, .. } = self;
+        format!("## {name}\n\n**The rule.** {rule}\n\n**Broken.** {broken}\n\n**Look for.** {look}\n")
     }
+}
+
+/// The lessons by topic, in teaching order.
+pub fn list() -> String {
+    let mut list = String::from("Each lesson breaks one rule, and shows the steps that lead to the damage.\n");
+    list += &format!("Begin with: synod lesson {}\n", LESSONS[0].name);
+    for topic in LESSONS.chunk_by(|one, next| one.topic == next.topic) {
+        list += &format!("\n{}\n", topic[0].topic);
+        list.extend(topic.iter().map(|lesson| format!("  {:<26}{}\n", lesson.name, lesson.rule)));
+    }
+    list
 }
 
 #[cfg(test)]
@@ -162,8 +137,6 @@ mod tests {
             for rule in judged {
                 assert!(RULES.iter().any(|(name, _)| name == rule), "{}: {rule}", lesson.name);
             }
-            let (last, _) = lesson.steps.last().expect("a lesson has steps");
-            assert!(last.starts_with("VIOLATION"), "{}", lesson.name);
             assert_eq!(lesson.options(1).rules.broken(), [lesson.name]);
             assert_eq!(lesson.kept(1).rules, Rules::KEPT);
         }

@@ -31,11 +31,6 @@ pub(super) fn diagram(lines: &[Line], why: &str) -> String {
     let matter: Vec<&Line> = lines.iter().filter(|line| matters(&line.scene)).collect();
     let shown = &matter[matter.len().saturating_sub(SCENES_MAX)..];
     let left_out = matter.len() - shown.len();
-    draw(shown, why, left_out)
-}
-
-/// A diagram of all these lines, which come after `left_out` others.
-pub(super) fn draw(shown: &[&Line], why: &str, left_out: usize) -> String {
     let ends: BTreeSet<Host> = shown.iter().flat_map(|line| ends_of(&line.scene)).collect();
     let mut out = Diagram::default();
     // Clients are on the left of the nodes.
