@@ -50,7 +50,7 @@ mod ranges;
 mod signal;
 mod watch;
 
-pub use crate::blocking::{Cas, Error, LockOptions, MembersView, Settled, Snapshot, TxnDone};
+pub use crate::blocking::{Cas, Child, Error, LockOptions, MembersView, Settled, Snapshot, TxnDone};
 pub use lease::Lease;
 pub use lock::{Lock, Once};
 pub use ranges::Entries;

@@ -4,9 +4,11 @@ use super::mailbox::{Pending, Request};
 use super::{Client, Error, Snapshot};
 use crate::calls;
 use crate::tasks::count::Count;
+use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
 use crate::tasks::sorted::SortedScan;
 use crate::tasks::{Task, page_of};
+use bytes::Bytes;
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -39,6 +41,14 @@ impl Client {
         let mut scan = SortedScan::new(range);
         self.run_task(&mut scan).await?;
         Ok(scan.into_snapshot().expect("the task is complete"))
+    }
+
+    /// The keys and folders directly below `prefix`, in order and without values: with `app/` and `/`, the key `app/port`
+    /// and the folder `app/db/`. The keys within folders are skipped, so this takes several reads and is not one snapshot.
+    pub async fn list_level(&self, prefix: impl Into<Bytes>, delimiter: impl Into<Bytes>) -> Result<Vec<Child>, Error> {
+        let mut level = Level::of_prefix(prefix.into(), delimiter.into());
+        self.run_task(&mut level).await?;
+        Ok(level.take_children())
     }
 
     /// The number of keys in a range, exact at one moment.

@@ -39,6 +39,7 @@ pub use lock::{Held, Lock, LockOptions, Once};
 pub use ranges::{Entries, Updates};
 pub use watch::Watch;
 
+pub use crate::tasks::level::Child;
 pub use crate::tasks::scan::Update;
 pub use crate::tasks::sorted::Snapshot;
 pub use synod_paxos::MemberRole;

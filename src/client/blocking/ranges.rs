@@ -3,10 +3,12 @@
 use super::{Client, Error};
 use crate::calls;
 use crate::tasks::count::Count;
+use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
 use crate::tasks::scan::{Scan, Update};
 use crate::tasks::sorted::{Snapshot, SortedScan};
 use crate::tasks::{Task, page_of};
+use bytes::Bytes;
 use std::vec;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Query, Range};
@@ -53,6 +55,14 @@ impl Client {
     /// corrections may remove some of these.
     pub fn updates(&mut self, range: Range) -> Updates<'_> {
         Updates { client: self, scan: Scan::new(range), has_failed: false }
+    }
+
+    /// The keys and folders directly below `prefix`, in order and without values: with `app/` and `/`, the key `app/port`
+    /// and the folder `app/db/`. The keys within folders are skipped, so this takes several reads and is not one snapshot.
+    pub fn list_level(&mut self, prefix: impl Into<Bytes>, delimiter: impl Into<Bytes>) -> Result<Vec<Child>, Error> {
+        let mut level = Level::of_prefix(prefix.into(), delimiter.into());
+        self.run_task(&mut level)?;
+        Ok(level.take_children())
     }
 
     /// The number of keys in a range, exact at one moment.

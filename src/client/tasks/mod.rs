@@ -5,8 +5,10 @@
 //!
 //! * [`scan`]: a range of any size at one revision, page by page, with corrections. [`sorted`]: the same in one list.
 //! * [`count`]: the number of keys in a range. [`removal`]: deletes a range. `lookup`: reads keys by name.
+//! * [`level`]: the keys and folders directly below a prefix.
 
 pub mod count;
+pub mod level;
 pub(crate) mod lookup;
 pub mod removal;
 pub mod scan;

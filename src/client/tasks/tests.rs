@@ -2,6 +2,7 @@
 
 use super::Task;
 use super::count::Count;
+use super::level::{Child, Folders, Level};
 use super::removal::Removal;
 use super::scan::{Scan, Update};
 use super::sorted::{Snapshot, SortedScan};
@@ -271,4 +272,46 @@ fn an_answer_of_another_kind_ends_a_task() {
     let keys = Range { content: RangeContent::Keys, ..Range::default() };
     assert_eq!(SortedScan::new(keys.clone()).receive(wrong()).map_err(|failure| failure.cause), Err(Cause::Protocol));
     assert_eq!(Removal::new(keys).receive(wrong()).map_err(|failure| failure.cause), Err(Cause::Protocol));
+}
+
+#[test]
+fn a_level_has_each_key_and_folder_once() {
+    for seed in 0..40 {
+        let mut cluster = Cluster::new(seed, 0);
+        let mut rng = Rng::with_seed(seed);
+        let mut word = |most| Bytes::from_iter((0..rng.usize(..=most)).map(|_| b"ab/\xff"[rng.usize(..4)]));
+        let mut keys = Vec::from_iter((0..300).map(|_| word(7)).filter(|key| !key.is_empty()));
+        keys.iter().for_each(|key| drop(cluster.log.write(put_of(key.clone(), "v"))));
+        let (prefix, delimiter) = (word(1), word(2));
+
+        keys.retain(|key| key.starts_with(&prefix));
+        keys.sort();
+        let ends = |key: &Bytes, end: usize| !delimiter.is_empty() && key[prefix.len()..end].ends_with(&delimiter);
+        let folder = |key: &Bytes| (prefix.len()..=key.len()).find(|end| ends(key, *end)).map(|end| key.slice(..end));
+        let mut expected =
+            Vec::from_iter(keys.iter().map(|key| folder(key).map_or((key.clone(), false), |folder| (folder, true))));
+        expected.dedup();
+
+        for limit in [0, 3] {
+            let range = Range { limit, ..Range::of_prefix(prefix.clone()) };
+            let mut level = Level::new(range, Folders::new(prefix.len(), delimiter.clone()));
+            cluster.run(&mut level).expect("it ends");
+            let children = level.take_children().into_iter();
+            let found = Vec::from_iter(children.map(|child| (child.name().clone(), matches!(child, Child::Folder(_)))));
+            expected.truncate(if limit == 0 { usize::MAX } else { limit as usize });
+            assert_eq!(found, expected, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_level_skips_large_folders_and_reads_flat_parts_in_growing_pages() {
+    let mut cluster = Cluster::new(1, 0);
+    for number in 0..2000 {
+        cluster.log.write(put_of(format!("a/{number}"), "v"));
+        cluster.log.write(put_of(format!("b{number}"), "v"));
+    }
+    let mut level = Level::of_prefix(Bytes::new(), "/".into());
+    cluster.run(&mut level).expect("it ends");
+    assert_eq!((level.take_children().len(), cluster.operations), (2001, 7));
 }
