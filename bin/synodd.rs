@@ -1,18 +1,19 @@
 //! The `synodd` server: one node.
 
-use clap::Parser;
+use clap::FromArgMatches;
 use std::process::ExitCode;
 use synod_node::console;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
-use synod_node::{Node, logging};
+use synod_node::{Node, help, logging};
 
 const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_SYSTEM: u8 = 4;
 
 fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse() {
+    let arguments = match help::definition().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches))
+    {
         Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),

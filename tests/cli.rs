@@ -71,9 +71,15 @@ fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
     assert_eq!(ask(&["get", "color"]), yes("blue\n"));
     assert_eq!(ask(&["--raw", "get", "color"]), yes("blue"));
     assert_eq!(ask(&["get", "nothing"]), no(""));
-    assert_eq!(ask(&["put", "color", "red", "--if-absent"]), no("synod: current \"blue\"\nsynod: version 1\n"));
+    assert_eq!(
+        ask(&["put", "color", "red", "--if-absent"]),
+        no("synod: current \"blue\"\nsynod: version 1\nsynod: not written: the key exists\n")
+    );
     assert_eq!(ask(&["put", "color", "red", "--prev"]), yes("OK 2\nprevious \"blue\"\n"));
-    assert_eq!(ask(&["cas", "color", "--old", "blue", "green"]), no("synod: current \"red\"\nsynod: version 2\n"));
+    assert_eq!(
+        ask(&["cas", "color", "--old", "blue", "green"]),
+        no("synod: current \"red\"\nsynod: version 2\nsynod: not written: the key is not as expected\n")
+    );
     assert_eq!(ask(&["cas", "color", "--version", "2", "green"]), yes("OK 3\n"));
     assert_eq!(ask(&["del", "color"]), yes("OK 4\n"));
     assert_eq!(ask(&["del", "color"]), no(""));
@@ -120,7 +126,7 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         ("ttl user:2", 0, "59m", ""),
         ("ttl none", 1, "", ""),
         ("cas z --old 2 3 --ttl 1h", 1, "", "current \"1\""),
-        ("cas none --old 2 3 --ttl 1h", 1, "", "current absent"),
+        ("cas none --old 2 3 --ttl 1h", 1, "", "current absent\nsynod: not written: the key is absent"),
         ("expire user:1 1h", 0, "OK 4\n", ""),
         ("ttl user:1", 0, "59m", ""),
         ("expire user:1 never", 0, "OK 5\n", ""),
@@ -146,6 +152,52 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         let is_exact = stdout.is_empty() || stdout.ends_with('\n');
         assert!(if is_exact { out == stdout } else { out.starts_with(stdout) }, "{line}: {out}");
         assert_eq!(error.is_empty(), stderr.is_empty(), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_level_is_listed_a_ttl_is_kept_and_stat_describes_a_key() {
+    let node = start_node(1);
+    let run = |line: &str| command(&node.endpoint, &[]).args(line.split(' ')).run();
+    for line in ["lease grant 1h --id web", "put a/b/c 1 --lease web", "put a/b/d 2 --ttl 1h", "put a/e 3", "put f 4"] {
+        run(line).ok();
+    }
+    for (line, stdout) in [
+        ("list --delimiter /", "a/\nf\n"),
+        ("ls a/ --delimiter / --values", "a/b/\na/e\t3\n"),
+        ("list a/ --delimiter / --limit 1", "a/b/\n"),
+        ("list a/ --delimiter / --from a/c", "a/e\n"),
+    ] {
+        assert_eq!(run(line).ok().stdout, stdout, "{line}");
+    }
+    let level = run("list a/ --delimiter / --output json").json();
+    assert!(level["entries"][0]["key"] == "a/e" && level["prefixes"][0]["prefix"] == "a/b/", "{level}");
+
+    let created = run("stat a/b/c --output json").json()["version"].clone();
+    let version = run("put a/b/c five --keep-ttl --output json").json()["revision"].clone();
+    let facts = run("stat a/b/c").shows(0, "\nlease web\n").stdout;
+    assert!(
+        facts.starts_with(&format!("type string\nbytes 4\nversion {version}\ncreated {created}\nttl 5")),
+        "{facts}"
+    );
+    run("cas a/b/d --old 2 6 --keep-ttl").ok();
+    let facts = run("stat a/b/d --output json").json();
+    assert!(facts["ttl_ms"].as_u64() > Some(0) && facts["type"] == "string" && facts["lease"].is_null(), "{facts}");
+    run("put a/b/c 7").ok();
+    assert!(run("stat a/b/c").ok().stdout.ends_with("\nttl never\n"));
+
+    for (line, code, stderr) in [
+        ("stat a/b", 1, "the key is absent"),
+        ("stat ", 2, "the key is empty"),
+        ("put f 5 --keep-ttl --ttl 1h", 2, "cannot be used with"),
+        ("list --delimiter / --reverse", 2, "cannot be used with"),
+        ("put f 5 --if-absent", 1, "not written: the key exists"),
+        ("list a/*", 0, "leave out the *"),
+        ("list a/* --count", 0, "leave out the *"),
+        ("get a/", 1, "`synod list PREFIX --values`"),
+        ("del a/", 1, "`synod del --prefix PREFIX`"),
+    ] {
+        run(line).reports(code, stderr);
     }
 }
 

@@ -18,6 +18,7 @@ mod examples;
 mod export;
 mod founding;
 mod fuzz;
+mod help;
 mod http;
 mod install;
 mod invariants;

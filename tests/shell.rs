@@ -39,7 +39,7 @@ fn lines_of_standard_input_run_like_command_lines() {
         ("put none -\nget n\n", 2, "name a file"),
         ("txn -\nget n\n", 2, "name a file"),
         ("--timeout 1s get n\n", 2, "a line begins with a command"),
-        ("set a b\n", 2, "'put'"),
+        ("set a b\n", 2, "synod put KEY VALUE"),
         ("shell\n", 2, "cannot run in this shell"),
         ("cluster --nodes 1\n", 2, "cannot run in this shell"),
         ("del --prefix a\n", 2, "--yes"),

@@ -1,15 +1,19 @@
 //! The definition of the command line, and its parser. The parser extends clap: it accepts keys and values that look
-//! like flags, and suggests corrections for mistyped flags and for command names of other tools.
+//! like flags.
+//!
+//! Not here: the layout of the help (`help`), and hints for wrong lines (`mistakes`).
 
 use super::check::CheckArgs;
+use super::data::{self, MoreFlags, stat};
 use super::global::Global;
+use super::mistakes::{self, LITERAL};
 use super::{
-    backup, bundle, certs, debug, doctor, exit, explain, export, import, init, inspect, lesson, load, lock, members,
-    pages, playground, ready, restore, salvage, sim, top, trace, user,
+    backup, bundle, certs, debug, doctor, exit, explain, export, help, import, init, inspect, lesson, load, lock,
+    members, pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use std::ffi::{OsStr, OsString};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
@@ -17,15 +21,13 @@ use synod_lab::cluster::run::ClusterArgs;
 use synod_node::environment;
 use synod_proto::units::months_warning;
 
-const LITERAL: &str = "--literal";
-
 /// The commands as `--help` groups them.
 fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
     let (admin, data): (Vec<_>, Vec<_>) =
         Verb::all().map(Verb::name).partition(|name| *name == Verb::FinishUpgrade.name());
     let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
     [
-        ("Data", [data, names("lock export import")].concat()),
+        ("Data", [data, names("stat lock export import")].concat()),
         ("Diagnostics", names("status ready top trace explain doctor verify debug bundle")),
         ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
@@ -33,52 +35,22 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
     ]
 }
 
-/// Names that other tools use for a data command.
-fn synonyms(verb: Verb) -> &'static [&'static str] {
-    match verb {
-        Verb::Put => &["set", "write", "store", "insert", "add", "create", "update"],
-        Verb::Get => &["read", "fetch", "cat", "show", "find"],
-        Verb::List => &["keys", "scan", "range"],
-        Verb::Del => &["delete", "rm", "remove", "unset", "erase"],
-        Verb::Cas => &["swap", "compare-and-swap"],
-        Verb::Incr => &["increment", "count", "incrby", "decr"],
-        Verb::Expire => &["persist", "touch"],
-        Verb::Watch => &["subscribe", "follow", "observe", "tail"],
-        Verb::Txn => &["transaction", "multi", "tx", "atomic"],
-        Verb::Lease => &["leases", "session", "grant", "keep-alive", "keepalive", "revoke"],
-        Verb::Ttl | Verb::Settle | Verb::FinishUpgrade => &[],
-    }
-}
-
-/// Names that other tools use for the remaining commands.
-const SYNONYMS: [(&str, &[&str]); 12] = [
-    ("export", &["dump", "save"]),
-    ("import", &["load"]),
-    ("lock", &["flock", "mutex", "acquire", "exec"]),
-    ("status", &["info", "nodes", "health"]),
-    ("members", &["member", "peers", "join", "leader", "move-leader"]),
-    ("salvage", &["recover", "rescue", "repair"]),
-    ("top", &["htop", "monitor"]),
-    ("explain", &["why", "slow"]),
-    ("doctor", &["diagnose", "checkup"]),
-    ("cluster", &["start", "serve", "server", "up"]),
-    ("bench", &["benchmark"]),
-    ("certs", &["cert", "tls", "certificates", "pki", "ca"]),
-];
-
 /// Command-line client and tools for Synod, a replicated key-value store
 #[derive(Debug, Parser)]
 #[command(name = "synod", version = VERSION.as_str(), after_help = exit::HELP, max_term_width = 120)]
+#[command(mut_subcommands(MoreFlags::define))]
 pub struct Cli {
     #[command(flatten)]
     pub(super) global: Global,
     #[command(subcommand)]
     pub(super) command: Command,
+    #[arg(skip)]
+    pub(super) more: MoreFlags,
 }
 
 /// The data commands alone. Scripts start a process for each, and the whole definition takes a millisecond to build.
 #[derive(Debug, Parser)]
-#[command(name = "synod")]
+#[command(name = "synod", mut_subcommands(MoreFlags::define))]
 struct DataCli {
     #[command(flatten)]
     global: Global,
@@ -90,6 +62,7 @@ struct DataCli {
 pub(super) enum Command {
     #[command(flatten)]
     Data(DataCommand),
+    Stat(stat::StatArgs),
     Lock(lock::LockArgs),
     Debug(debug::DebugArgs),
     /// Show the status of all nodes: role, ballot, slots, revision, lag and faults
@@ -165,11 +138,11 @@ impl Command {
 /// # Errors
 /// Those of clap, including `--help` and `--version`.
 pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut cli = parse_words(words)?;
+    let parsed = parse_words(words).and_then(|cli| check_flags(&cli, words).map(|()| cli));
+    let mut cli = parsed.map_err(|error| mistakes::explain(error, definition(), words))?;
     let is_timeout = |word: &OsString| word == "--timeout" || word.as_bytes().starts_with(b"--timeout=");
     cli.global.has_timeout_flag = words.iter().any(is_timeout);
     super::inherit::apply(&mut cli.global, words);
-    check_flags(&cli, words)?;
     Ok(cli)
 }
 
@@ -184,23 +157,27 @@ pub(super) fn check_flags(cli: &Cli, words: &[OsString]) -> Result<(), clap::Err
 }
 
 fn parse_words(words: &[OsString]) -> Result<Cli, clap::Error> {
-    if data_words(words).is_some()
-        && let Ok(DataCli { global, command }) = DataCli::try_parse_from(words)
+    if words.iter().skip(1).any(|word| Verb::parse(word.as_bytes()).is_some())
+        && let Ok(matches) = DataCli::command().try_get_matches_from(words)
+        && let Ok(DataCli { global, command }) = DataCli::from_arg_matches(&matches)
     {
-        let command = Command::Data(command);
-        return Ok(Cli { global, command });
+        return Ok(Cli { global, command: Command::Data(command), more: MoreFlags::of(&matches) });
     }
-    try_parse(words).or_else(|error| literal(words).ok_or_else(|| explain(error, words)))
+    try_parse(words).or_else(|error| literal(words).ok_or(error))
 }
 
 fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut definition = Cli::command();
-    let groups = groups(&definition, |_| true);
-    definition = definition.help_template(format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\nOptions:\n{{options}}{{after-help}}"
-    ));
+    let definition = definition();
+    let overview = groups(&definition, |_| true);
+    let mut definition = help::for_terminal(definition, &overview);
     let matches = definition.try_get_matches_from_mut(words)?;
-    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))
+    let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
+    Ok(Cli { more: MoreFlags::of(&matches), ..cli })
+}
+
+/// The definition for help, manual pages and completion, in which each command shows only the flags that apply to it.
+pub(super) fn definition() -> clap::Command {
+    help::with_global_flags(Cli::command())
 }
 
 /// The commands in their groups, without those that `is_shown` refuses.
@@ -238,59 +215,6 @@ fn literal(words: &[OsString]) -> Option<Cli> {
     matches!(cli.command, Command::Data(_)).then_some(cli)
 }
 
-/// Adds a hint to correct the line.
-fn explain(mut error: clap::Error, words: &[OsString]) -> clap::Error {
-    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
-        let mut commands = Verb::all().map(|verb| (verb.name(), synonyms(verb))).chain(SYNONYMS);
-        let known = commands.find(|(_, synonyms)| synonyms.contains(&word.as_str()));
-        if let Some((command, _)) = known {
-            let command = ContextValue::Strings(vec![command.to_string()]);
-            error.insert(ContextKind::SuggestedSubcommand, command);
-        }
-        return error;
-    }
-    if let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
-        && let Some(variable) = variable(flag, words, &|name| std::env::var_os(name).is_some())
-    {
-        let named = ContextValue::String(format!("{flag} (from {variable})"));
-        error.insert(ContextKind::InvalidArg, named);
-    }
-    if error.kind() == ErrorKind::UnknownArgument && lacks_dashes(words) {
-        let hint = ContextValue::StyledStrs(vec!["write -- before the command to run".into()]);
-        error.insert(ContextKind::Suggested, hint);
-        return error;
-    }
-    let Some((verb, rest)) = data_words(words) else {
-        return error;
-    };
-    let is_help = |word: &&OsString| *word == "-h" || *word == "--help";
-    if error.kind() == ErrorKind::DisplayHelp {
-        // `put k -h` must not look like a successful write.
-        let mut before = rest.iter().take_while(|word| !is_help(word));
-        if !before.any(|word| !word.as_bytes().starts_with(b"-")) {
-            return error;
-        }
-        let asked = rest.iter().find(is_help).map_or("-h".into(), |word| word.to_string_lossy());
-        let message = format!(
-            "{asked} asks for help, so nothing was done; use `synod {verb} {LITERAL} …` to pass it as data, or `synod {verb} -h` for help"
-        );
-        return Cli::command().error(ErrorKind::ArgumentConflict, message);
-    }
-    if let Some(flag) = rest.iter().find_map(|word| nearest_flag(verb, word)) {
-        error.insert(ContextKind::SuggestedArg, ContextValue::String(flag));
-    }
-    error
-}
-
-/// The environment variable that set the value of a flag such as `--timeout <TIMEOUT>`; `None` if the command line did.
-fn variable(flag: &str, words: &[OsString], is_set: &dyn Fn(&str) -> bool) -> Option<String> {
-    let flag = flag.split(' ').next()?;
-    let name = flag.strip_prefix("--")?.replace('-', "_").to_uppercase();
-    let variable = format!("SYNOD_{name}");
-    let is_given = words.iter().any(|word| word.as_bytes().starts_with(flag.as_bytes()));
-    (!is_given && is_set(&variable)).then_some(variable)
-}
-
 /// A hint for each key or value that looks like a mistyped flag. It is only a hint, since keys may begin with `--`.
 /// Of other commands: a hint for each duration in months.
 pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
@@ -306,50 +230,27 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     let value = command.clone().values_mut().pop().cloned();
     let places = [("KEY", command.key()), ("VALUE", value.as_ref())];
     let hint = |(place, word): (&str, Option<&bytes::Bytes>)| {
-        let word = OsStr::from_bytes(word?);
-        let flag = nearest_flag(command.verb().name(), word)?;
-        let word = word.to_string_lossy();
-        Some(format!("{word} is taken as the {place}; did you mean {flag}? ({LITERAL} silences this)"))
+        let advice = mistakes::meant_flag(definition, command.verb().name(), word?)?;
+        let word = String::from_utf8_lossy(word?);
+        Some(format!("{} is taken as the {place}; {advice} ({LITERAL} silences this)", word.escape_debug()))
     };
-    places.into_iter().filter_map(hint).collect()
+    places.into_iter().filter_map(hint).chain(meant_prefix_of_watch(command)).collect()
 }
 
-/// Whether the line lacks the `--` between the arguments of `lock`, `lease run` or `watch` and the command that these run.
-fn lacks_dashes(words: &[OsString]) -> bool {
-    let cli = Cli::command();
-    let command = (words.iter().skip(1)).fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
-    command.get_positionals().any(Arg::is_last_set) && !words.iter().any(|word| word == "--")
-}
-
-/// The data command in the line, and the words after it.
-fn data_words(words: &[OsString]) -> Option<(&'static str, &[OsString])> {
-    words.iter().enumerate().skip(1).find_map(|(place, word)| {
-        let verb = Verb::names().find(|verb| word == verb)?;
-        Some((verb, &words[place + 1..]))
-    })
-}
-
-/// The flag of a command that a word such as `--if-absnt` resembles; `None` if the word is a flag itself.
-fn nearest_flag(verb: &str, word: &OsStr) -> Option<String> {
-    if !word.as_bytes().starts_with(b"--") {
-        return None;
-    }
-    let mut cli = Cli::command();
-    cli.build();
-    // clap suggests a similar flag only if values may not begin with hyphens.
-    let strict = cli.find_subcommand(verb)?.clone();
-    let strict = strict.mut_args(|arg| arg.allow_hyphen_values(false));
-    let error = strict.try_get_matches_from([OsStr::new(verb), word]).err()?;
-    match error.get(ContextKind::SuggestedArg) {
-        Some(ContextValue::String(flag)) => Some(flag.clone()),
+/// A watch of the wrong key would wait in silence.
+fn meant_prefix_of_watch(command: &DataCommand) -> Option<String> {
+    let hint = match command {
+        DataCommand::Watch { prefix: Some(prefix), .. } => data::pattern_hint(prefix),
+        DataCommand::Watch { .. } => data::prefix_hint(command),
         _ => None,
-    }
+    };
+    hint.map(|hint| format!("{hint} ({LITERAL} silences this)"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Output;
+    use crate::cli::{Output, habits};
     use std::time::Duration;
 
     fn words(line: &str) -> Vec<OsString> {
@@ -393,11 +294,17 @@ mod tests {
         assert!(hints("synod put --if-absnt lock").contains("KEY; did you mean --if-absent?"));
         assert!(hints("synod put lock --if-absnt").contains("VALUE; did you mean --if-absent?"));
         assert!(hints("synod get --stal").contains("--stale"));
+        assert!(hints("synod put k --json").contains("VALUE; for JSON, use `--output json`"));
+        assert!(hints("synod watch config/").contains("`synod watch --prefix PREFIX`"));
+        assert!(hints("synod watch --prefix config/*").contains("leave out the *"));
         for line in [
             "synod put k v --if-absent",
             "synod put -- --if-absnt lock",
             "synod put --literal --if-absnt lock",
             "synod put k -5",
+            "synod put k nx",
+            "synod watch --literal config/",
+            "synod watch --prefix config/",
             "synod put k --zzzzzzzz",
         ] {
             assert_eq!(hints(line), "", "{line}");
@@ -437,24 +344,78 @@ mod tests {
 
     #[test]
     fn an_error_names_the_environment_variable_of_a_wrong_value() {
-        let named = |line: &str| variable("--timeout <TIMEOUT>", &words(line), &|name| name == "SYNOD_TIMEOUT");
+        let named =
+            |line: &str| mistakes::variable("--timeout <TIMEOUT>", &words(line), &|name| name == "SYNOD_TIMEOUT");
         assert_eq!(named("synod get k").as_deref(), Some("SYNOD_TIMEOUT"));
         assert_eq!(named("synod --timeout=x get k"), None);
     }
 
     #[test]
-    fn command_names_of_other_tools_get_a_suggestion() {
+    fn habits_from_other_tools_get_the_right_command() {
         for (line, hint) in [
-            ("synod set k v", "'put'"),
-            ("synod read k", "'get'"),
-            ("synod rm k", "'del'"),
-            ("synod delete k", "'del'"),
-            ("synod keys", "'list'"),
-            ("synod statsu", "'status'"),
+            ("set k v", "`synod put KEY VALUE`"),
+            ("SET k v EX 10", "`synod put KEY VALUE`"),
+            ("GET k", "lower case: get"),
+            ("put k v EX 10", "--ttl TIME"),
+            ("-h db1 -p 6379 get k", "--endpoints HOST:PORT"),
+            ("HGETALL k", "redis-cli"),
+            ("rm k", "`synod del KEY…`"),
+            ("keys *", "`synod list PREFIX`"),
+            ("statsu", "'status'"),
+            ("version", "`synod --version`"),
+            ("kv get -recurse app/", "`synod get KEY…`"),
+            ("--timeout 1s snapshot restore f", "`synod restore FILE"),
+            ("lease timetolive 7", "`synod lease show ID`"),
+            ("get app/ --prefix", "`synod list PREFIX --values`"),
+            ("get --prefix app/", "`synod list PREFIX --values`"),
+            ("list --prefix app/", "`synod list PREFIX`"),
+            ("del -recurse app/", "`synod del --prefix PREFIX`"),
+            ("del app/ --prefix", "`synod del --prefix PREFIX`"),
+            ("del app/ --prefix --yes", "`synod del --prefix PREFIX`"),
+            ("watch app/ --prefix", "`synod watch --prefix PREFIX`"),
+            ("watch --rev=3 k", "--from REV"),
+            ("get k -o json", "`--output json`"),
+            ("get --json k", "`--output json`"),
+            ("-w json get k", "`--output json`"),
+            ("status --write-out=json", "`--output json`"),
         ] {
-            let error = parse(&words(line)).expect_err(line).to_string();
-            assert!(error.contains(hint), "{line}: {error}");
+            let error = parse(&words(&format!("synod {line}"))).expect_err(line);
+            let text = error.to_string();
+            assert!(error.exit_code() == 2 && text.contains(hint) && !text.contains("as a value"), "{line}: {text}");
         }
+    }
+
+    #[test]
+    fn the_advice_for_habits_parses() {
+        for advice in habits::suggested() {
+            let line = if advice.starts_with("--") { format!("synod status {advice}") } else { advice.into() };
+            let line = line.replace("TIME", "1s").replace("PORT", "1").replace("ID", "1");
+            if let Err(error) = parse(&words(&line)) {
+                assert_eq!(error.exit_code(), 0, "{advice}: {error}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_help_has_examples_then_its_own_flags_then_the_global_ones_that_apply() {
+        let help = |line: String| {
+            let asked = parse(&words(&line)).expect_err(&line);
+            assert_eq!(asked.exit_code(), 0, "{line}: {asked}");
+            asked.to_string()
+        };
+        let mut commands = vec![("synod".to_owned(), definition())];
+        while let Some((path, command)) = commands.pop() {
+            let text = help(format!("{path} --help"));
+            let examples = text.split("\n\n").nth(1).expect("a second paragraph");
+            assert!(examples.starts_with("Examples:\n") && examples.contains(&path), "{text}");
+            commands.extend(command.get_subcommands().map(|sub| (format!("{path} {}", sub.get_name()), sub.clone())));
+        }
+        let grant = help("synod lease grant --help".into());
+        assert_eq!([help("synod help lease grant".into()), help("synod lease grant -h".into())], [&*grant; 2]);
+        let (own, global) = grant.split_once("Global options:").expect("a heading");
+        assert!(own.contains("--prefix <") && !own.contains("--timeout") && global.contains("--timeout"), "{grant}");
+        assert!(!global.contains("--raw") && !help("synod playground --help".into()).contains("--tls-key"));
+        assert!(help("synod put --ttl 5s --help".into()).contains("--if-absent"));
     }
 
     #[test]
@@ -474,7 +435,7 @@ mod tests {
 
     #[test]
     fn the_command_line_definition_is_valid() {
-        Cli::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]

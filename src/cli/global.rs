@@ -26,8 +26,8 @@ pub struct Global {
     /// Whether `--timeout` is on the command line. Only then does it limit the wait for a change of members.
     #[arg(skip)]
     pub has_timeout_flag: bool,
-    /// Format of the results
-    #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
+    /// Format of the results: text, or json for one object on one line
+    #[arg(long, global = true, value_enum, value_name = "FORMAT", default_value_t = Output::Text, hide_possible_values = true)]
     pub output: Output,
     /// Print only the bytes of a value, without a newline
     #[arg(long, global = true)]

@@ -15,6 +15,7 @@
 //! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
+//!   `help`: the layout of `--help`. `mistakes`: hints for wrong lines, with the `habits` from other tools.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are. `diagnosis`: what has happened to them,
 //!   and the next step.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
@@ -39,6 +40,8 @@ pub mod exit;
 pub mod explain;
 pub mod export;
 mod global;
+mod habits;
+mod help;
 pub mod import;
 mod inherit;
 pub mod init;
@@ -49,6 +52,7 @@ pub mod load;
 mod load_cluster;
 pub mod lock;
 pub mod members;
+mod mistakes;
 mod observe;
 pub mod pages;
 pub mod playground;
@@ -105,7 +109,8 @@ fn run(cli: &Cli) -> io::Result<u8> {
         return Ok(exit::USAGE);
     }
     match &cli.command {
-        Command::Data(command) => run_data(&cli.global, command),
+        Command::Data(command) => run_data(&cli.global, command, &cli.more),
+        Command::Stat(args) => data::stat::run(&cli.global, args),
         Command::Lock(args) => lock::run(&cli.global, args),
         Command::Debug(args) => debug::run(&cli.global, args),
         Command::Verify => verify::run(&cli.global),
@@ -143,9 +148,9 @@ fn run(cli: &Cli) -> io::Result<u8> {
 }
 
 /// Runs a data command with a client of its own.
-fn run_data(global: &Global, command: &DataCommand) -> io::Result<u8> {
+fn run_data(global: &Global, command: &DataCommand, more: &data::MoreFlags) -> io::Result<u8> {
     let mut client = global.client()?;
-    let code = data::run(global, &mut client, command)?;
+    let code = data::run_with(global, &mut client, command, more)?;
     if let Err(error) = client.close() {
         print_error(&format!("the session could not be closed, and will expire: {error}"));
     }

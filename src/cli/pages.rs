@@ -2,9 +2,10 @@
 //!
 //! `make install` writes them to the usual directories.
 
-use super::{Cli, exit};
+use super::args::definition;
+use super::{exit, help};
 use clap::builder::{Resettable, StyledStr};
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
@@ -12,7 +13,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use synod_node::console::{print, print_error};
-use synod_node::flags::Arguments;
 
 const SECTION: &str = "1";
 
@@ -38,7 +38,7 @@ pub struct ManArgs {
 /// Prints the completion script.
 pub fn completions(args: &CompletionsArgs) -> io::Result<u8> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "synod", &mut script);
+    clap_complete::generate(args.shell, &mut definition(), "synod", &mut script);
     print(&script)?;
     Ok(exit::DONE)
 }
@@ -68,10 +68,10 @@ pub fn man(args: &ManArgs) -> io::Result<u8> {
 
 /// The definition of each page.
 fn definitions() -> Vec<Command> {
-    let mut synod = Cli::command().disable_help_subcommand(true);
+    let mut synod = definition().disable_help_subcommand(true);
     synod.build();
     let commands = descendants(&synod);
-    [synod, Arguments::command()].into_iter().chain(commands).collect()
+    [synod, synod_node::help::definition()].into_iter().chain(commands).collect()
 }
 
 /// The commands below this one, at any depth: a page refers to those of its subcommands, such as `synod-lease-run`.
@@ -95,16 +95,18 @@ fn write_all(pages: Vec<Command>, directory: &Path) -> io::Result<()> {
 }
 
 fn render(definition: Command) -> io::Result<Vec<u8>> {
-    let table = definition.get_after_help().map(ToString::to_string);
-    // `Man` would fill the lines of the table of exit codes like those of a paragraph.
+    let examples = help::examples(definition.get_bin_name().unwrap_or(definition.get_name()));
+    let notes = definition.get_after_help().map(ToString::to_string).unwrap_or_default();
+    // `Man` would fill the lines of tables like those of a paragraph.
     let definition = definition.after_help(Resettable::<StyledStr>::Reset);
     let mut page = Vec::new();
     // A date would differ with each build. The version is in its place.
     let man = Man::new(definition).section(SECTION).date(env!("CARGO_PKG_VERSION"));
     man.source("Synod").manual("Synod Manual").render(&mut page)?;
-    if let Some((heading, lines)) = table.as_deref().and_then(|table| table.split_once(":\n")) {
+    let notes = notes.strip_prefix("Exit codes:\n").map_or(("NOTES", &*notes), |codes| ("EXIT CODES", codes));
+    for (heading, lines) in [("EXAMPLES", examples), notes].into_iter().filter(|(_, lines)| !lines.is_empty()) {
         let mut roff = Roff::new();
-        roff.control("SH", [heading.to_uppercase().as_str()]).control("nf", []);
+        roff.control("SH", [heading]).control("nf", []);
         lines.lines().for_each(|line| _ = roff.text([roman(line)]));
         page.extend(roff.control("fi", []).to_roff().bytes());
     }
@@ -120,7 +122,7 @@ mod tests {
 
     fn script(shell: Shell) -> String {
         let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Cli::command(), "synod", &mut script);
+        clap_complete::generate(shell, &mut definition(), "synod", &mut script);
         String::from_utf8(script).unwrap()
     }
 
@@ -128,7 +130,7 @@ mod tests {
     fn the_script_of_each_shell_names_all_commands_and_flags() {
         for shell in Shell::value_variants() {
             let script = script(*shell);
-            for command in Cli::command().get_subcommands() {
+            for command in definition().get_subcommands() {
                 assert!(script.contains(command.get_name()), "{shell}: {}", command.get_name());
             }
             assert!(script.contains("if-absent"), "{shell}");
@@ -153,9 +155,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         write_all(definitions(), directory.path()).unwrap();
         let read = |name: &str| fs::read_to_string(directory.path().join(name)).expect(name);
-        for command in Cli::command().get_subcommands() {
+        for command in definition().get_subcommands() {
             let page = read(&format!("synod-{}.1", command.get_name()));
-            assert!(page.contains(".SH SYNOPSIS"), "{page}");
+            assert!(page.contains(".SH SYNOPSIS") && page.contains(".SH EXAMPLES"), "{page}");
         }
         assert!(read("synod-lease-keep-alive.1").contains("once"));
         let page = read("synod.1");

@@ -9,13 +9,23 @@ use super::lease::LeaseCommand;
 use super::part::{Part, word};
 use super::verb::Verb;
 use bytes::Bytes;
-use clap::{ArgGroup, Subcommand};
+use clap::{Arg, ArgAction, ArgGroup, Subcommand};
 use synod_proto::kv::Comparison;
+
+/// The `ttl` of a `put` or `cas` with `--keep-ttl`. That flag has no field, because the variants are released.
+pub(super) const KEEP: &str = "keep";
+const KEEP_TTL: &str = "keep-ttl";
+
+fn keep_ttl() -> Arg {
+    let flag = Arg::new(KEEP_TTL).long(KEEP_TTL).action(ArgAction::SetTrue).conflicts_with_all(["ttl", "lease"]);
+    flag.help("Keep the key's TTL or lease, which a write otherwise removes")
+}
 
 /// A data command.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum DataCommand {
     /// Set KEY to VALUE
+    #[command(arg = keep_ttl())]
     Put {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -30,7 +40,7 @@ pub enum DataCommand {
         #[arg(long)]
         prev: bool,
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
-        #[arg(long, value_name = "TIME", value_parser = word())]
+        #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
         ttl: Option<Bytes>,
         /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
@@ -96,7 +106,7 @@ pub enum DataCommand {
         yes: bool,
     },
     /// Compare and swap: set KEY to NEW if it has the expected value or version
-    #[command(group(ArgGroup::new("expected").required(true).args(["old", "version"])))]
+    #[command(group(ArgGroup::new("expected").required(true).args(["old", "version"])), arg = keep_ttl())]
     Cas {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -114,7 +124,7 @@ pub enum DataCommand {
         #[arg(long)]
         prev: bool,
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
-        #[arg(long, value_name = "TIME", value_parser = word())]
+        #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
         ttl: Option<Bytes>,
         /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
@@ -240,7 +250,7 @@ Each line is a condition or a command:
   if KEY = VALUE           if KEY version N         (version 0: absent)
   if KEY > N               also <, <=, >= and !=    (absent: 0; false if it is no integer)
   if ID alive              the lease exists
-  put KEY VALUE [--ttl TIME | --lease ID]
+  put KEY VALUE [--ttl TIME | --lease ID | --keep-ttl]
   get KEY…
   del KEY…
   incr KEY [N]

@@ -2,7 +2,7 @@
 //!
 //! In a file, each line is one clause. On a line of the debug port, semicolons separate them.
 
-use super::data::{DataCommand, If, IfTest, TxnLines};
+use super::data::{DataCommand, If, IfTest, KEEP, TxnLines};
 use super::error::ParseError;
 use super::lease::LeaseCommand;
 use super::lexer::{self, Token};
@@ -267,6 +267,7 @@ pub(super) fn put_action(
 ) -> Result<Action, ParseError> {
     Ok(match (ttl, lease) {
         (_, Some(lease)) => Action::put_with_lease(key, value, lease),
+        (Some(ttl), None) if ttl == KEEP => Action::put_with_ttl(key, value, Ttl::Keep),
         (Some(ttl), None) => Action::put_with_ttl(key, value, time_to_live(&ttl)?),
         (None, None) => Action::put(key, value),
     })

@@ -92,9 +92,10 @@ impl Verb {
     /// The command's syntax and description, as `help` lists them on the debug port.
     pub fn help(self) -> (&'static str, &'static str) {
         match self {
-            Verb::Put => {
-                ("put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID]", "set a key, through consensus")
-            }
+            Verb::Put => (
+                "put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID|--keep-ttl]",
+                "set a key, through consensus",
+            ),
             Verb::Get => ("get KEY… [--stale [--at-least SLOT]]", "read keys: linearizable, or from this node's state"),
             Verb::List => (
                 "list [PREFIX] [--from KEY] [--to KEY] [--values] [--limit N] [--reverse] [--count]",
@@ -102,7 +103,7 @@ impl Verb {
             ),
             Verb::Del => ("del KEY… [--prev]", "delete keys"),
             Verb::Cas => (
-                "cas KEY (--old VALUE|--version N) NEW [--prev] [--ttl TIME|--lease ID]",
+                "cas KEY (--old VALUE|--version N) NEW [--prev] [--ttl TIME|--lease ID|--keep-ttl]",
                 "set a key if it has the expected value or version",
             ),
             Verb::Incr => ("incr KEY [N]", "add to an integer"),

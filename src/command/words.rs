@@ -90,16 +90,7 @@ impl DataCommand {
             return Ok(());
         };
         let verb = self.verb();
-        let hint = match (self, flag.rsplit(|byte| *byte == b'-').next().unwrap_or_default()) {
-            (DataCommand::Get { .. }, b"prefix" | b"recurse" | b"recursive" | b"r") => {
-                "`list PREFIX --values` shows all keys with a prefix".to_owned()
-            }
-            (_, b"prefix" | b"recurse" | b"recursive" | b"r" | b"rf") => {
-                "`del --prefix PREFIX` removes all keys with a prefix".to_owned()
-            }
-            _ => format!("if it is a key, write `{verb} -- KEY…`"),
-        };
-        Err(ParseError::usage(format!("{verb} has no flag {}; {hint}", quote(flag))))
+        Err(ParseError::usage(format!("{verb} has no flag {}; if it is a key, write `{verb} -- KEY…`", quote(flag))))
     }
 }
 
@@ -177,8 +168,8 @@ mod tests {
             ("del --dry-run -- k", "no flag"),
             ("del k --dry-run", "--dry-run"),
             ("del k —dry-run", "no flag"),
-            ("del -recurse app/", "`del --prefix PREFIX`"),
-            ("get --prefix app/", "`list PREFIX --values`"),
+            ("del -recurse app/", "no flag"),
+            ("get --prefix app/", "no flag"),
         ] {
             let error = parse(line).expect_err(line).to_string();
             assert!(error.contains(cause), "{line}: {error}");

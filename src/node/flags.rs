@@ -66,17 +66,17 @@ Every flag has an environment variable; the flag takes precedence. An empty vari
 pub struct Arguments {
     /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never founds a cluster by
     /// itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
-    #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES", display_order = 1)]
+    #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES")]
     pub join: Option<JoinList>,
 
     /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 10s for job queues such as
     /// Celery and RQ, and keep it below the time after which clients resend a command
-    #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout, display_order = 15)]
+    #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout)]
     pub redis_timeout: Duration,
 
     /// Size limit of one Redis command, transaction or script, from 4MiB to 1GiB: for its request, and for its changes with
     /// its reply. A script may use four times as much memory. Keep it equal on all nodes
-    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes, display_order = 15)]
+    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes)]
     pub redis_bytes: usize,
 
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
@@ -211,7 +211,7 @@ pub struct Flags {
 
     /// `require` TLS, or also `allow` plaintext connections while a cluster migrates; `allow` provides no protection
     /// [default: require]
-    #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE")]
+    #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE", hide_possible_values = true)]
     pub tls_mode: Option<TlsMode>,
 
     /// File of users and their rights, managed with `synod user`; needs --tls-mode require. Changes are reloaded within

@@ -35,7 +35,7 @@
 //! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
 //! | `address`, `resolver` | where peers are |
-//! | [`flags`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
+//! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`rlimit`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
@@ -56,6 +56,7 @@ pub mod file_replace;
 mod file_watch;
 pub mod flags;
 mod full_disk;
+pub mod help;
 mod limits;
 mod link;
 mod log_queue;

@@ -6,7 +6,7 @@
 
 mod clients;
 mod mistakes;
-mod operator;
+pub(crate) mod operator;
 mod procedures;
 
 use crate::support::redis::REDIS_FLAGS;

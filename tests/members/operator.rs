@@ -13,8 +13,8 @@ use std::time::Duration;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster, and the nodes that it may get later.
-pub(super) struct Operator {
-    pub(super) cluster: TestCluster,
+pub(crate) struct Operator {
+    pub(crate) cluster: TestCluster,
 }
 
 impl Operator {
@@ -26,7 +26,7 @@ impl Operator {
     }
 
     /// Three founders with `--join`, which all later nodes get too.
-    pub(super) fn init(all: u16, flags: &[&str]) -> Operator {
+    pub(crate) fn init(all: u16, flags: &[&str]) -> Operator {
         let cluster = start_cluster_within(0, all, &[flags, &support::LONG_ELECTION_TIMEOUT].concat());
         let mut operator = Operator { cluster };
         operator.cluster.set_uses_join(true);
@@ -45,7 +45,7 @@ impl Operator {
     }
 
     /// Starts shell commands, in which `db4:7001` stands for the address of node 4. Both outputs go to one pipe.
-    pub(super) fn spawn(&self, script: &str) -> Child {
+    pub(crate) fn spawn(&self, script: &str) -> Child {
         let address =
             |script: String, id| script.replace(&format!("db{id}:7001"), &self.cluster.address(id).to_string());
         let script = self.cluster.ids().into_iter().fold(script.to_owned(), address);
@@ -59,21 +59,21 @@ impl Operator {
     }
 
     /// Waits for the end of a command, and returns its output.
-    pub(super) fn wait(&mut self, mut child: Child) -> (ExitStatus, String) {
+    pub(crate) fn wait(&mut self, mut child: Child) -> (ExitStatus, String) {
         let has_ended = self.cluster.wait_until(PATIENCE, |_| child.try_wait().is_ok_and(|end| end.is_some()));
         assert!(has_ended || child.kill().is_err(), "the command does not end");
         let output = child.wait_with_output().expect("it has ended");
         (output.status, String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    pub(super) fn try_run(&mut self, script: &str) -> (Option<i32>, String) {
+    pub(crate) fn try_run(&mut self, script: &str) -> (Option<i32>, String) {
         let (status, shown) = self.wait(self.spawn(script));
         println!("$ {}\n{shown}", script.trim_end());
         (status.code(), shown)
     }
 
     /// Runs commands that must succeed.
-    pub(super) fn run(&mut self, script: &str) -> String {
+    pub(crate) fn run(&mut self, script: &str) -> String {
         let until = support::now() + PATIENCE;
         let (mut code, mut shown) = self.try_run(script);
         // On a busy machine, a voter's last report may be too old for a moment.
@@ -97,7 +97,7 @@ impl Operator {
     }
 
     /// Starts those of `ids` that are not running, with `listed` in `--cluster` or `--join`.
-    pub(super) fn launch(&mut self, ids: &[u16], listed: &[u16]) {
+    pub(crate) fn launch(&mut self, ids: &[u16], listed: &[u16]) {
         self.cluster.set_listed(listed.to_vec());
         for id in ids {
             if !self.cluster.is_running(*id) {
@@ -115,7 +115,7 @@ impl Operator {
         }
     }
 
-    pub(super) fn stop(&mut self, id: u16) {
+    pub(crate) fn stop(&mut self, id: u16) {
         if self.cluster.signal(id, Signal::TERM) {
             assert!(self.cluster.wait_for_end(id).success(), "node {id} does not end cleanly");
         }

@@ -1,13 +1,17 @@
-//! `synod list`: the keys of a range as of one revision, whatever their number.
+//! `synod list`: the keys of a range as of one revision, whatever their number. Or one level of them.
 
+use super::flags::MoreFlags;
 use super::spool::Spool;
-use super::{refuse, run_all, show_failure, text};
+use super::{explain_no_key, refuse, run_all, show_failure, text};
 use crate::cli::{Global, Output, exit};
-use serde_json::json;
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
 use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
 use synod_client::blocking::Client;
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
+use synod_client::tasks::level::{Child, Folders, Level};
 use synod_client::tasks::sorted::SortedScan;
 use synod_command::request::range_of;
 use synod_command::text::escape;
@@ -20,20 +24,29 @@ use synod_proto::kv::{Range, RangeContent};
 ///
 /// # Errors
 /// The operating system failed this process, or the list cannot be written.
-pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
+pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
+    let prefix = prefix_of(&command);
     let range = match range_of(command) {
         Ok(range) => range.with_types(),
         Err(error) => return refuse(&error),
     };
     let mut lines = Lines::new(&range, global.output);
-    let read = match range.limit {
-        0 => lines.spool.read(client, range, |entry| lines.form.render(entry))?,
+    let read = match (&more.delimiter, range.limit) {
+        (Some(delimiter), _) => {
+            let folders = Folders::new(prefix.len(), Bytes::copy_from_slice(delimiter.as_bytes()));
+            read_level(client, Level::new(range, folders), &mut lines)?
+        }
+        (None, 0) => lines.spool.read(client, range, |entry| lines.form.render(entry))?,
         // Changes may remove keys, and then others count. That needs the keys in memory, which the limit bounds.
-        _ => read_some(client, range, &mut lines)?,
+        (None, _) => read_some(client, range, &mut lines)?,
     };
     let code = match read {
         Ok(revision) => {
-            print_with(|out| lines.write(revision, out))?;
+            let mut is_empty = false;
+            print_with(|out| lines.write(revision, out).map(|count| is_empty = count == 0))?;
+            if is_empty {
+                explain_no_key(&prefix);
+            }
             exit::DONE
         }
         Err(end) => {
@@ -44,8 +57,16 @@ pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand) ->
     Ok(code)
 }
 
+fn prefix_of(list: &DataCommand) -> Bytes {
+    match list {
+        DataCommand::List { prefix: Some(prefix), .. } => prefix.clone(),
+        _ => Bytes::new(),
+    }
+}
+
 /// Counts keys.
 pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
+    let prefix = prefix_of(&command);
     let range = match range_of(command) {
         Ok(range) => range,
         Err(error) => return refuse(&error),
@@ -54,6 +75,9 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) 
     let counted = run_all(client, &mut count, Count::next_op, |count, served| Ok(count.receive(served)))?;
     let (output, code) = match (counted, count.into_count()) {
         (Ok(()), Some((keys, revision))) => {
+            if keys == 0 {
+                explain_no_key(&prefix);
+            }
             let output = match global.output {
                 Output::Json => {
                     let object = json!({ "outcome": "done", "answer": "page", "count": keys, "revision": revision });
@@ -84,10 +108,33 @@ fn read_some(client: &mut Client, range: Range, lines: &mut Lines) -> ReadResult
     Ok(Ok(snapshot.revision))
 }
 
+fn read_level(client: &mut Client, mut level: Level, lines: &mut Lines) -> ReadResult {
+    let Lines { form, spool, folders } = lines;
+    let folders = folders.insert(Spool::new(false));
+    let read = run_all(client, &mut level, Level::next_op, |level, served| {
+        let received = level.receive(served);
+        for child in level.take_children() {
+            match (child, form.output) {
+                (Child::Key(entry), _) => spool.push(&entry.key, &form.render(&entry))?,
+                (Child::Folder(prefix), Output::Text) => spool.push(&prefix, &text::entry_line(&prefix, None))?,
+                (Child::Folder(prefix), Output::Json) => {
+                    let mut object = Map::new();
+                    render::put_bytes(&mut object, "prefix", &prefix);
+                    folders.push(&prefix, escape::json(Value::Object(object)).as_bytes())?;
+                }
+            }
+        }
+        Ok(received)
+    })?;
+    Ok(read.map(|()| level.revision().unwrap_or_default()))
+}
+
 /// The keys in the form in which they are printed.
 struct Lines {
     form: Form,
     spool: Spool,
+    /// The folders of a level, if they are printed apart from the keys.
+    folders: Option<Spool>,
 }
 
 #[derive(Clone, Copy)]
@@ -110,29 +157,41 @@ impl Form {
 impl Lines {
     fn new(range: &Range, output: Output) -> Lines {
         let has_values = range.content == RangeContent::Tagged;
-        Lines { form: Form { has_values, output }, spool: Spool::new(range.reverse) }
+        Lines { form: Form { has_values, output }, spool: Spool::new(range.reverse), folders: None }
     }
 
     fn push(&mut self, entry: &Entry) -> io::Result<()> {
         self.spool.push(&entry.key, &self.form.render(entry))
     }
 
-    /// Writes all lines, or one JSON object.
-    fn write(self, revision: u64, out: &mut dyn Write) -> io::Result<()> {
+    /// Writes all lines, or one JSON object. Returns the number of keys and folders.
+    fn write(self, revision: u64, out: &mut dyn Write) -> io::Result<u64> {
         if self.form.output == Output::Text {
-            return self.spool.each(&mut |line| out.write_all(line));
+            return write_joined(self.spool, b"", out);
         }
-        let mut count = 0;
         out.write_all(br#"{"outcome":"done","answer":"page","entries":["#)?;
-        self.spool.each(&mut |line| {
-            if count > 0 {
-                out.write_all(b",")?;
-            }
-            count += 1;
-            out.write_all(line)
-        })?;
-        writeln!(out, r#"],"count":{count},"revision":{revision}}}"#)
+        let count = write_joined(self.spool, b",", out)?;
+        let mut folder_count = 0;
+        if let Some(folders) = self.folders {
+            out.write_all(br#"],"prefixes":["#)?;
+            folder_count = write_joined(folders, b",", out)?;
+        }
+        writeln!(out, r#"],"count":{count},"revision":{revision}}}"#)?;
+        Ok(count + folder_count)
     }
+}
+
+/// Returns the number of texts.
+fn write_joined(spool: Spool, separator: &[u8], out: &mut dyn Write) -> io::Result<u64> {
+    let mut count = 0;
+    spool.each(&mut |text| {
+        if count > 0 {
+            out.write_all(separator)?;
+        }
+        count += 1;
+        out.write_all(text)
+    })?;
+    Ok(count)
 }
 
 #[cfg(test)]
@@ -166,7 +225,7 @@ mod tests {
         );
         lines.push(&entry("a", "")).unwrap();
         lines.push(&entry("b", "")).unwrap();
-        let object: serde_json::Value = serde_json::from_str(&written(lines)).unwrap();
+        let object: Value = serde_json::from_str(&written(lines)).unwrap();
         assert_eq!((&object["count"], &object["entries"][1]["key"]), (&2.into(), &"b".into()));
 
         let mut lines = Lines::new(&Range::default().with_types(), Output::Text);

@@ -1,17 +1,21 @@
 //! The data commands: each runs operations, prints the reply, and maps the outcome to an exit code.
 //!
-//! * `files`: arguments that name files. `text`: replies as text.
+//! * `files`: arguments that name files. `flags`: those that only the command line has. `text`: replies as text.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
-//!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on.
+//!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 
 mod files;
+mod flags;
 mod lease;
 mod list;
 mod removal;
 mod settle;
 pub(super) mod spool;
+pub(super) mod stat;
 mod text;
 mod watch;
+
+pub(super) use flags::MoreFlags;
 
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
@@ -33,8 +37,18 @@ use synod_proto::wire::{Code, RequestOp, Served};
 /// # Errors
 /// The operating system failed this process, or the result of a read cannot be written.
 pub fn run(global: &Global, client: &mut Client, command: &DataCommand) -> io::Result<u8> {
+    run_with(global, client, command, &MoreFlags::default())
+}
+
+/// As [`run`], with the flags that only the command line has.
+pub(super) fn run_with(
+    global: &Global,
+    client: &mut Client,
+    command: &DataCommand,
+    more: &MoreFlags,
+) -> io::Result<u8> {
     match prepare(global, command) {
-        Ok(command) => run_prepared(global, client, command),
+        Ok(command) => run_prepared(global, client, command, more),
         Err(error) => {
             print_error(&error);
             Ok(exit::USAGE)
@@ -59,14 +73,14 @@ fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String
     Ok(command)
 }
 
-fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand) -> io::Result<u8> {
+fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
     if command.verb() == Verb::Lease {
         let random = Options::random()?.seed;
         command.name_lease(|| random);
     }
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command),
-        DataCommand::List { .. } => list::run(global, client, command),
+        DataCommand::List { .. } => list::run(global, client, command, more),
         DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
         DataCommand::Watch { .. } => watch::run(global, client, command),
@@ -74,11 +88,38 @@ fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand) 
         DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
             lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
         }
-        command => match command.into_request() {
-            Ok((op, form)) => run_request(global, client, op, &form),
-            Err(error) => refuse(&error),
-        },
+        command => {
+            let hint = prefix_hint(&command).filter(|_| !global.literal);
+            let code = match command.into_request() {
+                Ok((op, form)) => run_request(global, client, op, &form)?,
+                Err(error) => return refuse(&error),
+            };
+            hint.iter().filter(|_| code == exit::NO).for_each(|hint| print_error(hint));
+            Ok(code)
+        }
     }
+}
+
+/// A hint for a command whose only key looks like a prefix or a pattern.
+pub(super) fn prefix_hint(command: &DataCommand) -> Option<String> {
+    let (key, instead) = match command {
+        DataCommand::Get { key, more, .. } if more.is_empty() => (key, "list PREFIX --values"),
+        DataCommand::Del { key: Some(key), more, .. } if more.is_empty() => (key, "del --prefix PREFIX"),
+        DataCommand::Watch { key: Some(key), .. } => (key, "watch --prefix PREFIX"),
+        _ => return None,
+    };
+    let hint = || format!("{} names one key; for all keys with a prefix, use `synod {instead}`", render::quote(key));
+    matches!(key.last(), Some(b'/' | b'*')).then(hint)
+}
+
+/// A hint for a prefix that looks like a pattern.
+pub(super) fn pattern_hint(prefix: &[u8]) -> Option<String> {
+    prefix.contains(&b'*').then(|| format!("{} is a prefix, not a pattern, so leave out the *", render::quote(prefix)))
+}
+
+/// Explains why no key was found, if the prefix looks like a pattern.
+fn explain_no_key(prefix: &[u8]) {
+    pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
 }
 
 fn refuse(error: &ParseError) -> io::Result<u8> {

@@ -1,6 +1,6 @@
 //! `synod del --prefix`: removes many keys, after asking.
 
-use super::{run_all, show_failure};
+use super::{explain_no_key, run_all, show_failure};
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use serde_json::json;
@@ -52,13 +52,13 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         Ok(Ok(())) => {
             let output = match global.output {
                 Output::Json => super::line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
+                Output::Text if io::stdout().is_terminal() => format!("removed {}\n", counted(removed, "key")).into(),
                 // Also for one key: scripts match this line.
                 Output::Text => format!("removed {removed} keys\n").into_bytes(),
             };
             report(&output);
-            if removed == 0 && prefix.contains(&b'*') {
-                let prefix = quote(&prefix);
-                print_error(&format!("no key begins with {prefix}; a prefix is not a pattern, so leave out the *"));
+            if removed == 0 {
+                explain_no_key(&prefix);
             }
             exit::DONE
         }

@@ -79,17 +79,9 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
         }
         Answer::Opened { .. } | Answer::Closed => b"OK\n".to_vec(),
         Answer::NotFound => Vec::new(),
-        Answer::Exists { current } if io::stderr().is_terminal() => not_written("the key exists", Some(current)),
-        Answer::CasFailed { current } if io::stderr().is_terminal() => match current {
-            Some(_) => not_written("the key is not as expected", current.as_ref()),
-            None => not_written("the key is absent", None),
-        },
-        Answer::Exists { .. } | Answer::CasFailed { .. } => {
-            // Scripts read these lines. The first has the current value, the second the version that the next cas needs.
-            let lines = render::lines(&reply.served);
-            lines.iter().take(2).for_each(|line| print_error(line));
-            Vec::new()
-        }
+        Answer::Exists { current } => not_written(reply, "the key exists", Some(current)),
+        Answer::CasFailed { current: Some(current) } => not_written(reply, "the key is not as expected", Some(current)),
+        Answer::CasFailed { current: None } => not_written(reply, "the key is absent", None),
         Answer::Txn(answer) if reply.shape == Shape::Removed => removed(answer, revision),
         Answer::Txn(answer) => {
             if !answer.held {
@@ -120,9 +112,15 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
     }
 }
 
-/// Tells a person why a conditional write did nothing.
-fn not_written(why: &str, current: Option<&Versioned>) -> Vec<u8> {
-    let current = current.map(|current| {
+/// Says why a conditional write did nothing.
+fn not_written(reply: &Reply, why: &str, current: Option<&Versioned>) -> Vec<u8> {
+    let is_terminal = io::stderr().is_terminal();
+    if !is_terminal {
+        // Scripts read these lines. The first has the current value, the second the version that the next cas needs.
+        let lines = render::lines(&reply.served);
+        lines.iter().take(if current.is_some() { 2 } else { 1 }).for_each(|line| print_error(line));
+    }
+    let current = current.filter(|_| is_terminal).map(|current| {
         let value = render::quote(&current.value);
         format!(", with version {} and value {value}", current.version)
     });

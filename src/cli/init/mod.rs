@@ -35,8 +35,6 @@ const QUIET: Duration = Duration::from_secs(2);
 
 /// Found a cluster on nodes that were started with --join
 ///
-/// Example: synod init 1=db1:7001 2=db2:7001 3=db3:7001
-///
 /// All named nodes must run, and be empty or restored from one backup. The command is safe to interrupt and to repeat: if
 /// the cluster exists, it changes nothing. It tries for 30 s unless --timeout is given. In a cluster with users, it
 /// requires the admin right.

@@ -23,16 +23,6 @@ use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp}
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 const HELP: &str = "\
-Examples:
-  synod members                             list the members
-  synod members add 4=db4:7001 5=db5:7001   add two voters
-  synod members add --replica 7=far:7001    add a read replica
-  synod members remove 4 5
-  synod members replace 3 6=db6:7001        node 3 may be dead
-  synod members cancel                      give up a change that still waits
-  synod members leader 2
-  synod members prefer 1 2                  or: prefer none
-
 A change needs the admin right, is safe to repeat, and waits until it is complete.
 After Ctrl-C, or after --timeout if that flag is given, the cluster continues it.";
 

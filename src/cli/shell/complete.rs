@@ -4,9 +4,9 @@
 //! keys of the cluster, one that is called `FILE` or `DIR` takes files.
 
 use super::NOT_HERE;
-use crate::cli::{Cli, Global};
+use crate::cli::{Global, args};
 use bytes::Bytes;
-use clap::{Arg, ArgAction, Command, CommandFactory};
+use clap::{Arg, ArgAction, Command};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
@@ -85,7 +85,7 @@ impl Completion {
 
 /// The definition of the command line, with the words that only the shell has.
 fn definition() -> Command {
-    let mut definition = Cli::command().subcommand(Command::new("exit"));
+    let mut definition = args::definition().subcommand(Command::new("exit"));
     definition.build();
     definition
 }
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn a_word_is_completed_by_its_place() {
         for (line, expected) in [
-            ("sta", words(&["status"])),
+            ("sta", words(&["stat", "status"])),
             ("  ex", words(&["expire", "explain", "export", "exit"])),
             ("clu", words(&[])),
             ("help tt", words(&["ttl"])),

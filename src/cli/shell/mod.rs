@@ -185,7 +185,7 @@ impl Shell<'_> {
         let code = match &cli.command {
             Command::Data(command) if is_one_request(command) && input.is_none() => {
                 args::mistyped_flags(cli, line).iter().for_each(|hint| print_error(hint));
-                data::run(&cli.global, self.client(&cli.global)?, command)
+                data::run_with(&cli.global, self.client(&cli.global)?, command, &cli.more)
             }
             _ => self.run_process(&line[1..], input, self.shared_security(&cli.global)),
         };

@@ -148,6 +148,7 @@ macro_rules! call {
             "del" => text(&$client.del("color")$($($wait)+)?.unwrap()),
             "del_range" => text(&$client.del_range(app)$($($wait)+)?.unwrap()),
             "scan" => text(&$client.scan(app)$($($wait)+)?.unwrap()),
+            "list_level" => text(&$client.list_level("app/", "/")$($($wait)+)?.unwrap()),
             "count" => text(&$client.count(app)$($($wait)+)?.unwrap()),
             "watch" => text(&$client.watch(color, Some($at.old))$($($wait)+)?.unwrap().next()$($($wait)+)?),
             "grant_lease" => text(&$client.grant_lease("", HOUR)$($($wait)+)?.unwrap()),

@@ -1,0 +1,183 @@
+//! Hints for command lines that are invalid, or valid but probably not meant so.
+
+use super::habits;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command};
+use std::borrow::Cow;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use synod_command::Verb;
+use synod_command::render::quote;
+
+pub(super) const LITERAL: &str = "--literal";
+
+/// The words of a line before `--`, sorted without any check.
+struct Line<'a> {
+    /// The command and its subcommand, such as `lease` and `grant`.
+    path: Vec<&'a str>,
+    /// The definition of the last of them.
+    command: &'a Command,
+    /// The flags that it has, each with the number of `others` before it.
+    flags: Vec<(&'a Arg, usize)>,
+    /// Arguments and unknown flags.
+    others: Vec<Cow<'a, str>>,
+}
+
+impl<'a> Line<'a> {
+    /// `root` is built.
+    fn read(root: &'a Command, words: &'a [OsString]) -> Line<'a> {
+        let mut line = Line { path: Vec::new(), command: root, flags: Vec::new(), others: Vec::new() };
+        let mut words = words.iter().skip(1).take_while(|word| *word != "--").map(|word| word.to_string_lossy());
+        while let Some(word) = words.next() {
+            let long = if word == "-h" { Some("help") } else { word.strip_prefix("--") };
+            let long = long.and_then(|long| long.split('=').next());
+            if let Some(flag) = line.command.get_arguments().find(|flag| long.is_some() && flag.get_long() == long) {
+                line.flags.push((flag, line.others.len()));
+                if flag.get_action().takes_values() && !word.contains('=') {
+                    words.next();
+                }
+            } else if let Some(command) = line.command.find_subcommand(&*word).filter(|_| line.others.is_empty()) {
+                line.path.push(command.get_name());
+                line.command = command;
+            } else {
+                line.others.push(word);
+            }
+        }
+        line
+    }
+
+    /// The other words before a flag; `None`: the line does not have it.
+    fn before(&self, long: &str) -> Option<&[Cow<'a, str>]> {
+        let (_, count) = self.flags.iter().find(|(flag, _)| flag.get_long() == Some(long))?;
+        Some(&self.others[..*count])
+    }
+
+    fn name(&self) -> String {
+        if self.path.is_empty() { "synod".into() } else { self.path.join(" ") }
+    }
+
+    fn is_data(&self) -> bool {
+        self.path.first().is_some_and(|name| Verb::parse(name.as_bytes()).is_some())
+    }
+
+    /// Whether the command runs another one, which follows `--`.
+    fn runs_a_command(&self) -> bool {
+        self.command.get_positionals().any(Arg::is_last_set)
+    }
+
+    /// What is wrong if the line has a flag of another tool.
+    fn foreign_flag(&self) -> Option<String> {
+        let name = self.name();
+        if self.before("literal").is_some() {
+            return None;
+        }
+        // Later words may be those of the command to run.
+        let own = self.others.iter().take(if self.runs_a_command() { 2 } else { usize::MAX });
+        let mut flags = own.enumerate().filter(|(place, word)| word.starts_with('-') || name == "put" && *place >= 2);
+        let foreign = flags.find_map(|(_, flag)| Some((flag, habits::of_flag(&name, flag)?)));
+        if let Some((flag, advice)) = foreign {
+            return Some(format!("{name} has no flag {}; {advice}", quote(flag.as_bytes())));
+        }
+        let is_switch = ["del", "watch"].contains(&&*name) && self.before("prefix").is_some_and(|key| !key.is_empty());
+        is_switch.then(|| format!("--prefix takes the place of the key: `synod {name} --prefix PREFIX`"))
+    }
+
+    /// What is wrong if `-h` was probably not meant to ask for help.
+    fn unwanted_help(&self) -> Option<String> {
+        let has_argument = |words: &[Cow<'_, str>]| words.iter().any(|word| !word.starts_with('-'));
+        let (name, before) = (self.name(), self.before("help")?);
+        if self.path.is_empty() && self.others.len() > 1 {
+            return Some("-h asks for help, so nothing was done; name the nodes with `--endpoints HOST:PORT`".into());
+        }
+        // `put k -h` must not look like a successful write.
+        (self.is_data() && has_argument(before)).then(|| {
+            format!(
+                "-h and --help ask for help, so nothing was done; use `synod {name} {LITERAL} …` to pass them as data, or \
+                 `synod {name} -h` for help"
+            )
+        })
+    }
+
+    /// Advice for an unknown command.
+    fn foreign_command(&self) -> Option<String> {
+        let lower = self.others.first()?.to_lowercase();
+        if self.command.find_subcommand(&lower).is_some() {
+            return Some(format!("commands are in lower case: {lower}"));
+        }
+        let words = Vec::from_iter(self.path.iter().copied().chain(self.others.iter().map(|word| &**word)));
+        habits::of_command(&words).map(Into::into)
+    }
+}
+
+/// Adds a hint to correct the line. `root` is the definition of the command line.
+pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsString]) -> clap::Error {
+    root.build();
+    let line = Line::read(&root, words);
+    let instead = match error.kind() {
+        ErrorKind::DisplayHelp => line.unwanted_help(),
+        ErrorKind::DisplayVersion | ErrorKind::InvalidSubcommand => None,
+        _ => line.foreign_flag(),
+    };
+    if let Some(message) = instead {
+        return line.command.clone().error(ErrorKind::UnknownArgument, message);
+    }
+    if error.get(ContextKind::Usage).is_some() {
+        // clap's own line presents the flags from the environment as required.
+        error.insert(ContextKind::Usage, ContextValue::StyledStr(line.command.clone().render_usage()));
+    }
+    if let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
+        && let Some(variable) = variable(flag, words, &|name| std::env::var_os(name).is_some())
+    {
+        let named = ContextValue::String(format!("{flag} (from {variable})"));
+        error.insert(ContextKind::InvalidArg, named);
+    }
+    let lacks_dashes = line.runs_a_command() && !words.iter().any(|word| word == "--");
+    let tip = match error.kind() {
+        ErrorKind::InvalidSubcommand => line.foreign_command(),
+        ErrorKind::UnknownArgument if lacks_dashes => Some("write -- before the command to run".into()),
+        _ => None,
+    };
+    if let Some(tip) = tip {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    } else if line.is_data()
+        && let Some(flag) = line.others.iter().find_map(|word| nearest_flag(line.command, OsStr::new(&**word)))
+    {
+        error.insert(ContextKind::SuggestedArg, ContextValue::String(flag));
+    }
+    error
+}
+
+/// The environment variable that set the value of a flag such as `--timeout <TIMEOUT>`; `None` if the command line did.
+pub(super) fn variable(flag: &str, words: &[OsString], is_set: &dyn Fn(&str) -> bool) -> Option<String> {
+    let flag = flag.split(' ').next()?;
+    let name = flag.strip_prefix("--")?.replace('-', "_").to_uppercase();
+    let variable = format!("SYNOD_{name}");
+    let is_given = words.iter().any(|word| word.as_bytes().starts_with(flag.as_bytes()));
+    (!is_given && is_set(&variable)).then_some(variable)
+}
+
+/// Advice for a key or value that looks like a flag of `verb`, or like one of another tool.
+pub(super) fn meant_flag(root: impl FnOnce() -> Command, verb: &str, word: &[u8]) -> Option<String> {
+    let text = str::from_utf8(word).ok().filter(|text| text.starts_with('-'))?;
+    if let Some(advice) = habits::of_flag(verb, text) {
+        return Some(advice.into());
+    }
+    let mut root = text.starts_with("--").then(root)?;
+    root.build();
+    nearest_flag(root.find_subcommand(verb)?, OsStr::new(text)).map(|flag| format!("did you mean {flag}?"))
+}
+
+/// The flag of a command that a word such as `--if-absnt` resembles; `None` if the word is a flag itself.
+fn nearest_flag(command: &Command, word: &OsStr) -> Option<String> {
+    if !word.as_bytes().starts_with(b"--") {
+        return None;
+    }
+    // clap suggests a similar flag only if values may not begin with hyphens.
+    let strict = command.clone().mut_args(|arg| arg.allow_hyphen_values(false));
+    let error = strict.try_get_matches_from([OsStr::new(command.get_name()), word]).err()?;
+    match error.get(ContextKind::SuggestedArg) {
+        Some(ContextValue::String(flag)) => Some(flag.clone()),
+        _ => None,
+    }
+}
