@@ -10,8 +10,8 @@ use synod_node::console::{print, print_error};
 
 /// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster
 ///
-/// The playground has guided exercises and challenges, and opens the lessons. It needs no running nodes, writes no files,
-/// and listens only on 127.0.0.1.
+/// The playground opens with a story for beginners, and has exercises, challenges and the lessons. It needs no running nodes,
+/// writes no files, and listens only on 127.0.0.1.
 #[derive(Args, Clone, Debug)]
 pub struct PlaygroundArgs {
     /// Port to listen on; 0 picks a free one
@@ -34,8 +34,11 @@ pub fn run(args: &PlaygroundArgs) -> io::Result<u8> {
     // With a rule switched off, a node may fail an assertion. The page reports it.
     panic::set_hook(Box::new(|_| {}));
     let place = args.lesson.as_ref().map_or(String::new(), |name| format!("#lesson/{name}"));
-    print(
-        format!("Open http://{}/{place} in a browser. Ctrl-C stops the playground.\n", server.address()?).as_bytes(),
-    )?;
+    let url = format!("http://{}/", server.address()?);
+    let mut text = format!("Open {url}{place} in a browser. Ctrl-C stops the playground.\n");
+    if args.lesson.is_none() {
+        text += &format!("To skip the story, open {url}#exercises\n");
+    }
+    print(text.as_bytes())?;
     server.serve()
 }

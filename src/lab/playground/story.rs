@@ -71,7 +71,8 @@ impl Terms {
     /// The lines of each role.
     fn server(&self, server: &Roles) -> Value {
         let proposer = match &server.attempt {
-            None => Vec::new(),
+            None if server.has_campaigned => vec!["gave up".into()],
+            None => vec!["–".into()],
             Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
             Some((ballot, Progress::Votes(value, count))) => {
                 vec![self.proposal(value, ballot), counted(*count, "vote")]

@@ -11,6 +11,9 @@ use synod_lab::playground::script::Script;
 
 /// The button of the planned move.
 const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .primary')";
+/// The names of the controls that can be seen.
+const CONTROLS: &str = "[...document.querySelectorAll('a[href]:not(.skip), button, select, input')]
+    .filter((it) => it.checkVisibility()).map((it) => it.localName === 'button' ? it.textContent : it.id)";
 
 /// `synod playground`, and a browser that shows it.
 struct Playground {
@@ -29,19 +32,24 @@ impl Playground {
         let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
         read.expect("synod prints its address");
         playground.url = line.split(' ').nth(1).expect("an address").into();
-        playground.resize(1366, 768);
+        playground.browser.resize(1366, 768);
         playground.browser.open(&playground.url);
-        playground.browser.wait_for("document.getElementById('title').textContent");
+        playground.browser.wait_for("document.body.dataset.kind");
         playground
     }
 
-    fn resize(&mut self, width: u32, height: u32) {
-        let screen = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500 });
-        self.browser.call("Emulation.setDeviceMetricsOverride", screen);
+    /// Delays each request, or lets none through.
+    fn set_link(&mut self, latency_ms: Option<u32>) {
+        let link = json!({
+            "offline": latency_ms.is_none(), "latency": latency_ms.unwrap_or(0),
+            "downloadThroughput": -1, "uploadThroughput": -1,
+        });
+        self.browser.call("Network.enable", json!({}));
+        self.browser.call("Network.emulateNetworkConditions", link);
     }
 
     fn wait(&mut self) {
-        self.browser.wait_for("document.getElementById('main').ariaBusy === 'false'");
+        self.browser.wait_for("document.getElementById('main').ariaBusy !== 'true'");
     }
 
     fn select(&mut self, id: &str, value: &str) {
@@ -70,10 +78,7 @@ impl Playground {
     }
 
     fn key(&mut self, key: &str) {
-        for kind in ["keyDown", "keyUp"] {
-            let event = json!({ "type": kind, "key": key, "code": key });
-            self.browser.call("Input.dispatchKeyEvent", event);
-        }
+        self.browser.press_key(key);
         self.wait();
     }
 
@@ -113,11 +118,43 @@ impl Playground {
 }
 
 #[test]
+fn the_story_needs_only_next_and_back_on_a_phone_without_a_network() {
+    let mut playground = Playground::start(&[]);
+    playground.browser.resize(360, 740);
+    playground.assert_shows("#story-text", "consensus");
+    playground.set_link(None);
+    let mut outcomes = Vec::new();
+    while playground.text("#story-title") != "That is Paxos" {
+        assert_eq!(playground.browser.eval(CONTROLS), json!(["Back", "Next"]));
+        assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
+        outcomes
+            .extend(playground.text("#outcome").split(' ').next_back().filter(|it| !it.is_empty()).map(String::from));
+        let place = playground.text("#story-place");
+        playground.press("#story", "Next");
+        assert_ne!(playground.text("#story-place"), place);
+    }
+    assert_eq!(outcomes, ["twice", "once", "seat", "once", "twice", "once", "twice", "once", "once"]);
+
+    // The address keeps the place.
+    playground.set_link(Some(0));
+    playground.key("ArrowLeft");
+    playground.browser.eval("delete document.body.dataset.kind; location.reload()");
+    playground.browser.wait_for("document.body.dataset.kind");
+    playground.assert_shows("#story-text", "highest ballot");
+    (0..2).for_each(|_| playground.key("ArrowRight"));
+    let first = ["scenario", "← Back", "Step →", "Timeout", "Timeout", "Timeout", "Show all controls"];
+    assert_eq!(playground.browser.eval(CONTROLS), json!(first));
+    playground.follow(EXERCISES[0].1);
+    assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
 fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
     let mut playground = Playground::start(&[]);
-    for (_, script) in EXERCISES {
+    playground.select("scenario", EXERCISES[0].0);
+    for (name, script) in EXERCISES {
         playground.follow(script);
-        assert_eq!(playground.text("#verdict"), "");
+        assert_eq!(playground.text("#verdict").is_empty(), *name != "rescue-ignored", "{name}");
         playground.press("#offers", "Next");
     }
     for (rule, script) in CHALLENGES {
@@ -147,11 +184,16 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     playground.press("#network", "Deliver all");
     playground.press("[data-node=\"1\"]", "Crash");
     playground.press("[data-node=\"2\"]", "Crash");
+    playground.select("speed", "5");
     playground.press("#tools", "Play");
-    playground.browser.wait_for("document.getElementById('verdict').checkVisibility()");
-    playground.key("p");
+    playground
+        .browser
+        .wait_for("document.querySelector('#nodes .leader') && document.getElementById('play').textContent === 'Play'");
+    playground.browser.eval("document.getElementById('write').value = 'x=2'");
+    playground.press("#nodes .leader", "Write");
+    playground.press("#network", "Deliver all");
     let verdict = playground.text("#verdict");
-    assert!(verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 3"), "{verdict}");
+    assert!(verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 1"), "{verdict}");
     let layout = "[document.querySelectorAll('b, img').length, document.documentElement.scrollHeight,
         document.getElementById('diagram').clientHeight >= 280]";
     assert_eq!(playground.browser.eval(layout), json!([0, 768, true]));
@@ -167,7 +209,7 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
 
     playground.select("scenario", "rescue");
     for (name, content, cause) in [
-        ("damaged.script", text.replace("slot=3", "slot=4"), "The file is damaged"),
+        ("damaged.script", text.replace("slot=1", "slot=2"), "The file is damaged"),
         ("long.script", text.repeat(1_000), "the script is too long"),
     ] {
         let path = directory.path().join(name);
@@ -177,19 +219,33 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
         playground.assert_shows("#title", "rescues");
     }
     playground.load(&saved);
-    assert_eq!(playground.text("#verdict"), verdict.replace("Solved", "Agreement is broken"));
+    assert_eq!(playground.text("#verdict"), verdict.replace("Solved: ", ""));
     assert_eq!(playground.text("#problem"), "");
 }
 
 #[test]
-fn the_keyboard_steps_explains_and_takes_another_course_also_on_a_phone() {
+fn the_keyboard_steps_explains_and_takes_another_course_on_a_phone_with_a_slow_link() {
     let mut playground = Playground::start(&[]);
-    playground.resize(360, 740);
+    playground.browser.resize(360, 740);
     playground.select("scenario", "rescue");
+    // The menu keeps the focus, and presses do not wait for answers.
+    playground.set_link(Some(200));
+    playground.browser.eval("document.getElementById('scenario').focus()");
+    let right = json!({ "type": "rawKeyDown", "key": "ArrowRight", "code": "ArrowRight", "windowsVirtualKeyCode": 39 });
+    (0..6).for_each(|_| drop(playground.browser.call("Input.dispatchKeyEvent", right.clone())));
+    playground.wait();
+    playground.assert_shows("#position-text", "step 6 of 9");
+    let are_in_view = "['[data-node=\"3\"]', '#waiting', '#network .primary', '#drawing .token'].every((selector) => {
+        const { x, y, width, height } = document.querySelector(selector).getBoundingClientRect();
+        const [view, bar] = [document.getElementById('diagram'), document.getElementById('below')];
+        const bottom = view.contains(document.querySelector(selector)) ? bar.getBoundingClientRect().y : 740;
+        return x >= 0 && y >= 0 && x + width <= 360 && y + height <= bottom && width > 50;
+    })";
+    playground.browser.wait_for(are_in_view);
+
     playground.browser.eval("document.getElementById('diagram').focus()");
-    (0..5).for_each(|_| playground.key("ArrowRight"));
     playground.key("End");
-    playground.assert_shows("#detail", "slot 3: x=1 at 1.1");
+    playground.assert_shows("#detail", "slot 1: x=1 at 1.1");
     playground.key("Enter");
     playground.assert_shows("#detail .why", "so it proposes it again");
     playground.assert_shows("[data-node=\"3\"]", "x=1 @2.3");
@@ -203,20 +259,22 @@ fn the_keyboard_steps_explains_and_takes_another_course_also_on_a_phone() {
     playground.assert_shows("#task", "another course");
     playground.key("ArrowLeft");
     playground.assert_shows("#task", "Think first");
-    playground.assert_shows("#position-text", "step 5 of 10");
+    playground.assert_shows("#position-text", "step 6 of 9");
     assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
     assert_eq!(playground.browser.complaints(), [""; 0]);
 }
 
 #[test]
-fn a_lesson_opens_with_its_decisive_steps_marked() {
-    let mut playground = Playground::start(&["--lesson", "majority"]);
-    playground.browser.wait_for("document.querySelectorAll('#decisive button').length > 1");
-    playground.assert_shows("#drawing .note.failed", "chosen-needs-quorum");
-    playground.press("#decisive", "Step");
-    playground
-        .browser
-        .wait_for("document.querySelector('#drawing .mark') && !document.querySelector('#drawing .note.failed')");
-    playground.assert_shows("#decisive [aria-current]", "Step");
+fn a_lesson_opens_at_once_and_can_be_changed() {
+    let mut playground = Playground::start(&["--lesson", "confirm-reads"]);
+    playground.assert_shows("#intro", "The rule: ");
+    while playground.browser.eval("document.getElementById('task').className") != "finished" {
+        assert_eq!(playground.text("#problem"), "");
+        playground.press("#tools", "Step");
+    }
+    assert_ne!(playground.text("#verdict"), "");
+    playground.press("#tools", "Back");
+    playground.press("[data-node=\"3\"]", "Crash");
+    playground.assert_shows("#task", "another course");
     assert_eq!(playground.browser.complaints(), [""; 0]);
 }

@@ -1,6 +1,7 @@
 // The cluster at the current step: cards, the diagram, and the messages in flight, each with its moves. The button of the
 // planned move is highlighted.
 
+const MESSAGE_MOVES = [["Deliver", "deliver"], ["Drop", "drop"], ["Duplicate", "repeat"], ["Delay", "hold"]];
 const NETWORK_MOVES = [["Deliver all", "settle"], ["Wait 10 ms", "wait 10ms"]];
 const TITLES = {
   Timeout: "Let time pass at this node until its next timer fires",
@@ -17,11 +18,32 @@ const TITLES = {
   "Wait 10 ms": "Let 10 ms pass at all nodes, without delivering anything",
 };
 
+/** Commands that share a button with the command that they undo. */
+const UNDOING = { start: "crash", heal: "cut", release: "hold", "hold-sync": "sync", "finish-sync": "sync" };
+
 let words = {};
+let pickedCard = null;
+
+function controlOf(command) {
+  const [verb] = command.split(" ");
+  return UNDOING[verb] ?? verb;
+}
+
+/** In the exercises, a control appears with the first step that needs it. */
+function isOffered(control) {
+  const { scenario, commands, at } = course;
+  if (scenario.kind !== "exercise" || guide.showsAll) return true;
+  const earlier = guide.scenarios.slice(0, guide.scenarios.indexOf(scenario)).flatMap(planOf);
+  if (control === "play") return earlier.length > 0;
+  const reached = planOf(scenario).slice(0, Math.min(at, stepsOnPlan(scenario, commands)) + 1);
+  return [...earlier, ...reached, ...commands.slice(0, at)].some((command) => controlOf(command) === control);
+}
+
+const offered = (moves) => moves.filter(([, command]) => isOffered(controlOf(command)));
 
 /** The reasons why a message is safe assume rules that a challenge or a lesson switches off. */
-function wordsFor({ lesson, setup }) {
-  if (!lesson && !/ (?!pre_vote|backoff)\S+=off/.test(setup)) return words;
+function wordsFor({ setup }) {
+  if (!/ (?!pre_vote|backoff)\S+=off/.test(setup)) return words;
   return Object.fromEntries(Object.entries(words).map(([kind, row]) => [kind, { ...row, safe: `This holds only with all rules kept. ${row.safe}` }]));
 }
 
@@ -52,30 +74,37 @@ const plannedWrite = () => /^put n\d (\S+)$/.exec(plannedCommand() ?? "")?.[1];
 function showCluster() {
   const { run, at, scenario } = course;
   if (plannedWrite()) byId("write").value = plannedWrite();
-  const cards = scenario.lesson ? lessonCards() : run.cards.map((card) => ({
-    ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: card.moves.map(actionOf),
+  for (const element of document.querySelectorAll("[data-with]")) element.hidden = !isOffered(element.dataset.with);
+  document.querySelector(".zoom").hidden = !isOffered("all");
+  byId("legend").hidden = run.messages.length === 0;
+  const cards = run.cards.map((card) => ({
+    ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: offered(card.moves).map(actionOf),
     rows: card.rows.map((row) => (row.text.startsWith("setup") ? { ...row, tone: `${row.tone} setup` } : row)),
   }));
   showCards(cards);
-  // On a phone, the cards scroll sideways.
-  const planned = byId("nodes").querySelector("li:has(.primary)");
-  if (planned) byId("nodes").scrollLeft += planned.getBoundingClientRect().left - byId("nodes").getBoundingClientRect().left;
+  pickCard(byId("nodes").querySelector("li:has(.primary)"));
+  // The diagram comes last, since it takes the space that the others leave.
+  showWaiting();
   const messages = run.messages.map((message) => {
     const waiting = run.waiting.find((other) => other.id === message.id);
     const why = waiting?.is_delayed ? "It is delayed until you release it." : message.why;
-    return { ...message, why, actions: waiting?.moves.map(actionOf) };
+    return { ...message, why, actions: waiting && offered(waiting.moves).map(actionOf) };
   });
   const leaders = cards.filter((card) => card.role === "leader");
   showDiagram({
     nodes: cards.map((card) => card.id), leader: leaders.length === 1 ? leaders[0].id : null, isStepped: true, untilUs: at,
     words: wordsFor(scenario), messages, syncs: run.syncs, notes: run.notes,
   });
-  showWaiting();
 }
 
-/** A transcript has events but no state, so the card shows the last event. */
-const lessonCards = () =>
-  course.scenario.whole.nodes.map((id) => ({ id, children: [course.run.notes.findLast((note) => note.node === id)?.text ?? ""] }));
+/** A phone has space for the buttons of one card only. */
+function pickCard(card) {
+  const cards = [...byId("nodes").children];
+  pickedCard = [card, pickedCard, cards[0]].find((it) => cards.includes(it));
+  for (const other of cards) other.classList.toggle("picked", other === pickedCard);
+}
+
+for (const type of ["click", "focusin"]) byId("nodes").addEventListener(type, ({ target }) => pickCard(target.closest("li")));
 
 const isDueNext = (waiting) => waiting.moves.some(([, command]) => command === nextCommand());
 
@@ -95,13 +124,13 @@ function showWaiting() {
   say(byId("waiting-count"), `${waiting.length} in flight`);
   showMessageMoves();
   const isStuck = waiting.every((other) => other.is_delayed);
-  showActions(byId("network-moves"), NETWORK_MOVES.map((move) => ({ ...actionOf(move), disabled: move[1] === "settle" && isStuck })));
+  showActions(byId("network-moves"), offered(NETWORK_MOVES).map((move) => ({ ...actionOf(move), disabled: move[1] === "settle" && isStuck })));
 }
 
 function showMessageMoves() {
   const waiting = course.run.waiting.find((other) => String(other.id) === byId("waiting").value);
-  const idle = ["Deliver", "Drop", "Duplicate", "Delay"].map((name) => ({ name, disabled: true }));
-  showActions(byId("message-moves"), waiting?.moves.map(actionOf) ?? idle);
+  const idle = offered(MESSAGE_MOVES).map(([name]) => ({ name, disabled: true }));
+  showActions(byId("message-moves"), waiting ? offered(waiting.moves).map(actionOf) : idle);
 }
 
 byId("waiting").addEventListener("change", (event) => showRecord({ id: Number(event.target.value) }));

@@ -2,23 +2,32 @@
 //
 // The server has no state. It replays the commands up to the current step for each request, and returns the scene.
 
-const PLAY_MS = 900;
-const RETRY_MS = 1_000;
+/** Time between two steps of Play at normal speed: without an instruction to read, and with one. */
+const [PLAY_MS, READ_MS] = [600, 3_000];
+const REQUEST_TIMEOUT_MS = 30_000;
+const SCENES_MAX = 16;
+const QUEUED_MAX = 16;
 
 /**
- * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }; a lesson has `lesson` instead
+ * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }
  * commands  the course, of which the first `at` are done
  * isGuided  the plan is shown, and Step follows it
  * run       the server's scene after `at` commands
+ * queue     presses of Step and Back that wait for the change under way
  */
-const course = { scenario: null, commands: [], at: 0, isGuided: false, run: null, timer: null, ticket: 0, onChange: () => {} };
+const course = { scenario: null, commands: [], at: 0, isGuided: false, run: null, timer: null, ticket: 0, queue: [], onChange: () => {} };
+
+/** The latest requests for scenes, by their scripts. */
+const scenes = new Map();
+
+const isBusy = () => byId("main").ariaBusy === "true";
 
 async function post(path, body) {
-  const options = { method: "POST", headers: { "X-Synod": "page" }, body, cache: "no-store" };
+  const options = { method: "POST", headers: { "X-Synod": "page" }, body, cache: "no-store", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
   const response = await fetch(path, options).catch(() => {
     throw new Error("The playground does not answer. Start it again with `synod playground`; your run is kept in this tab.");
   });
-  if (!response.ok) throw Object.assign(new Error((await response.text()).trim()), { status: response.status });
+  if (!response.ok) throw new Error((await response.text()).trim());
   return response.json();
 }
 
@@ -42,6 +51,22 @@ function scriptOf({ scenario, commands, at, isGuided }) {
   return [...comment(scenario.header), `> ${scenario.setup}`, ...steps, ...comment(conclusion), ""].join("\n");
 }
 
+function sceneOf(state) {
+  const script = scriptOf(state);
+  if (!scenes.has(script)) {
+    if (scenes.size >= SCENES_MAX) scenes.delete(scenes.keys().next().value);
+    scenes.set(script, post("/run", script));
+    scenes.get(script).catch(() => scenes.delete(script));
+  }
+  return scenes.get(script);
+}
+
+/** Asks for the likely next scene while the learner reads, so that a slow link does not delay it. */
+function prefetch() {
+  const { commands, at } = course;
+  if (nextCommand() !== null) sceneOf({ ...course, commands: [...commands.slice(0, at), nextCommand()], at: at + 1 });
+}
+
 /** Changes the course, if the server can play it. Of several changes under way, the last one counts. */
 async function change(changes, explain = (text) => text) {
   const ticket = ++course.ticket;
@@ -53,38 +78,20 @@ async function change(changes, explain = (text) => text) {
   byId("main").ariaBusy = "true";
   let problem = null;
   try {
-    const run = next.scenario.lesson ? await lessonRun(next, ticket) : await post("/run", scriptOf(next));
+    const run = await sceneOf(next);
     if (ticket !== course.ticket) return false;
     const { scenario, commands, at, isGuided } = next;
     Object.assign(course, { scenario, commands, at, isGuided, run });
+    prefetch();
   } catch (error) {
     if (ticket !== course.ticket) return false;
     problem = explain(error.message);
-    pause();
+    halt();
   }
   course.onChange(problem);
   byId("main").ariaBusy = "false";
+  while (!isBusy() && course.queue.length > 0) course.queue.shift()();
   return problem === null;
-}
-
-/** A lesson is fetched once, and opens at its end. Its scene at a step is the part that has happened by then. */
-async function lessonRun(next, ticket) {
-  const { scenario } = next;
-  while (!scenario.whole) {
-    scenario.whole = await post("/lesson", scenario.lesson.name).catch(async (error) => {
-      // The server looks for one lesson's run at a time.
-      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-      if (error.status !== 503 || ticket !== course.ticket) throw error;
-    });
-  }
-  next.commands = scenario.whole.steps.map((step) => step.text);
-  next.at = Math.min(next.at, next.commands.length);
-  const sent = scenario.whole.messages.filter((message) => message.sent_us <= next.at);
-  return {
-    messages: sent.map((message) => (message.received_us > next.at ? { ...message, received_us: null, state: "flying" } : message)),
-    notes: scenario.whole.notes.filter((note) => note.at_us <= next.at),
-    syncs: [], waiting: [], next: null,
-  };
 }
 
 const goTo = (at) => change({ at: Math.max(0, Math.min(at, course.commands.length)) });
@@ -115,14 +122,27 @@ function play() {
     const hasStepped = await step();
     if (course.timer !== timer) return;
     if (!hasStepped || (isKnown ? course.at === course.commands.length : course.run.is_idle)) pause();
-    else course.timer = setTimeout(advance, isOnPlan() ? 3 * PLAY_MS : course.scenario.lesson ? PLAY_MS / 2 : PLAY_MS);
+    else course.timer = setTimeout(advance, (isOnPlan() ? READ_MS : PLAY_MS) / byId("speed").value);
   };
   say(byId("play"), "Pause");
   course.timer = setTimeout(advance);
 }
 
-/** A control that the learner uses stops Play. */
-const byHand = (action) => (...values) => {
+/** Stops Play, and drops the presses that wait. */
+function halt() {
   pause();
+  course.queue = [];
+}
+
+/** A control that the learner uses takes over. */
+const byHand = (action) => (...values) => {
+  halt();
   return action(...values);
+};
+
+/** Each press counts, even if the server has not answered the last one. */
+const inTurn = (action) => () => {
+  pause();
+  if (!isBusy()) action();
+  else if (course.queue.length < QUEUED_MAX) course.queue.push(action);
 };

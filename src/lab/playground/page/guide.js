@@ -1,10 +1,10 @@
 // The guide beside the diagram: what this scenario is about, what the last step did, and what to do next.
 
-const GOAL = "Your goal: make two nodes choose different values for one slot. A no-op counts as a value.";
+const GOAL = "Your goal: get two different values chosen for one slot.";
 /** Deliveries of one step that the guide explains. */
 const EXPLAINED_MAX = 2;
 
-const guide = { showsHint: false, scenarios: [] };
+const guide = { showsHint: false, showsAll: false, scenarios: [] };
 
 const paragraph = (text) => make("p", {}, text);
 
@@ -20,14 +20,12 @@ function showGuide() {
   // After the first step, an exercise needs the space for its instructions.
   const isBrief = scenario.kind === "exercise" && course.at > 0;
   const isOpen = scenario.kind === "challenge" && !run.conflict;
-  const omitted = scenario.whole?.omitted > 0 && `${plural(scenario.whole.omitted, "earlier line")} of the run are left out.`;
-  const intro = [...(isBrief ? [] : scenario.intro), omitted, isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
+  const intro = [...(isBrief ? [] : scenario.intro), isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
   byId("intro").replaceChildren(...intro.filter(Boolean).map(paragraph));
-  showText("verdict", run.conflict && `${scenario.kind === "challenge" ? "Solved" : "Agreement is broken"}: ${run.conflict}`);
+  showText("verdict", run.conflict && `${scenario.kind === "challenge" ? "Solved: " : ""}${run.conflict}`);
   showHappened();
   showText("task", ...task());
   showActions(byId("offers"), offers().filter(Boolean));
-  showDecisive();
 }
 
 function showHappened() {
@@ -35,7 +33,7 @@ function showHappened() {
   const isMany = delivered.length > EXPLAINED_MAX;
   const texts = isMany ? [`${delivered.length} messages were delivered. Select one to see how its receiver reacted.`] : delivered.map(({ why }) => why);
   byId("happened").replaceChildren(...texts.map(paragraph));
-  byId("happened").hidden = texts.length === 0 || Boolean(course.scenario.lesson);
+  byId("happened").hidden = texts.length === 0;
 }
 
 /** The instruction, and its class. */
@@ -46,7 +44,7 @@ function task() {
   if (!isOnPlan()) return ["You have taken another course. Explore as you like.", "astray"];
   if (at === scenario.plan.length) return [scenario.conclusion.join(" "), "finished"];
   const { comment, command } = scenario.plan[at];
-  return [scenario.kind === "script" ? `${comment.join(" ")} Next: ${command}` : comment.join(" ")];
+  return [["script", "lesson"].includes(scenario.kind) ? `${comment.join(" ")} Next: ${command}` : comment.join(" ")];
 }
 
 function offers() {
@@ -63,36 +61,32 @@ function offers() {
       guide.showsHint = !guide.showsHint;
       showGuide();
     }),
+    scenario.kind === "exercise" && !guide.showsAll && offer("Show all controls", () => {
+      guide.showsAll = true;
+      course.onChange(null);
+    }),
     isChallenge && !isGuided && offer("Show a solution", () => change({ isGuided: true, commands: [], at: 0 })),
     isChallenge && isGuided && offer("Try it yourself", () => change({ isGuided: false, commands: [], at: 0 })),
   ];
 }
 
-/** The decisive steps of a lesson. Each button goes to its step. */
-function showDecisive() {
-  const list = byId("decisive");
-  const { scenario } = course;
-  if (list.scenario !== scenario) {
-    const steps = (scenario.whole?.steps ?? []).map((step, at) => ({ ...step, number: at + 1 })).filter((step) => step.decisive !== null);
-    const visit = async (number) => (await goTo(number)) && showRecord({ id: number });
-    const button = ({ number, text, decisive }) =>
-      make("button", { type: "button", "data-step": number, onclick: byHand(() => visit(number)) },
-        make("strong", {}, `Step ${number}. `), decisive, make("code", {}, shorten(text.replace(/^[\s\d.]+s\s+/, ""), 120)));
-    list.replaceChildren(...steps.map((step) => make("li", {}, button(step))));
-    list.scenario = scenario;
-  }
-  for (const button of list.querySelectorAll("button")) button.ariaCurrent = Number(button.dataset.step) === course.at ? "step" : null;
+/** Shows the story or another kind of scenario, and keeps its place in the address. */
+function showPlace(kind, hash) {
+  document.body.dataset.kind = kind;
+  if (location.hash !== hash) history.replaceState(null, "", hash || location.pathname);
 }
 
-/** Opens a scenario at its start, and a lesson at its end. */
-async function open(scenario) {
-  pause();
-  if (scenario.lesson && !scenario.whole) {
-    showText("problem", `The simulator is looking for the smallest run that fails without ${scenario.title}. That can take a minute…`, "notice");
+/** Opens a scenario at its start, or the story at any step. */
+async function open(scenario, storyStep = 0) {
+  halt();
+  if (scenario.kind === "story") {
+    course.ticket += 1; // a scene that is on its way must not replace the story
+    byId("main").ariaBusy = "false";
+    return showStory(storyStep);
   }
   guide.showsHint = false;
   byId("write").value = "x=1";
   choose(null);
-  const isGuided = scenario.kind === "exercise" || scenario.kind === "script";
-  if (await change({ scenario, commands: [], at: scenario.lesson ? Infinity : 0, isGuided })) showNewest();
+  const isGuided = scenario.kind !== "challenge" && scenario.kind !== "free";
+  if (await change({ scenario, commands: [], at: 0, isGuided })) showNewest();
 }

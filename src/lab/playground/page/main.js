@@ -1,15 +1,19 @@
 // The list of scenarios, the controls of time, saving and loading, and the keys.
 
-const FREE = "Nothing happens until you say so. Use the buttons of the nodes and of the messages in flight. Step does what a real cluster would do next.";
+const FREE = "Nothing happens until you say so. Each node and each message in flight has its buttons. Step and Play do what a real cluster would do next.";
 const FREE_PLAY = [
-  ["three-nodes", "Three nodes", "cluster 3 version=2 pre_vote=off", FREE],
-  ["five-nodes", "Five nodes", "cluster 5 version=2 pre_vote=off", FREE],
-  ["pre-vote", "Five nodes with pre-votes", "cluster 5 led by n1 version=2",
-    "As in a real Synod cluster, a node asks the others before it takes a ballot. They say no while they hear a leader, so a node that was cut off disturbs nobody."],
+  ["three-nodes", "Three nodes", "cluster 3 plain pre_vote=off", FREE],
+  ["five-nodes", "Five nodes", "cluster 5 plain pre_vote=off", FREE],
+  ["pre-vote", "Five nodes with pre-votes and housekeeping", "cluster 5 led by n1 version=2",
+    "As in a real Synod cluster, a node asks the others before it takes a ballot. They say no while they hear a leader, so a node that was cut off disturbs nobody. Each new leader begins with a no-op."],
 ];
-const GROUPS = { exercise: "Exercises", challenge: "Challenges", free: "Free play", script: "Loaded" };
+const GROUPS = { story: "Story", exercise: "Exercises", challenge: "Challenges", free: "Free play", script: "Loaded" };
+
+const STATE = "Paxos: the real code, on a simulated network";
 
 let scriptBytesMax = 0;
+
+const isInStory = () => document.body.dataset.kind === "story";
 
 /** A scenario from the steps of a script. The first step creates the cluster. */
 function scripted(kind, id, { steps: [first, ...plan], conclusion }) {
@@ -27,6 +31,7 @@ function scenariosOf({ exercises, challenges, lessons }) {
     return exercises[at + 1]?.name.startsWith(name) ? `${number}a` : number;
   });
   return [
+    { kind: "story", id: "story", title: "Why Paxos? A story in five minutes", plan: [] },
     ...exercises.map((script, at) => ({
       ...scripted("exercise", script.name, script), number: numbers[at], label: `Exercise ${numbers[at]} of ${number}`,
     })),
@@ -38,7 +43,7 @@ function scenariosOf({ exercises, challenges, lessons }) {
       ...scripted("free", id, { steps: [{ command, comment: [title, intro] }], conclusion: [] }), label: "Free play", header: [title],
     })),
     ...lessons.map((lesson) => ({
-      kind: "lesson", id: `lesson/${lesson.name}`, lesson, title: lesson.name, label: "Lesson: the smallest run that fails", plan: [],
+      ...scripted("lesson", `lesson/${lesson.name}`, lesson), topic: lesson.topic, title: lesson.name, label: "Lesson",
       intro: [`The rule: ${lesson.rule}`, `Here instead: ${lesson.broken}`],
     })),
   ];
@@ -46,7 +51,7 @@ function scenariosOf({ exercises, challenges, lessons }) {
 
 function listScenarios() {
   const option = ({ id, number, title }) => make("option", { value: id }, number ? `${number}. ${title}` : title);
-  const groups = Map.groupBy(guide.scenarios, ({ kind, lesson }) => GROUPS[kind] ?? `Lessons: ${lesson.topic}`);
+  const groups = Map.groupBy(guide.scenarios, ({ kind, topic }) => GROUPS[kind] ?? `Lessons: ${topic}`);
   byId("scenario").replaceChildren(...[...groups].map(([label, scenarios]) => make("optgroup", { label }, ...scenarios.map(option))));
 }
 
@@ -54,25 +59,28 @@ const scenarioNamed = (id) => guide.scenarios.find((scenario) => scenario.id ===
 
 course.onChange = (problem) => {
   showText("problem", problem, "notice failed");
+  if (problem && (course.scenario === null || isInStory())) {
+    showState("playground", problem, "gone");
+    return;
+  }
   if (problem) byId("problem").scrollIntoView({ block: "nearest" });
-  showState("playground", "The real code, on a simulated network", "paused");
-  if (course.scenario === null) return;
+  showState("playground", STATE, "paused");
   const { scenario, at, commands } = course;
   const focused = document.activeElement;
-  document.body.dataset.kind = scenario.kind;
+  const wasPrimary = focused.matches(".primary");
+  showPlace(scenario.kind, `#${scenario.id}`);
   byId("scenario").value = scenario.id;
-  if (location.hash !== `#${scenario.id}`) history.replaceState(null, "", `#${scenario.id}`);
   Object.assign(byId("position"), { max: commands.length, value: at });
   say(byId("position-text"), `step ${at} of ${commands.length}`);
   byId("rewind").disabled = byId("back").disabled = at === 0;
   byId("step").disabled = byId("play").disabled = nextCommand() === null;
   byId("step").title = `${nextCommand() ?? "Nothing"} (→)`;
-  byId("save").disabled = Boolean(scenario.lesson);
+  showGuide();
   // A refused step must not reset what the learner has typed.
   if (!problem) showCluster();
-  showGuide();
-  // The keyboard is not left on a control that has gone.
-  if (focused.disabled || !focused.isConnected) (document.querySelector("main button.primary") ?? byId("diagram")).focus({ preventScroll: true });
+  byId("step").classList.toggle("primary", Boolean(plannedCommand()) && !document.querySelector(":is(#nodes, #network) .primary"));
+  // The keyboard follows the highlighted button, and is not left on a control that has gone.
+  if (wasPrimary || focused.disabled || !focused.checkVisibility()) (document.querySelector("main button.primary") ?? byId("diagram")).focus({ preventScroll: true });
 };
 
 function save() {
@@ -99,21 +107,34 @@ async function load(file) {
 }
 
 const togglePlay = () => (course.timer === null ? play() : pause());
-const back = byHand(() => goTo(course.at - 1));
+const back = inTurn(() => goTo(course.at - 1));
+const forward = inTurn(step);
 
+/** A menu keeps ↑ and ↓, but not these keys: after picking an exercise, they step through it. */
 function onKey(event) {
-  const action = { ArrowLeft: back, ArrowRight: byHand(step), p: togglePlay }[event.key];
-  if (!action || !course.run || event.target.matches("input, select") || event.ctrlKey || event.metaKey || event.altKey) return;
+  const actions = isInStory() ? { ArrowLeft: storyBack, ArrowRight: storyNext } : course.run && { ArrowLeft: back, ArrowRight: forward, p: togglePlay };
+  const action = actions?.[event.key];
+  if (!action || event.target.matches("input") || event.ctrlKey || event.metaKey || event.altKey) return;
   event.preventDefault();
   action();
 }
 
+/** `#story/7`, `#exercises`, or the id of a scenario. Any other address leads to the start of the story. */
+function openLinked() {
+  const id = location.hash.slice(1);
+  const scenario = scenarioNamed(id) ?? guide.scenarios[id === "exercises" ? 1 : 0];
+  return open(scenario, Number(/^story\/(\d{1,3})$/.exec(id)?.[1] ?? 1) - 1);
+}
+
 async function start() {
-  const catalog = await (await fetch("/catalog.json")).json();
+  showState("playground", "Loading…", "paused");
+  const catalog = await (await fetch("/catalog.json", { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })).json();
+  showState("playground", STATE, "paused");
   ({ words, script_bytes_max: scriptBytesMax } = catalog);
   guide.scenarios = scenariosOf(catalog);
+  Object.assign(story, { steps: stepsOfStory(catalog.story), onEnd: () => open(guide.scenarios[1]) });
   listScenarios();
-  const clicks = { rewind: byHand(() => goTo(0)), back, play: togglePlay, step: byHand(step), save, load: () => byId("file").click() };
+  const clicks = { rewind: byHand(() => goTo(0)), back, play: togglePlay, step: forward, save, load: () => byId("file").click() };
   for (const [id, action] of Object.entries(clicks)) byId(id).addEventListener("click", () => course.run && action());
   byId("position").addEventListener("input", byHand((event) => goTo(Number(event.target.value))));
   byId("scenario").addEventListener("change", (event) => open(scenarioNamed(event.target.value)));
@@ -122,12 +143,10 @@ async function start() {
     target.value = "";
   }));
   document.addEventListener("keydown", onKey);
-  const linked = () => scenarioNamed(location.hash.slice(1));
-  addEventListener("hashchange", () => linked() && open(linked()));
-  // A lesson takes a while, so the page shows the first exercise meanwhile.
-  const first = linked() ?? guide.scenarios[0];
-  if (first.lesson) await open(guide.scenarios[0]);
-  await open(first);
+  addEventListener("hashchange", openLinked);
+  await openLinked();
+  // The step from the story to the first exercise does not wait for the network either.
+  sceneOf({ scenario: guide.scenarios[1], commands: [], at: 0, isGuided: true });
 }
 
 start().catch((error) => course.onChange(`The playground does not answer: ${error.message}`));

@@ -6,11 +6,12 @@ use synod_gateway::page::{Document, Parts};
 pub(super) static PAGE: LazyLock<Document> = LazyLock::new(|| {
     Document::new(&Parts {
         body: include_str!("body.html"),
-        style: include_str!("style.css"),
+        style: concat!(include_str!("style.css"), include_str!("story.css")),
         script: concat!(
             include_str!("course.js"),
             include_str!("cluster.js"),
             include_str!("guide.js"),
+            include_str!("story.js"),
             include_str!("main.js")
         ),
     })
