@@ -1,7 +1,7 @@
 //! Union, intersection and difference of sorted sets. A plain set is a valid input, in which every score is 1.
 
-use super::{Members, Scored, members_reply};
-use crate::commands::common::{self, End, lookup};
+use super::{Members, Scored, members_reply, sort_by_score};
+use crate::commands::common::{self, lookup};
 use crate::context::{Context, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -10,7 +10,6 @@ use crate::number;
 use crate::reply::Reply;
 use crate::spec::is;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use synod_engine::kv::Tree;
 use synod_engine::program::Value;
 
@@ -56,13 +55,12 @@ impl Input {
         }
     }
 
-    /// The members with their weighted scores. Zero times infinity is zero.
+    /// The members in the order of their bytes, with their weighted scores. Zero times infinity is zero.
     fn members(&self) -> Box<dyn Iterator<Item = Scored<'_>> + '_> {
         match &self.source {
             Source::Plain(set) => Box::new(set.iter().map(|(member, _)| (member, self.weight))),
             Source::Sorted(members) => {
-                let all = members.walk(0..members.len(), End::First);
-                Box::new(all.map(|(member, score)| (member, zero_if_nan(score * self.weight))))
+                Box::new(members.by_member().map(|(member, score)| (member, zero_if_nan(score * self.weight))))
             }
         }
     }
@@ -139,21 +137,38 @@ impl Request {
         Ok(request)
     }
 
-    /// The result, in the order of a sorted set.
+    /// The result, in the order of the members' bytes.
     fn evaluate(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
-        let mut result = if self.operation == Operation::Union { self.union(cx)? } else { self.filter(cx)? };
-        result
-            .sort_unstable_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)).then_with(|| one.0.cmp(other.0)));
-        Ok(result)
+        if self.operation == Operation::Union { self.union(cx) } else { self.filter(cx) }
     }
 
     fn union(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
-        let mut scores = BTreeMap::new();
-        for (member, score) in self.inputs.iter().flat_map(Input::members) {
-            spend_sorting(cx, member)?;
-            scores.entry(member).and_modify(|total| *total = (self.aggregate)(*total, score)).or_insert(score);
+        let mut result = Vec::new();
+        // The sort merges the runs of the inputs, and keeps a member's scores in their order.
+        let merge = |result: &mut Vec<Scored<'_>>| {
+            result.sort_by_key(|(member, _)| *member);
+            result.dedup_by(|next, kept| {
+                let is_same = next.0 == kept.0;
+                if is_same {
+                    kept.1 = (self.aggregate)(kept.1, next.1);
+                }
+                is_same
+            });
+        };
+        let mut distinct = 0;
+        for input in &self.inputs {
+            // A request can name one set many times, which must not multiply the memory.
+            if result.len() > 2 * distinct {
+                merge(&mut result);
+                distinct = result.len();
+            }
+            for (member, score) in input.members() {
+                spend_sorting(cx, member)?;
+                result.push((member, score));
+            }
         }
-        Ok(scores.into_iter().collect())
+        merge(&mut result);
+        Ok(result)
     }
 
     /// The members of the first input that all others have, or that all others lack.
@@ -184,7 +199,8 @@ fn spend_sorting(cx: &mut Context<'_>, member: &[u8]) -> Result<(), Error> {
 
 pub(super) fn combine(cx: &mut Context<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {
     let request = Request::parse(cx, args, operation, Output::Reply)?;
-    let result = request.evaluate(cx)?;
+    let mut result = request.evaluate(cx)?;
+    sort_by_score(&mut result);
     members_reply(cx, &mut result.into_iter(), request.with_scores)
 }
 
@@ -196,7 +212,7 @@ pub(super) fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation) 
         Operation::Intersection => Event::Zinterstore,
         Operation::Difference => Event::Zdiffstore,
     };
-    super::store(cx, &args[0], &result, event)
+    super::store(cx, &args[0], result, event)
 }
 
 pub(super) fn zintercard(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -98,6 +98,10 @@ impl Members {
         from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end).map(decode)
     }
 
+    fn by_member(&self) -> impl Iterator<Item = Scored<'_>> {
+        self.0.ranks(0..self.len()).map(decode)
+    }
+
     /// Removes the members with these ranks, and the key if none is left.
     fn remove(self, cx: &mut Context<'_>, key: &Key, ranks: Range<usize>, event: Event) -> Result<(), Error> {
         let length = self.len();
@@ -120,15 +124,18 @@ impl Members {
     }
 }
 
-/// Writes a member into both indexes. An earlier score must have been removed.
-fn insert(cx: &mut Context<'_>, key: &Key, (member, score): Scored<'_>) -> Result<(), Error> {
-    cx.insert(key, &member_subkey(member), &encode_score(score))?;
-    cx.insert(key, &score_subkey(score, member), b"")
+/// Puts members that are sorted by their bytes into the order of a sorted set.
+fn sort_by_score(members: &mut [Scored<'_>]) {
+    members.sort_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)));
 }
 
-fn store(cx: &mut Context<'_>, name: &Bytes, members: &[Scored<'_>], event: Event) -> Result<Reply, Error> {
+/// Writes one index after the other, each in its order. So every node only appends to its tree.
+fn store(cx: &mut Context<'_>, name: &Bytes, mut members: Vec<Scored<'_>>, event: Event) -> Result<Reply, Error> {
     common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| {
-        members.iter().try_for_each(|member| insert(cx, key, *member))
+        members.sort_by_key(|(member, _)| *member);
+        members.iter().try_for_each(|(member, score)| cx.insert(key, &member_subkey(member), &encode_score(*score)))?;
+        sort_by_score(&mut members);
+        members.iter().try_for_each(|(member, score)| cx.insert(key, &score_subkey(*score, member), b""))
     })
 }
 
@@ -228,7 +235,8 @@ fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply
             None if length == 0 => cx.create(&key, SortedSet)?,
             None => {}
         }
-        insert(cx, &key, (member, new))?;
+        cx.insert(&key, &member_subkey(member), &encode_score(new))?;
+        cx.insert(&key, &score_subkey(new, member), b"")?;
         added += usize::from(old.is_none());
         changed += 1;
     }

@@ -171,7 +171,7 @@ pub(super) fn zrangestore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply,
     let ranks = query.ranks(cx, &members)?;
     cx.spend(4 * ranks.len() as u64)?;
     let chosen: Vec<Scored<'_>> = members.walk(ranks, End::First).collect();
-    super::store(cx, &args[0], &chosen, Event::Zrangestore)
+    super::store(cx, &args[0], chosen, Event::Zrangestore)
 }
 
 pub(super) fn count(cx: &mut Context<'_>, args: &[Bytes], by: By) -> Result<Reply, Error> {
