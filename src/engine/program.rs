@@ -79,6 +79,9 @@ pub trait View {
     /// Reads a key.
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop>;
 
+    /// Announces searches for these subkeys in the collections at their keys. Only their speed depends on it.
+    fn prefetch<'e>(&'e self, _elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {}
+
     /// Shows `visit` the keys within the bounds, in order, until it breaks.
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop>;
 

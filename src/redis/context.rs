@@ -327,9 +327,14 @@ impl Context<'_> {
     ///
     /// The result is a clone, which effects do not change. Drop it before emitting them, or they copy the nodes they touch.
     pub fn elements(&mut self, key: &Key, wanted: Kind) -> Result<Tree, Error> {
+        Ok(self.collection(key, wanted)?.cloned().unwrap_or_default())
+    }
+
+    /// The same without a clone; `None`: the key is absent.
+    pub fn collection(&mut self, key: &Key, wanted: Kind) -> Result<Option<&Tree>, Error> {
         match self.get(key)?.map(|found| found.value) {
-            None => Ok(Tree::default()),
-            Some(Value::Collection { kind, elements }) if kind == wanted as u8 => Ok(elements.clone()),
+            None => Ok(None),
+            Some(Value::Collection { kind, elements }) if kind == wanted as u8 => Ok(Some(elements)),
             Some(_) => Err(error::WRONG_TYPE),
         }
     }

@@ -3,6 +3,7 @@
 use crate::context::{Caches, Context, Halt};
 use crate::error::{self, Error};
 use crate::options::Options;
+use crate::prefetch;
 use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::reply::{Protocol, Reply};
 use crate::slow_log::{self, SlowEntry};
@@ -36,11 +37,15 @@ impl program::Executor for Executor {
             let first = units.next().transpose()?;
             Ok((head, first.into_iter().chain(units.map_while(Result::ok))))
         });
-        let outcomes = match decoded {
-            Ok((head, units)) => self.run_units(&head, units, view),
-            Err(error) => vec![failed(Error::new(format!("ERR the leader cannot read this request: {error}")))],
-        };
-        (!outcomes.is_empty()).then(|| Outcome::encode_all(&outcomes))
+        // Each outcome is encoded and freed at once, so the next one gets the same memory.
+        let mut reply = Vec::new();
+        match decoded {
+            Ok((head, units)) => self.run_units(&head, units, view, |outcome| outcome.append_to(&mut reply)),
+            Err(error) => {
+                failed(Error::new(format!("ERR the leader cannot read this request: {error}"))).append_to(&mut reply);
+            }
+        }
+        (!reply.is_empty()).then_some(reply)
     }
 
     fn origin(&self, program: &Bytes) -> Origin {
@@ -83,7 +88,9 @@ impl Executor {
 
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
     pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
-        self.run_units(program, program.units.iter(), view)
+        let mut outcomes = Vec::new();
+        self.run_units(program, program.units.iter(), view, |outcome| outcomes.push(outcome));
+        outcomes
     }
 
     fn run_units(
@@ -91,21 +98,27 @@ impl Executor {
         program: &Program,
         units: impl Iterator<Item = impl Borrow<RedisUnit>>,
         view: &mut dyn View,
-    ) -> Vec<Outcome> {
-        let mut outcomes = Vec::new();
-        let mut reply_bytes = EMPTY_REPLY_BYTES;
-        for unit in units {
-            let Some(outcome) = self.run_unit(program, unit.borrow(), reply_bytes, view) else {
-                break;
-            };
-            reply_bytes += outcome.encoded_bytes();
-            let is_last = outcome.ends_program() || reply_bytes > ANSWER_BYTES_MAX / 2;
-            outcomes.push(outcome);
-            if is_last {
-                break;
+        mut ended: impl FnMut(Outcome),
+    ) {
+        let (mut units, mut reply_bytes) = (units.fuse(), EMPTY_REPLY_BYTES);
+        loop {
+            let next: [_; prefetch::UNITS] = std::array::from_fn(|_| units.next());
+            if next[1].is_some() {
+                prefetch::announce(next.iter().flatten().map(Borrow::borrow), view);
+            }
+            for unit in next {
+                let Some(outcome) = unit.and_then(|unit| self.run_unit(program, unit.borrow(), reply_bytes, view))
+                else {
+                    return;
+                };
+                reply_bytes += outcome.encoded_bytes();
+                let is_last = outcome.ends_program() || reply_bytes > ANSWER_BYTES_MAX / 2;
+                ended(outcome);
+                if is_last {
+                    return;
+                }
             }
         }
-        outcomes
     }
 
     /// `None`: the unit must run later, or in a program of its own. `reply_bytes`: the reply of the units before it.
@@ -217,7 +230,12 @@ fn run_queued(cx: &mut Context<'_>, words: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {
-    let reply = reply.unwrap_or_else(Reply::Error);
+    let reply = match reply {
+        Ok(Reply::Number(0)) => return Bytes::from_static(b":0\r\n"),
+        Ok(Reply::Number(1)) => return Bytes::from_static(b":1\r\n"),
+        Ok(Reply::Status("OK")) => return Bytes::from_static(b"+OK\r\n"),
+        reply => reply.unwrap_or_else(Reply::Error),
+    };
     let mut bytes = Vec::with_capacity(32 + reply.bytes());
     reply.write(protocol, &mut bytes);
     bytes.into()

@@ -35,6 +35,7 @@ pub mod layout;
 pub mod lua;
 pub mod number;
 pub mod options;
+mod prefetch;
 pub mod program;
 pub mod rdb;
 pub mod reply;

@@ -175,29 +175,29 @@ impl Outcome {
         }
     }
 
-    /// The reply of a program.
-    pub fn encode_all(outcomes: &[Outcome]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>());
-        let out = &mut Writer::new(&mut bytes);
-        out.u8(FORMAT);
-        for outcome in outcomes {
-            out.u8(match outcome {
-                Outcome::Reply(_) => OUTCOME_REPLY,
-                Outcome::Committed(_) => OUTCOME_COMMITTED,
-                Outcome::Aborted => OUTCOME_ABORTED,
-                Outcome::Blocked(_) => OUTCOME_BLOCKED,
-                Outcome::NeedsScript(_) => OUTCOME_NEEDS_SCRIPT,
-            });
-            match outcome {
-                Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => put_string(bytes, out),
-                Outcome::Committed(all) | Outcome::Blocked(all) => put_strings(all, out),
-                Outcome::Aborted => {}
-            }
+    /// Adds it to the reply of a program, which is empty at first.
+    pub fn append_to(&self, reply: &mut Vec<u8>) {
+        let is_first = reply.is_empty();
+        reply.reserve(usize::from(is_first) + self.encoded_bytes());
+        let out = &mut Writer::new(reply);
+        if is_first {
+            out.u8(FORMAT);
         }
-        bytes
+        out.u8(match self {
+            Outcome::Reply(_) => OUTCOME_REPLY,
+            Outcome::Committed(_) => OUTCOME_COMMITTED,
+            Outcome::Aborted => OUTCOME_ABORTED,
+            Outcome::Blocked(_) => OUTCOME_BLOCKED,
+            Outcome::NeedsScript(_) => OUTCOME_NEEDS_SCRIPT,
+        });
+        match self {
+            Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => put_string(bytes, out),
+            Outcome::Committed(all) | Outcome::Blocked(all) => put_strings(all, out),
+            Outcome::Aborted => {}
+        }
     }
 
-    /// Reads what [`Outcome::encode_all`] wrote.
+    /// Reads what [`Outcome::append_to`] wrote.
     pub fn decode_all(bytes: &Bytes) -> Result<Vec<Outcome>, DecodeError> {
         let from = &mut Reader::new(bytes);
         take_format(from)?;
@@ -322,7 +322,9 @@ mod tests {
             Outcome::Blocked(words),
             Outcome::NeedsScript("hash".into()),
         ];
-        let bytes = Bytes::from(Outcome::encode_all(&outcomes));
+        let mut bytes = Vec::new();
+        outcomes.iter().for_each(|outcome| outcome.append_to(&mut bytes));
+        let bytes = Bytes::from(bytes);
         assert_eq!(bytes.len(), 1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>());
         assert_eq!(Outcome::decode_all(&bytes), Ok(outcomes));
     }

@@ -6,20 +6,19 @@ use super::command::{Op, SMALL_VALUE_BYTES_MAX};
 use super::txn::{Operation, Written};
 use super::usage::written_bytes_max;
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use synod_proto::kv::Effect;
 
 /// Shorter values are not noted. They add at most as much to a reply as its overhead, which is counted.
 const NOTED_BYTES_MIN: usize = 64;
-/// Memory for the keys of one group, and that of each in addition to its name.
-const KEYS_BYTES_MAX: usize = 8 << 20;
-const KEY_OVERHEAD_BYTES: usize = 64;
+/// Maximum keys of one group. They take about 8 MiB.
+const KEYS_MAX: usize = 128 << 10;
 
 /// What a group of writes may do to the lengths of values, in any order.
 #[derive(Debug, Default)]
 pub(crate) struct OpenValues {
-    by_key: BTreeMap<Box<[u8]>, OpenLength>,
-    /// About the memory of `by_key`.
-    bytes: usize,
+    /// By the hash of the key. Keys with one hash share their lengths, which only raises these bounds.
+    by_key: BTreeMap<u64, OpenLength>,
     /// For all other keys: what the writes may do whose keys found no space.
     of_any: OpenLength,
 }
@@ -57,12 +56,9 @@ impl OpenValues {
         if longest < NOTED_BYTES_MIN && appended == 0 {
             return;
         }
-        let length = match self.bytes < KEYS_BYTES_MAX {
-            true => self.by_key.entry(key.into()).or_insert_with(|| {
-                self.bytes += KEY_OVERHEAD_BYTES + key.len();
-                OpenLength::default()
-            }),
-            false => self.by_key.get_mut(key).unwrap_or(&mut self.of_any),
+        let length = match self.by_key.len() < KEYS_MAX {
+            true => self.by_key.entry(hash(key)).or_default(),
+            false => self.by_key.get_mut(&hash(key)).unwrap_or(&mut self.of_any),
         };
         *length = length.and(OpenLength { longest, appended });
     }
@@ -71,7 +67,8 @@ impl OpenValues {
 impl OpenLength {
     /// What all `groups` may do to `key`.
     pub(crate) fn of<'a>(key: &[u8], groups: impl IntoIterator<Item = &'a OpenValues>) -> OpenLength {
-        let lengths = groups.into_iter().map(|group| group.by_key.get(key).copied().unwrap_or(group.of_any));
+        let hash = hash(key);
+        let lengths = groups.into_iter().map(|group| group.by_key.get(&hash).copied().unwrap_or(group.of_any));
         lengths.fold(OpenLength::default(), OpenLength::and)
     }
 
@@ -93,6 +90,10 @@ impl OpenLength {
     }
 }
 
+fn hash(key: &[u8]) -> u64 {
+    foldhash::fast::FixedState::default().hash_one(key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,10 +101,10 @@ mod tests {
     #[test]
     fn the_keys_take_bounded_memory_and_no_length_is_forgotten() {
         let mut values = OpenValues::default();
-        let key = |number: usize| format!("{number:01000}").into_bytes();
-        (0..20_000).for_each(|number| values.add(&key(number), 100 + number, 0));
-        assert!(values.by_key.len() * 1_000 <= KEYS_BYTES_MAX);
+        let key = usize::to_be_bytes;
+        (0..KEYS_MAX + 100).for_each(|number| values.add(&key(number), 100 + number, 0));
+        assert_eq!(values.by_key.len(), KEYS_MAX);
         let longest = |number| OpenLength::of(&key(number), [&values]).bytes_max(0);
-        assert_eq!([0, 15_000].map(longest), [100, 20_099]);
+        assert_eq!([0, KEYS_MAX].map(longest), [100, KEYS_MAX + 199]);
     }
 }

@@ -15,10 +15,11 @@ use super::command::Op;
 use super::draft::{self, Draft};
 use super::journal::Journal;
 use super::key::Key;
-use super::map::OrderedMap;
+use super::map::{OrderedMap, Place};
 use super::tree::{Garbage, LAYER_BYTES};
 use super::txn::{Action, Operation};
 use crate::limits::OVERLAY_BYTES;
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use synod_paxos::Slot;
@@ -27,6 +28,8 @@ use synod_paxos::Slot;
 #[derive(Debug, Default)]
 pub struct Overlay {
     pub(super) keys: OrderedMap<Key, Pending, 1>,
+    /// A guess for [`Overlay::place`]. Each effect asks for its key several times.
+    last_place: Cell<Place>,
     /// Keys that an open native write may change, each with the last slot that has one.
     marks: BTreeMap<Key, Slot>,
     /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
@@ -70,6 +73,20 @@ impl Overlay {
     /// An empty overlay that hashes keys with `seed`. `layer_bytes_max`: see [`OVERLAY_BYTES`].
     pub(crate) fn new(seed: u64, layer_bytes_max: usize) -> Overlay {
         Overlay { keys: OrderedMap::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
+    }
+
+    /// The place of `key` in [`Overlay::keys`].
+    #[inline]
+    pub(super) fn place(&self, key: &[u8]) -> Option<Place> {
+        let last = self.last_place.get();
+        if (last as usize) < self.keys.len() && **self.keys.at(last).0 == *key {
+            return Some(last);
+        }
+        self.keys.find(key).inspect(|place| self.last_place.set(*place))
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Pending> {
+        self.place(key).map(|place| self.keys.at(place).1)
     }
 
     /// The most layers of a collection.

@@ -351,6 +351,10 @@ impl View for Run<'_> {
         Ok(found)
     }
 
+    fn prefetch<'e>(&'e self, elements: &mut dyn Iterator<Item = (&'e [u8], &'e [u8])>) {
+        self.keys.state.store().prefetch_elements(elements);
+    }
+
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
         self.meter.spend(LOOKUP_COST)?;
         if is_empty(bounds) {

@@ -9,7 +9,7 @@
 use super::actions::Clock;
 use super::collection::Collection;
 use super::command::SMALL_VALUE_BYTES_MAX;
-use super::command::{Answer, Previous, Versioned};
+use super::command::{Answer, Command, Op, Previous, Versioned};
 use super::draft::{self, Content, Draft, Drafts, Staging};
 use super::effect::Effect;
 use super::elements::Load;
@@ -17,6 +17,7 @@ use super::expiry::{Expiry, Lifetime};
 use super::key::Key;
 use super::store::Store;
 use super::stored::Stored;
+use super::tree::Tree;
 use super::txn::ACTIONS_MAX;
 use crate::program::Found;
 use std::collections::BTreeMap;
@@ -24,6 +25,9 @@ use synod_paxos::LogTime;
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
 const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
+
+/// Effects that are prefetched at once. The leaves for more would displace each other from the cache.
+const PREFETCHED_EFFECTS: usize = 2048;
 
 /// Up to this many keys are searched one by one.
 const UNINDEXED_KEYS_MAX: usize = 16;
@@ -69,6 +73,23 @@ impl Store {
         keys.shrink_to(UNINDEXED_KEYS_MAX);
         self.staging = keys;
         latest
+    }
+
+    /// Prefetches the places of the first elements that `commands` insert.
+    pub(super) fn prefetch_insertions<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
+        let programs = commands.iter().filter_map(|command| match &command.op {
+            Op::Effects(effects) => Some(effects.iter()),
+            _ => None,
+        });
+        self.prefetch_elements(programs.flatten().take(PREFETCHED_EFFECTS).filter_map(|effect| match effect {
+            Effect::Insert { key, subkey, .. } => Some((key, subkey)),
+            _ => None,
+        }));
+    }
+
+    /// Prefetches the places of these subkeys in the collections at their keys ([`Tree::prefetch`]).
+    pub(super) fn prefetch_elements<'q>(&'q self, elements: impl Iterator<Item = (&'q [u8], &'q [u8])>) {
+        Tree::prefetch(elements.filter_map(|(key, subkey)| Some((self.get(key)?.collection()?.elements(), subkey))));
     }
 
     /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.

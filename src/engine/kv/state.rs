@@ -360,6 +360,7 @@ impl State {
             self.clients.prefetch(commands);
         }
         self.store.prefetch(commands);
+        self.store.prefetch_insertions(commands);
     }
 
     /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.

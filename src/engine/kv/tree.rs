@@ -30,6 +30,11 @@ use std::fmt;
 use std::ops::{self, Bound};
 use std::sync::Arc;
 
+/// A tree with fewer elements stays in the cache.
+const PREFETCHED_LEN_MIN: usize = 8192;
+/// Searches that are prefetched together.
+const PREFETCHED_PATHS: usize = 16;
+
 /// An ordered map of byte strings with ranks and constant-time clones.
 #[derive(Clone, Default)]
 pub struct Tree {
@@ -67,6 +72,23 @@ impl Tree {
         }
         let leaf = self.root.as_ref()?.leaf_for(&Sought::new(key));
         leaf.find(key).ok().map(|index| leaf.at(index).1)
+    }
+
+    /// Loads the memory that these searches will need into the processor's cache, for several at once. Changes nothing.
+    pub(super) fn prefetch<'a>(searches: impl Iterator<Item = (&'a Tree, &'a [u8])>) {
+        let large = searches.filter(|(tree, _)| tree.len >= PREFETCHED_LEN_MIN);
+        let mut searches = large.filter_map(|(tree, key)| Some((tree.root.as_ref()?, Sought::new(key)))).peekable();
+        let mut paths = Vec::new();
+        while searches.peek().is_some() {
+            paths.reserve(PREFETCHED_PATHS);
+            paths.extend(searches.by_ref().take(PREFETCHED_PATHS));
+            // Keys in order, as those of a list, are mostly in one leaf.
+            let keys = || paths.iter().map(|(_, key)| key.bytes);
+            if keys().is_sorted() || keys().rev().is_sorted() {
+                paths.clear();
+            }
+            node::prefetch(&mut paths);
+        }
     }
 
     /// Whether `key` has a value.

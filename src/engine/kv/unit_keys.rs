@@ -51,7 +51,7 @@ impl<'a> UnitKeys<'a> {
     /// The key, even if it is due.
     pub(super) fn stored(&self, key: &[u8]) -> Option<Found<'_>> {
         let store = self.state.store();
-        match self.overlay.keys.get(key) {
+        match self.overlay.get(key) {
             Some(pending) => pending.draft.as_ref().map(|draft| draft.found(store.leases())),
             None => store.get(key).map(|stored| store.found(stored)),
         }
@@ -59,7 +59,8 @@ impl<'a> UnitKeys<'a> {
 
     /// Makes the elements at `key` readable until [`UnitKeys::finish`]. No open native write may change the key.
     pub(super) fn rest(&mut self, key: &[u8]) {
-        if let Some(pending) = self.overlay.keys.get_mut(key).filter(|pending| !pending.is_resting)
+        let pending = self.overlay.place(key).map(|place| self.overlay.keys.at_mut(place));
+        if let Some(pending) = pending.filter(|pending| !pending.is_resting)
             && let Some(elements) = pending.elements_over(self.state)
         {
             // It still has its own nodes if their entry was applied after the last program.
@@ -87,7 +88,7 @@ impl<'a> UnitKeys<'a> {
 
     /// `overlay-is-bounded`: what must happen before the next change of an element at `key`.
     pub(super) fn relief(&self, key: &[u8]) -> Option<Relief> {
-        let pending = self.overlay.keys.get(key)?;
+        let pending = self.overlay.get(key)?;
         let Value::Collection { elements, .. } = pending.draft.as_ref()?.value() else { return None };
         let is_full = elements.layer_count() >= self.overlay.layers_max() && elements.needs_layer(self.slot);
         is_full.then(|| pending.slot.map_or_else(|| Relief::Flatten(elements.layered_changes()), Relief::Wait))
@@ -105,7 +106,7 @@ impl<'a> UnitKeys<'a> {
 
     /// Whether this unit has changed `key`.
     pub(super) fn has_changed(&self, key: &[u8]) -> bool {
-        self.overlay.keys.get(key).is_some_and(|pending| pending.undo.is_some())
+        self.overlay.get(key).is_some_and(|pending| pending.undo.is_some())
     }
 
     /// By how many bytes this unit has raised the usage.
@@ -167,7 +168,7 @@ impl<'a> UnitKeys<'a> {
 
     /// Must precede every change of `key`. `is_replaced`: the change does not need the stored value.
     fn note_change(&mut self, key: &[u8], is_replaced: bool) -> Place {
-        if let Some(place) = self.overlay.keys.find(key) {
+        if let Some(place) = self.overlay.place(key) {
             let pending = self.overlay.keys.at_mut(place);
             if pending.undo.is_none() {
                 pending.undo = Some(Undo::ByElement);
@@ -215,7 +216,7 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn copy(&self, key: &[u8]) -> Option<Draft> {
-        let mut copy = match self.overlay.keys.get(key) {
+        let mut copy = match self.overlay.get(key) {
             Some(pending) => pending.draft.clone()?,
             None => Draft::of(self.state.store().get(key)?),
         };

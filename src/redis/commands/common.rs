@@ -63,29 +63,25 @@ pub(super) fn open(cx: &mut Context<'_>, name: &Bytes, kind: Kind) -> Result<(Ke
     Ok((key, elements))
 }
 
-/// The key that a word names. If it is absent, it becomes an empty collection.
-pub(super) fn open_or_create(cx: &mut Context<'_>, name: &Bytes, kind: Kind) -> Result<Key, Error> {
-    let (key, elements) = open(cx, name, kind)?;
-    if elements.is_empty() {
-        cx.create(&key, kind)?;
-    }
-    Ok(key)
-}
-
 /// The reply of HLEN, LLEN and the like.
 pub(super) fn length(cx: &mut Context<'_>, name: &Bytes, kind: Kind) -> Result<Reply, Error> {
     Ok(Reply::count(kind.length(&open(cx, name, kind)?.1)))
 }
 
+/// Takes the steps for one search.
+pub(super) fn spend_lookup(cx: &mut Context<'_>, subkey: &[u8]) -> Result<(), Error> {
+    cx.spend(LOOKUP_STEPS + (subkey.len() / BYTES_PER_STEP) as u64)
+}
+
 /// The value of a subkey, within the budget.
 pub(super) fn lookup<'t>(cx: &mut Context<'_>, elements: &'t Tree, subkey: &[u8]) -> Result<Option<&'t [u8]>, Error> {
-    cx.spend(LOOKUP_STEPS + (subkey.len() / BYTES_PER_STEP) as u64)?;
+    spend_lookup(cx, subkey)?;
     Ok(elements.get(subkey))
 }
 
 /// Removes a subkey. Returns whether it existed.
 pub(super) fn remove(cx: &mut Context<'_>, key: &Key, kind: Kind, subkey: &[u8]) -> Result<bool, Error> {
-    cx.spend(LOOKUP_STEPS + (subkey.len() / BYTES_PER_STEP) as u64)?;
+    spend_lookup(cx, subkey)?;
     let found = cx.elements(key, kind)?.find(subkey);
     found.map_or(Ok(false), |rank| cx.cut(key, rank..rank + 1).map(|()| true))
 }

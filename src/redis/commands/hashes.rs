@@ -36,13 +36,16 @@ fn set(cx: &mut Context<'_>, args: &[Bytes], name: &str) -> Result<usize, Error>
     let (pairs, []) = args[1..].as_chunks() else {
         return Err(Error::arity(name));
     };
-    let key = common::open_or_create(cx, &args[0], Hash)?;
-    let before = cx.elements(&key, Hash)?.len();
+    let key = cx.key(&args[0])?;
+    let before = cx.collection(&key, Hash)?.map_or(0, |hash| hash.len());
+    if before == 0 {
+        cx.create(&key, Hash)?;
+    }
     for [field, value] in pairs {
         cx.insert(&key, field, value)?;
     }
     cx.notify(&key, Event::Hset)?;
-    Ok(cx.elements(&key, Hash)?.len() - before)
+    Ok(cx.collection(&key, Hash)?.map_or(0, |hash| hash.len() - before))
 }
 
 fn hsetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -46,15 +46,17 @@ fn sadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn add(cx: &mut Context<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, Error> {
-    let key = common::open_or_create(cx, name, Set)?;
+    let key = cx.key(name)?;
     let mut added = 0;
     for member in members {
-        let set = cx.elements(&key, Set)?;
-        if lookup(cx, &set, member)?.is_none() {
-            drop(set);
-            cx.insert(&key, member, b"")?;
-            added += 1;
+        common::spend_lookup(cx, member)?;
+        match cx.collection(&key, Set)? {
+            Some(set) if set.contains(member) => continue,
+            Some(_) => {}
+            None => cx.create(&key, Set)?,
         }
+        cx.insert(&key, member, b"")?;
+        added += 1;
     }
     if added > 0 {
         cx.notify(&key, Event::Sadd)?;

@@ -9,6 +9,9 @@ use synod_paxos::Slot;
 /// A layer with this many pieces or bytes takes no further change. This bounds the cost of a change, and of a copy.
 const PIECES_MAX: usize = 512;
 pub(in crate::kv) const LAYER_BYTES: usize = 64 << 10;
+/// Copying this many bytes, or removing this many neighbours, takes about as long as one small change.
+const BYTES_PER_CHANGE: usize = 2048;
+const REMOVED_PER_CHANGE: usize = 16;
 
 /// The changes of one entry, or a part of them.
 #[derive(Clone)]
@@ -60,8 +63,10 @@ impl Layer {
         self.pieces.len() >= PIECES_MAX || self.bytes.len() >= LAYER_BYTES
     }
 
-    pub(super) fn piece_count(&self) -> usize {
-        self.pieces.len()
+    /// The work of making its changes in nodes, as a number of small changes.
+    pub(super) fn change_count(&self) -> usize {
+        let removed: usize = self.hidden().map(|ranks| ranks.len()).sum();
+        self.pieces.len() + self.bytes.len() / BYTES_PER_CHANGE + removed / REMOVED_PER_CHANGE
     }
 
     fn element(&self, own: Own) -> (&[u8], &[u8]) {

@@ -17,7 +17,7 @@ impl Tree {
 
     /// About the number of changes that [`Tree::flatten`] would make.
     pub(in crate::kv) fn layered_changes(&self) -> usize {
-        self.layers().iter().map(|layer| layer.piece_count()).sum()
+        self.layers().iter().map(|layer| layer.change_count()).sum()
     }
 
     /// Whether [`Tree::open_layer`] would add one.

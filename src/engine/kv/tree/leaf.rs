@@ -12,7 +12,7 @@ pub(super) const ELEMENTS_MAX: usize = 64;
 const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key and value, together, that are packed.
 const SMALL_BYTES_MAX: usize = 512;
-/// The buffer grows by this much beyond its need. Doubling it would waste a third of all memory.
+/// The buffer grows by this much beyond its need, or by two more such elements. Doubling it would waste a third of all memory.
 const GROWTH_BYTES: usize = 256;
 
 /// Elements in the order of their keys.
@@ -100,20 +100,27 @@ impl Leaf {
     }
 
     #[inline]
-    fn key_at(&self, index: usize) -> &[u8] {
+    pub(super) fn key_at(&self, index: usize) -> &[u8] {
         match self.slots[index] {
             slot if slot.key_bytes() > 0 => &self.packed[slot.start().0..][..slot.key_bytes()],
             _ => self.at(index).0,
         }
     }
 
+    /// Reads all that a search may need. Each of its steps would wait for memory. These reads do not depend on each
+    /// other, so they wait together.
+    pub(super) fn touch(&self) -> u32 {
+        let stride = CACHE_LINE_BYTES.max(self.packed.len() / self.len().max(1));
+        let (mut sum, mut offset) = (0, 0);
+        while let Some(byte) = self.packed.get(offset) {
+            (sum, offset) = (sum ^ u32::from(*byte), offset + stride);
+        }
+        self.slots.chunks(CACHE_LINE_BYTES / size_of::<Slot>()).fold(sum, |sum, line| sum ^ line[0].0)
+    }
+
     /// The index of `key`, or as the error the index that it would get.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        // Each step of the search would wait for memory. These reads do not depend on each other, so they wait together.
-        let stride = CACHE_LINE_BYTES.max(self.packed.len() / self.len().max(1));
-        let slots = self.slots.iter().step_by(CACHE_LINE_BYTES / size_of::<Slot>());
-        black_box(slots.fold(0, |sum, slot| sum ^ slot.0));
-        black_box(self.packed.iter().step_by(stride).fold(0, |sum, byte| sum ^ byte));
+        black_box(self.touch());
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -133,7 +140,7 @@ impl Leaf {
         let (added, key_bytes) = if bytes <= SMALL_BYTES_MAX {
             let old_len = self.packed.len();
             if self.packed.capacity() < old_len + bytes {
-                self.packed.reserve_exact(bytes + old_len.min(GROWTH_BYTES));
+                self.packed.reserve_exact(bytes + old_len.min(GROWTH_BYTES.max(2 * bytes)));
             }
             self.packed.extend_from_slice(key);
             self.packed.extend_from_slice(value);

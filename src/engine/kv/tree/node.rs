@@ -1,6 +1,6 @@
 //! The nodes of the tree: searching, splitting and merging. All leaves have the same depth, and no node is empty.
 
-use super::leaf::Leaf;
+use super::leaf::{ELEMENTS_MAX, Leaf};
 use crate::kv::key::{Key, Sought};
 use std::hint::black_box;
 use std::ops::Range;
@@ -61,15 +61,46 @@ fn child_for(children: &[Child], key: &Sought<'_>) -> usize {
     if key.is_below(&others[0].low) {
         return 0;
     }
-    // As in `Leaf::find`.
-    black_box(others.iter().fold(0, |sum, child| sum ^ child.len));
+    black_box(touch(children));
     others.partition_point(|child| !key.is_below(&child.low))
+}
+
+/// Like [`Leaf::touch`], for the branches just above the leaves. The others are few, and stay in the cache.
+fn touch(children: &[Child]) -> usize {
+    if children[0].len <= ELEMENTS_MAX { children.iter().fold(0, |sum, child| sum ^ child.len) } else { 0 }
+}
+
+/// Follows all `paths` to their leaves, one level at a time. The reads of a step do not depend on each other.
+pub(super) fn prefetch(paths: &mut Vec<(&Arc<Node>, Sought<'_>)>) {
+    while !paths.is_empty() {
+        let head = |node: &Arc<Node>| Arc::strong_count(node) + node.width();
+        black_box(paths.iter().fold(0, |sum, (node, _)| sum ^ head(node)));
+        let body = |node: &Node| match node {
+            Node::Leaf(leaf) => leaf.touch() as usize,
+            Node::Branch(children) => touch(children),
+        };
+        black_box(paths.iter().fold(0, |sum, (node, _)| sum ^ body(node)));
+        paths.retain_mut(|(node, key)| match &***node {
+            Node::Leaf(_) => false,
+            Node::Branch(children) => {
+                *node = &children[children[1..].partition_point(|child| !key.is_below(&child.low))].node;
+                true
+            }
+        });
+    }
 }
 
 impl Node {
     /// The new root above a root that was split.
     pub(super) fn above(left: Arc<Node>, right: Child) -> Node {
         Node::Branch(vec![Child::new(Key::from(&[][..]), left), right])
+    }
+
+    fn width(&self) -> usize {
+        match self {
+            Node::Leaf(leaf) => leaf.len(),
+            Node::Branch(children) => children.len(),
+        }
     }
 
     pub(super) fn only_child(&self) -> Option<Arc<Node>> {
@@ -203,7 +234,11 @@ fn insert_into_leaf(
     edges: Edges,
     replaced: &mut dyn FnMut(&[u8]),
 ) -> (bool, Option<Child>) {
-    let found = leaf.find(key);
+    let found = match leaf.len() {
+        len @ 1.. if edges.last && key > leaf.key_at(len - 1) => Err(len),
+        1.. if edges.first && key < leaf.key_at(0) => Err(0),
+        _ => leaf.find(key),
+    };
     let index = found.unwrap_or_else(|index| index);
     if found.is_ok() {
         replaced(leaf.at(index).1);

@@ -21,6 +21,9 @@ const STRANGER_WORDS_MAX: i64 = 10;
 const STRANGER_WORD_BYTES_MAX: i64 = 16 * 1024;
 /// Maximum words for which memory is allocated before they arrive.
 const RESERVED_WORDS_MAX: i64 = 32;
+/// Maximum number and capacity of the [`SpareLists`]: 1 MiB in all.
+const SPARE_LISTS_MAX: usize = 4096;
+const SPARE_WORDS_MAX: usize = 8;
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +68,20 @@ pub struct Reader {
     pub is_stranger: bool,
 }
 
+/// Empty lists for the words of requests. Pipelines hold more of them at once than the allocator keeps at hand.
+#[derive(Debug, Default)]
+pub struct SpareLists(Vec<Vec<Bytes>>);
+
+impl SpareLists {
+    /// Drops the words, and keeps their list unless it is long or there are enough.
+    pub(crate) fn put(&mut self, mut words: Vec<Bytes>) {
+        if words.capacity() <= SPARE_WORDS_MAX && self.0.len() < SPARE_LISTS_MAX {
+            words.clear();
+            self.0.push(words);
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
     /// Before a request.
@@ -97,7 +114,7 @@ impl Reader {
                         return Ok(None);
                     };
                     if missing > 0 {
-                        self.words = Vec::with_capacity(missing.min(RESERVED_WORDS_MAX) as usize);
+                        self.words.reserve_exact(missing.min(RESERVED_WORDS_MAX) as usize);
                         self.state = State::Length { missing };
                     }
                 }
@@ -128,6 +145,13 @@ impl Reader {
                     self.state = State::Dropped { missing, left };
                 }
             }
+        }
+    }
+
+    /// Before a request, takes a list from `spares` for its words.
+    pub(crate) fn reuse(&mut self, spares: &mut SpareLists) {
+        if self.words.capacity() == 0 {
+            self.words = spares.0.pop().unwrap_or_default();
         }
     }
 

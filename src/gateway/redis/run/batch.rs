@@ -10,6 +10,7 @@ use super::native::Native;
 use super::runner::Runner;
 use super::version2;
 use crate::monitor::unit_limits::Refusal;
+use crate::redis::resp::reader::SpareLists;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_proto::kv::{Answer, Done, Op};
@@ -74,6 +75,8 @@ pub struct Batch {
     has_changed_keys: bool,
     /// The names of the units that have ended at a limit, until their errors are written.
     refused: VecDeque<String>,
+    /// The number of first units that have ended, and wait for [`Batch::release`].
+    ended: usize,
 }
 
 /// The request that is in flight.
@@ -99,7 +102,7 @@ pub enum Ended {
 pub enum Next {
     /// The outcome of this request, for [`Batch::receive`].
     Ask(RequestOp),
-    /// The first units have ended. If there are more, [`Batch::begin`] continues with them.
+    /// The first units have ended, and [`Batch::release`] must follow. If there are more, [`Batch::begin`] continues with them.
     Ended(Vec<Ended>),
     /// The request for the first [`Batch::part`] units has failed.
     Failed(Failure),
@@ -234,6 +237,15 @@ impl Batch {
     pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
         (self.program.protocol, self.program.user) = (protocol, user);
         self.version2 = watched.map(version2::State::new);
+    }
+
+    /// Drops the units that have ended.
+    pub fn release(&mut self, spares: &mut SpareLists) {
+        for unit in self.program.units.drain(..std::mem::take(&mut self.ended)) {
+            if let Body::Command(words) = unit.body {
+                spares.put(words);
+            }
+        }
     }
 
     /// Forgets all units, and keeps the memory of a short batch.
@@ -412,8 +424,9 @@ impl Batch {
         let has_run = |ended: &Ended| !matches!(ended, Ended::Program(program::Outcome::Blocked(_)));
         let mut writes = self.writes.drain(..ended.len()).zip(&ended);
         self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
-        let refused = self.program.units.drain(..ended.len()).zip(&ended).filter(|(_, ended)| ended.is_at_limit());
-        self.refused.extend(refused.map(|(unit, _)| name_of(&unit)));
+        let refused = self.program.units.iter().zip(&ended).filter(|(_, ended)| ended.is_at_limit());
+        self.refused.extend(refused.map(|(unit, _)| name_of(unit)));
+        self.ended = ended.len();
         drop(writes);
         if !self.is_one_command {
             self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));
@@ -434,8 +447,10 @@ mod tests {
         (0..1_000).for_each(|_| batch.push(0, command.clone()));
         let sent = [1, 1, 32, 966].map(|ran| {
             batch.begin(0);
-            let reply = program::Outcome::encode_all(&vec![program::Outcome::Aborted; ran]);
+            let mut reply = Vec::new();
+            (0..ran).for_each(|_| program::Outcome::Aborted.append_to(&mut reply));
             batch.on_reply(&reply.into(), 0);
+            batch.release(&mut SpareLists::default());
             batch.part()
         });
         assert_eq!(sent, [1_000, 32, 32, 966]);

@@ -26,10 +26,10 @@ impl Native {
             let read = get(unit).map(|key| (Native::Gets, RequestOp::Get { key }));
             return read.or_else(|| Some((Native::Sets, RequestOp::Write(put(set(unit)?)))));
         }
-        if let Some(keys) = units.iter().map(get).collect() {
+        if let Some(keys) = all(units, get) {
             return Some((Native::Gets, RequestOp::Query(Query::Keys(keys))));
         }
-        let then = units.iter().map(|unit| set(unit).map(put)).collect::<Option<_>>()?;
+        let then = all(units, |unit| set(unit).map(put))?;
         Some((Native::Sets, RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))))
     }
 
@@ -51,6 +51,17 @@ impl Native {
             _ => return None,
         })
     }
+}
+
+/// What `convert` makes of each unit, in one allocation.
+fn all<T>(units: &[RedisUnit], convert: impl Fn(&RedisUnit) -> Option<T>) -> Option<Vec<T>> {
+    let mut converted = Vec::new();
+    for unit in units {
+        let item = convert(unit)?;
+        converted.reserve_exact(units.len() - converted.len());
+        converted.push(item);
+    }
+    Some(converted)
 }
 
 /// The stored key, if the store can have it.

@@ -131,6 +131,7 @@ impl Session {
                 }
                 Next::Failed(failure) => break failure,
                 Next::Ended(ended) => {
+                    self.batch.release(&mut context.shared.spare_lists);
                     self.is_watch_broken |= self.batch.saw_watched_change() && !self.watched.is_empty();
                     self.pipeline.has_changed_keys |= self.batch.has_changed_keys();
                     ended.into_iter().for_each(|ended| self.end_unit(ended, context));

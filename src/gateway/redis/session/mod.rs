@@ -374,6 +374,9 @@ impl Session {
     fn next_item(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Item> {
         let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
         self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
+        if !input.is_empty() {
+            self.reader.reuse(&mut context.shared.spare_lists);
+        }
         let words = match self.reader.next(input).transpose()? {
             Ok(Request::Words(words)) => words,
             Ok(Request::TooLarge) => {
