@@ -120,6 +120,7 @@ impl Gateway {
     }
 
     /// The node's metrics and logs.
+    #[inline]
     pub fn monitor(&mut self) -> &mut Monitor {
         &mut self.shared.monitor
     }
@@ -140,6 +141,7 @@ impl Gateway {
     }
 
     /// The number of Redis commands that were read so far.
+    #[inline]
     pub fn redis_commands(&self) -> u64 {
         self.shared.redis.shared.counts.commands
     }
@@ -229,6 +231,7 @@ impl Gateway {
     }
 
     /// The buffers of a connection. [`Gateway::process`] must follow new input, and [`Gateway::on_written`] a write.
+    #[inline]
     pub fn buffers(&mut self, id: u64) -> Option<&mut Buffers> {
         Some(&mut self.table.get_mut(id)?.client.buffers)
     }
@@ -386,11 +389,13 @@ impl Gateway {
     }
 
     /// The inputs for the machine. The caller takes them out.
+    #[inline]
     pub fn inputs(&mut self) -> &mut Vec<TurnInput> {
         &mut self.shared.inputs
     }
 
     /// What the owner of the sockets must do, in order. The caller takes them out.
+    #[inline]
     pub fn actions(&mut self) -> &mut Vec<Action> {
         &mut self.shared.actions
     }

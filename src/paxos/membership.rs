@@ -73,6 +73,7 @@ impl Membership {
     }
 
     /// How many distinct voters are a quorum.
+    #[inline]
     pub fn quorum(&self) -> usize {
         let majority = self.voters.len() / 2 + 1;
         if self.rules.majority { majority } else { (majority - 1).max(1) }

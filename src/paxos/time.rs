@@ -20,6 +20,7 @@ impl Time {
     }
 
     /// Time since `earlier`; zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -45,6 +46,7 @@ pub struct Boottime(pub u64);
 
 impl Boottime {
     /// Time since `earlier`; zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Boottime) -> Duration {
         Time(self.0).since(Time(earlier.0))
     }
@@ -52,6 +54,7 @@ impl Boottime {
 
 impl Add<Duration> for Boottime {
     type Output = Boottime;
+    #[inline]
     fn add(self, span: Duration) -> Boottime {
         Boottime((Time(self.0) + span).0)
     }
@@ -59,6 +62,7 @@ impl Add<Duration> for Boottime {
 
 impl Add<Duration> for Time {
     type Output = Time;
+    #[inline]
     fn add(self, span: Duration) -> Time {
         Time(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -66,6 +70,7 @@ impl Add<Duration> for Time {
 
 impl Sub<Duration> for Time {
     type Output = Time;
+    #[inline]
     fn sub(self, span: Duration) -> Time {
         Time(self.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }

@@ -14,6 +14,7 @@ pub fn parse(word: &[u8]) -> Result<u8, Error> {
 }
 
 /// The key under which the store keeps `key` of a database.
+#[inline]
 pub fn stored_key(db: u8, key: &Bytes) -> Bytes {
     if db == 0 { key.clone() } else { [prefix(db), key].concat().into() }
 }

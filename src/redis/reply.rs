@@ -98,6 +98,7 @@ impl Reply {
     }
 
     /// A string, or no value.
+    #[inline]
     pub fn optional(value: Option<Bytes>) -> Reply {
         value.map_or(Reply::Null, Reply::Bulk)
     }

@@ -83,6 +83,7 @@ pub const fn spec(name: &'static str, arity: i8, flags: u8, keys: Keys, run: Run
 }
 
 /// Whether a word is this option, in any case.
+#[inline]
 pub fn is(word: &[u8], option: &str) -> bool {
     word.eq_ignore_ascii_case(option.as_bytes())
 }

@@ -58,6 +58,7 @@ impl ServiceClock {
     }
 
     /// Its reading at `now`.
+    #[inline]
     pub fn read(&self, now: Time) -> Time {
         now - self.paused(now)
     }

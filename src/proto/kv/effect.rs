@@ -103,6 +103,7 @@ impl<B: AsRef<[u8]>> Effects<B> {
 
 impl<'a> Effect<'a> {
     /// The key that it may change.
+    #[inline]
     pub fn changed_key(&self) -> Option<&'a [u8]> {
         match *self {
             Effect::Put { key, .. }
@@ -149,6 +150,7 @@ impl<'a> Effect<'a> {
 }
 
 impl Deadline {
+    #[inline]
     fn check(self) -> Result<(), EffectError> {
         match self {
             Deadline::At(time) if time > DEADLINE_MAX => Err(EffectError::DeadlineTooLate),
@@ -163,6 +165,7 @@ impl From<Option<LogTime>> for Deadline {
     }
 }
 
+#[inline]
 fn check_key(key: &[u8]) -> Result<(), EffectError> {
     match key.len() {
         0 => Err(EffectError::EmptyKey),
@@ -171,6 +174,7 @@ fn check_key(key: &[u8]) -> Result<(), EffectError> {
     }
 }
 
+#[inline]
 fn check_value(length: usize) -> Result<(), EffectError> {
     match length {
         0..=VALUE_BYTES_MAX => Ok(()),

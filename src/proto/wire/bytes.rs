@@ -78,12 +78,14 @@ pub trait ByteString<'a>: AsRef<[u8]> + Sized {
 }
 
 impl<'a> ByteString<'a> for Bytes {
+    #[inline]
     fn take(from: &mut Reader<'a>, count: usize, field: &'static str) -> Result<Bytes, DecodeError> {
         from.bytes(count, field)
     }
 }
 
 impl<'a> ByteString<'a> for &'a [u8] {
+    #[inline]
     fn take(from: &mut Reader<'a>, count: usize, field: &'static str) -> Result<&'a [u8], DecodeError> {
         from.slice(count, field)
     }
@@ -91,11 +93,13 @@ impl<'a> ByteString<'a> for &'a [u8] {
 
 impl<'a> Reader<'a> {
     /// Reads `bytes`. Byte strings will be slices that share its memory and keep all of it alive.
+    #[inline]
     pub fn new(bytes: &'a Bytes) -> Reader<'a> {
         Reader { rest: bytes, shared: Some(bytes) }
     }
 
     /// Reads a slice. Byte strings will be copies.
+    #[inline]
     pub fn copying(slice: &'a [u8]) -> Reader<'a> {
         Reader { rest: slice, shared: None }
     }
@@ -109,6 +113,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::TrailingBytes`] if any bytes remain.
+    #[inline]
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -120,6 +125,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] if fewer are left.
+    #[inline]
     pub fn slice(&mut self, count: usize, field: &'static str) -> Result<&'a [u8], DecodeError> {
         let Some((head, rest)) = self.rest.split_at_checked(count) else {
             return Err(DecodeError::Truncated { field, needed: count, left: self.rest.len() });
@@ -132,6 +138,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] if fewer are left.
+    #[inline]
     pub fn bytes(&mut self, count: usize, field: &'static str) -> Result<Bytes, DecodeError> {
         let slice = self.slice(count, field)?;
         Ok(match self.shared {
@@ -141,31 +148,37 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte.
+    #[inline]
     pub fn u8(&mut self, field: &'static str) -> Result<u8, DecodeError> {
         Ok(self.slice(1, field)?[0])
     }
 
     /// Two bytes.
+    #[inline]
     pub fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
         Ok(BigEndian::read_u16(self.slice(2, field)?))
     }
 
     /// Four bytes.
+    #[inline]
     pub fn u32(&mut self, field: &'static str) -> Result<u32, DecodeError> {
         Ok(BigEndian::read_u32(self.slice(4, field)?))
     }
 
     /// Eight bytes.
+    #[inline]
     pub fn u64(&mut self, field: &'static str) -> Result<u64, DecodeError> {
         Ok(BigEndian::read_u64(self.slice(8, field)?))
     }
 
     /// Sixteen bytes.
+    #[inline]
     pub fn u128(&mut self, field: &'static str) -> Result<u128, DecodeError> {
         Ok(BigEndian::read_u128(self.slice(16, field)?))
     }
 
     /// Eight bytes with a counter, at most [`COUNT_MAX`].
+    #[inline]
     pub fn count(&mut self, field: &'static str) -> Result<u64, DecodeError> {
         match self.u64(field)? {
             value if value <= COUNT_MAX => Ok(value),
@@ -174,6 +187,7 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte, 0 or 1.
+    #[inline]
     pub fn flag(&mut self, field: &'static str) -> Result<bool, DecodeError> {
         match self.u8(field)? {
             0 => Ok(false),
@@ -216,6 +230,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::OutOfRange`] if too few bytes remain.
+    #[inline]
     pub fn items(&self, count: usize, item_bytes_min: usize, field: &'static str) -> Result<usize, DecodeError> {
         if count > self.rest.len() / item_bytes_min.max(1) {
             return Err(DecodeError::OutOfRange { field, value: count as u64 });
@@ -226,21 +241,25 @@ impl<'a> Reader<'a> {
 
 impl<'a> Writer<'a> {
     /// Appends to `out`.
+    #[inline]
     pub fn new(out: &'a mut Vec<u8>) -> Writer<'a> {
         Writer { out }
     }
 
     /// Appends the bytes unchanged.
+    #[inline]
     pub fn slice(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 
     /// One byte.
+    #[inline]
     pub fn u8(&mut self, value: u8) {
         self.out.push(value);
     }
 
     /// Two bytes.
+    #[inline]
     pub fn u16(&mut self, value: u16) {
         let mut bytes = [0; 2];
         BigEndian::write_u16(&mut bytes, value);
@@ -248,6 +267,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Four bytes.
+    #[inline]
     pub fn u32(&mut self, value: u32) {
         let mut bytes = [0; 4];
         BigEndian::write_u32(&mut bytes, value);
@@ -255,6 +275,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Eight bytes.
+    #[inline]
     pub fn u64(&mut self, value: u64) {
         let mut bytes = [0; 8];
         BigEndian::write_u64(&mut bytes, value);
@@ -262,6 +283,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Sixteen bytes.
+    #[inline]
     pub fn u128(&mut self, value: u128) {
         let mut bytes = [0; 16];
         BigEndian::write_u128(&mut bytes, value);
@@ -269,6 +291,7 @@ impl<'a> Writer<'a> {
     }
 
     /// One byte, 0 or 1.
+    #[inline]
     pub fn flag(&mut self, value: bool) {
         self.u8(u8::from(value));
     }
@@ -277,6 +300,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Panics
     /// If the length does not fit. Lengths are checked where a value enters the process.
+    #[inline]
     pub fn length8(&mut self, length: usize) {
         self.u8(u8::try_from(length).unwrap_or_else(|_| panic!("{length} does not fit a length of one byte")));
     }
@@ -285,6 +309,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Panics
     /// As [`Writer::length8`].
+    #[inline]
     pub fn length16(&mut self, length: usize) {
         self.u16(u16::try_from(length).unwrap_or_else(|_| panic!("{length} does not fit a length of two bytes")));
     }
@@ -293,6 +318,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Panics
     /// As [`Writer::length8`].
+    #[inline]
     pub fn length32(&mut self, length: usize) {
         self.u32(u32::try_from(length).unwrap_or_else(|_| panic!("{length} does not fit a length of four bytes")));
     }
@@ -316,41 +342,49 @@ impl<'a> Writer<'a> {
 }
 
 impl Field for NodeId {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u16(self.0);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         from.u16(field).map(NodeId)
     }
 }
 
 impl Field for Slot {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u64(self.0);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         from.count(field).map(Slot)
     }
 }
 
 impl Field for LogTime {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u64(self.0);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         from.count(field).map(LogTime)
     }
 }
 
 impl Field for Ballot {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u64(self.round);
         self.node.put(out);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let round = from.count(field)?;
         let node = NodeId::take(from, field)?;
@@ -359,11 +393,13 @@ impl Field for Ballot {
 }
 
 impl Field for Incarnation {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u32(self.generation);
         out.u64(self.token);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let generation = take_generation(from, field)?;
         let token = from.u64(field)?;
@@ -372,11 +408,13 @@ impl Field for Incarnation {
 }
 
 impl Field for Start {
+    #[inline]
     fn put(&self, out: &mut Writer<'_>) {
         out.u64(self.counter);
         out.u64(self.token);
     }
 
+    #[inline]
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let counter = from.count(field)?;
         let token = from.u64(field)?;

@@ -188,6 +188,7 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
 
 /// The number of bytes that the first frame still lacks, after `Ok(None)` of [`next_frame`]; 0 if its length has not
 /// arrived.
+#[inline]
 pub fn bytes_missing(buffer: &[u8]) -> usize {
     match buffer.get(..4) {
         Some(length_field) => (PREFIX_BYTES + BigEndian::read_u32(length_field) as usize).saturating_sub(buffer.len()),
@@ -329,6 +330,7 @@ fn take_principal(from: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
 }
 
 /// Decodes the header at the start of `content`. The caller has checked the length.
+#[inline]
 fn read_header(content: &[u8]) -> Result<Header, FrameError> {
     let frame_type = FrameType::from_byte(content[0])?;
     let flags = content[1];

@@ -21,6 +21,7 @@ const BYTES_PER_SECOND: usize = 4 << 20;
 
 impl RequestOp {
     /// Whether it exceeds a size limit of version 3.
+    #[inline]
     pub fn is_large(&self) -> bool {
         let is_large = |value: &Bytes| value.len() > SMALL_VALUE_BYTES_MAX;
         match (self, self.write()) {
@@ -41,6 +42,7 @@ impl RequestOp {
     }
 
     /// Encoded bytes of a write or a program; 0 for other requests.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         match self {
             RequestOp::ReadProgram(program) => program.len(),
@@ -56,6 +58,7 @@ impl RequestOp {
 
 impl Answer {
     /// About the memory of the values in it.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         match self {
             Answer::Txn(answer) => answer.memory_bytes(),

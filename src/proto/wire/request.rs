@@ -265,6 +265,7 @@ impl RequestOp {
     }
 
     /// The operation of a write, in either version.
+    #[inline]
     pub fn write(&self) -> Option<&Op> {
         match self {
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => Some(op),
@@ -273,6 +274,7 @@ impl RequestOp {
     }
 
     /// The transaction of a write that only reads. Nodes serve it as a linearizable read.
+    #[inline]
     pub fn read_only_txn(&self) -> Option<&Txn> {
         match self.write()? {
             Op::Txn(txn) if !txn.may_write() => Some(txn),
@@ -281,11 +283,13 @@ impl RequestOp {
     }
 
     /// Whether the replying node answers from its own state.
+    #[inline]
     pub fn is_stale_read(&self) -> bool {
         matches!(self, RequestOp::GetStale { .. } | RequestOp::QueryStale { .. })
     }
 
     /// The lowest version of the protocol that has this operation.
+    #[inline]
     pub fn version(&self) -> u16 {
         match self {
             RequestOp::WritePart(_) => 4,
@@ -335,6 +339,7 @@ impl Request {
     }
 
     /// Who writes, and what makes the write run at most once; `None` for other requests.
+    #[inline]
     pub fn writer(&self) -> Option<Writer> {
         match self.op {
             RequestOp::Write(_) => Some(self.session.into()),
@@ -344,11 +349,13 @@ impl Request {
     }
 
     /// Whether it is a keyed write ([`Command::is_keyed`](crate::kv::Command::is_keyed)). Only nodes send one.
+    #[inline]
     pub fn is_keyed(&self) -> bool {
         self.low == 0 && matches!(self.op, RequestOp::WriteOnce { .. })
     }
 
     /// The lowest version of the protocol that has this request.
+    #[inline]
     pub fn version(&self) -> u16 {
         if self.is_keyed() { 3 } else { self.op.version() }
     }
