@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_client::probe::{PROBE_TIMEOUT, Survey};
 use synod_client::{Cause, ReadsFrom};
 use synod_command::text::{self, escape};
 use synod_node::console::{print, print_error, print_note, signals};
+use synod_paxos::NodeId;
 use synod_proto::units::{format_duration, parse_duration, parse_positive_duration, parse_size_in_memory};
 use synod_workload::check::{self, Verdict};
 use synod_workload::plan::Stop;
@@ -142,6 +144,9 @@ pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
             if args.flags.history.is_none() && !args.flags.check {
                 print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
             }
+            if let Some(NodeId(id)) = unoptimized_node(global) {
+                print_note(format_args!("node {id} is not fully optimized; for real figures, run `make install`"));
+            }
             run_program(global, program, &args.flags, None)
         }
         Err(error) => {
@@ -149,6 +154,14 @@ pub fn bench(global: &Global, args: &BenchArgs) -> io::Result<u8> {
             Ok(exit::USAGE)
         }
     }
+}
+
+/// A node at the endpoints that is no release build. Older nodes do not say, and only an admin may ask.
+fn unoptimized_node(global: &Global) -> Option<NodeId> {
+    let mut survey = Survey::begin(&global.endpoints, PROBE_TIMEOUT, global.security().ok()?).ok()?;
+    let node = *survey.first_nodes().first()?;
+    let config = survey.open(node).and_then(|mut port| port.json("config")).ok()?;
+    (config["optimized"] == false).then_some(node)
 }
 
 impl BenchArgs {

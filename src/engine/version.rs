@@ -4,6 +4,8 @@ use crate::storage::DISK_FORMAT;
 use std::sync::LazyLock;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
+pub use synod_platform::IS_OPTIMIZED;
+
 /// One line, such as `0.1.0 (protocol 1 to 1, disk format 1)`.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
     format!(

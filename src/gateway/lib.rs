@@ -63,6 +63,7 @@
 //! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
 //! ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
 
+#![recursion_limit = "256"] // `json!` with all the flags of a node
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
 pub mod access;

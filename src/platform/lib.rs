@@ -29,6 +29,9 @@ pub mod process;
 
 pub use system::*;
 
+/// Whether this is a release build. The other profiles turn on this package's debug assertions.
+pub const IS_OPTIMIZED: bool = !cfg!(debug_assertions);
+
 use rustix::process::{Pid, Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;

@@ -2,6 +2,7 @@
 //! type, which runs without that server.
 
 use crate::Executor;
+use crate::program::{Body, Outcome};
 use crate::testing::{Store, words};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -176,4 +177,17 @@ fn a_page_of_sort_without_sorting_costs_no_more_in_a_large_collection() {
         })
     };
     assert_eq!(steps(5), steps(500));
+}
+
+#[test]
+fn a_pipeline_on_large_collections_sees_its_own_changes() {
+    let mut store = Store::default();
+    // Large enough for searches to be prefetched.
+    store.ask(&format!("ZADD z {}", numbered(5_000, |n| format!("{} m{n}", n * 7 % 5_000))));
+    assert_eq!(store.ask("ZUNIONSTORE copy 3 z z z"), ":5000");
+    let lines = (0..30).map(|n| format!("ZADD copy {n} m{}", n % 20 * 1_777 % 10_000));
+    let outcomes = store.run(lines.map(|line| Body::Command(words(&line))).collect());
+    let added = |n: usize| if n < 20 && n * 1_777 % 10_000 >= 5_000 { ":1\r\n" } else { ":0\r\n" };
+    assert_eq!(outcomes, Vec::from_iter((0..30).map(|n| Outcome::Reply(added(n).into()))));
+    play(&mut store, "ZSCORE copy m1 -> 21\nZSCORE copy m1777 -> 21");
 }

@@ -207,6 +207,7 @@ pub(super) fn config(context: &Context<'_>) -> Value {
     json!({
         "id": config.node.0,
         "version": env!("CARGO_PKG_VERSION"),
+        "optimized": synod_engine::version::IS_OPTIMIZED,
         "protocol_min": PROTOCOL_VERSION_MIN,
         "protocol_max": PROTOCOL_VERSION_MAX,
         "disk_format": storage::DISK_FORMAT,
