@@ -229,7 +229,12 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
         // The rate fixes the number of operations.
         let flags = "--clients 4 --pipeline 2 --keys 100 --duration 300ms --warmup 50ms --value-size 64B --rate 200";
         let ran = run(cluster, &["--output", "json", "bench", preset], flags).ok();
-        assert_eq!(ran.stderr.contains("is not fully optimized"), !synod_engine::version::IS_OPTIMIZED, "{}", ran.stderr);
+        assert_eq!(
+            ran.stderr.contains("is not fully optimized"),
+            !synod_engine::version::IS_OPTIMIZED,
+            "{}",
+            ran.stderr
+        );
         let figures = ran.json();
         assert!(figures["done"].as_u64() > Some(10), "{preset}: {figures}");
         assert_eq!(figures["ops"], figures["done"], "{preset}: {figures}");

@@ -374,7 +374,8 @@ impl Session {
     fn next_item(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Item> {
         let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
         self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
-        if !input.is_empty() {
+        // A spare list can be longer than what a transaction counts for its command.
+        if !input.is_empty() && self.transaction.is_none() {
             self.reader.reuse(&mut context.shared.spare_lists);
         }
         let words = match self.reader.next(input).transpose()? {

@@ -129,13 +129,24 @@ fn sort_by_score(members: &mut [Scored<'_>]) {
     members.sort_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)));
 }
 
-/// Writes one index after the other, each in its order. So every node only appends to its tree.
+/// Writes one index after the other, each in its order, so that neighbours go into one leaf. `members` have the order of one
+/// of them, which comes first: a result that exceeds a limit is then never sorted.
 fn store(cx: &mut Context<'_>, name: &Bytes, mut members: Vec<Scored<'_>>, event: Event) -> Result<Reply, Error> {
     common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| {
-        members.sort_by_key(|(member, _)| *member);
+        let index_scores = |cx: &mut Context<'_>, members: &[Scored<'_>]| {
+            members.iter().try_for_each(|(member, score)| cx.insert(key, &score_subkey(*score, member), b""))
+        };
+        let is_by_score = !members.is_sorted_by_key(|(member, _)| *member);
+        if is_by_score {
+            index_scores(cx, &members)?;
+            members.sort_unstable_by_key(|(member, _)| *member);
+        }
         members.iter().try_for_each(|(member, score)| cx.insert(key, &member_subkey(member), &encode_score(*score)))?;
-        sort_by_score(&mut members);
-        members.iter().try_for_each(|(member, score)| cx.insert(key, &score_subkey(*score, member), b""))
+        if !is_by_score {
+            sort_by_score(&mut members);
+            index_scores(cx, &members)?;
+        }
+        Ok(())
     })
 }
 
