@@ -29,7 +29,7 @@ pub(super) fn at_one_node(api: &mut Api<'_>) {
         let waits = api.post(JOB, &[], &claim(waiter)).ok();
         assert_eq!((&waits["held"], waits.get("token")), (&json!(false), None));
     }
-    assert_eq!(api.post(JOB, &[], &claim(&first)).ok()["token"], held["token"]);
+    assert_eq!(api.post(JOB, &[], &json!({ "lease": first, "holder": "renamed" })).ok()["token"], held["token"]);
     assert_eq!(api.get("/v1/keys?prefix=lock-queue/job/&count_only").ok()["count"], 2);
 
     revoke(api, &first);

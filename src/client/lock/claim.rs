@@ -145,9 +145,10 @@ impl Claim {
         self
     }
 
-    /// Whether this value of the lock's key is from a claim with the same holder and id.
+    /// Whether this value of the lock's key is from a claim with the same id. An HTTP client may name another holder when it repeats its request.
     pub fn is_own(&self, value: &[u8]) -> bool {
-        value.starts_with(self.owner.as_bytes())
+        let attempts = value.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+        value[..value.len() - attempts].ends_with(format!("id={:016x}-", self.id).as_bytes())
     }
 
     /// The same for a lesson or test that breaks a rule.
