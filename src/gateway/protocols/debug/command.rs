@@ -335,6 +335,7 @@ mod tests {
                 .replace("(--old VALUE|--version N)", "--version 1")
                 .replace("(KEY|--prefix PREFIX)", "--prefix p")
                 .replace("|--lease ID", "")
+                .replace("|--keep-ttl", "")
                 .replace("TTL", "5s")
                 .replace("on ID", "on 2")
                 .replace("REV", "1")
