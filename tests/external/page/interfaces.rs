@@ -19,7 +19,7 @@ use synod::kv::{Action, Condition, Expect, Range, Ttl, Txn};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// For each row: the words that the result shows, or with `!` does not show; and the lines of [`state`] that go and come.
-const EXPECTED: [(&str, &str, &str); 22] = [
+const EXPECTED: [(&str, &str, &str); 23] = [
     ("read", "blue", ""),
     ("show versions", "REV CURRENT", ""),
     ("write", "", "-app/n=41 +app/n=7"),
@@ -35,6 +35,7 @@ const EXPECTED: [(&str, &str, &str); 22] = [
     ("list one level", "db n !host !color", ""),
     ("count", "2", ""),
     ("watch", "blue", ""),
+    ("watch from the current value", "blue", ""),
     ("grant a lease", "", "+lease:1h,0"),
     ("write with a lease", "", "-lease:2h,1 +lease:2h,2 +new=7,2h"),
     ("list leases", "web", ""),
@@ -67,7 +68,7 @@ fn reset(client: &mut blocking::Client) -> Revisions {
         client.revoke_lease(lease.id).unwrap();
     }
     client.del_range(Range::default()).unwrap();
-    client.txn(Txn::default().then([Action::grant("web", 2 * HOUR)])).unwrap();
+    client.txn(Txn::default().then(["web", "lock/job/1"].map(|lease| Action::grant(lease, 2 * HOUR)))).unwrap();
     client.put_with_lease("svc", "up", "web").unwrap();
     let (old, version) = (client.put("color", "red").unwrap(), client.put("app/n", "41").unwrap());
     let current = client.put_with_ttl("color", "blue", HOUR).unwrap();
@@ -147,6 +148,11 @@ macro_rules! call {
             }
             "del" => text(&$client.del("color")$($($wait)+)?.unwrap()),
             "del_range" => text(&$client.del_range(app)$($($wait)+)?.unwrap()),
+            "scan" if $row.starts_with("watch") => {
+                let snapshot = $client.scan(color.clone())$($($wait)+)?.unwrap();
+                $client.watch(color, Some(snapshot.revision))$($($wait)+)?.unwrap();
+                text(&snapshot)
+            }
             "scan" => text(&$client.scan(app)$($($wait)+)?.unwrap()),
             "list_level" => text(&$client.list_level("app/", "/")$($($wait)+)?.unwrap()),
             "count" => text(&$client.count(app)$($($wait)+)?.unwrap()),
@@ -220,7 +226,7 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
             }
             let at = reset(&mut blocking);
             let (before, cell, words) = (state(&mut blocking), at.fill_in(row[column]), at.fill_in(words));
-            let (parts, is_watch) = (marked(&cell, '`'), name == "watch");
+            let (parts, is_watch) = (marked(&cell, '`'), name.starts_with("watch"));
             let mut shown = match interface {
                 "synod" => {
                     let mut synod = cluster.synod(["--timeout", "30s"].into_iter().chain(parts[0].split(' ')));
