@@ -6,8 +6,9 @@
 //!   connection, and whatever other clients do short of real overload.
 //!
 //! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
-//! each port. `neighbour`: a client that misbehaves.
+//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP.
 
+mod calls;
 mod dialect;
 mod neighbour;
 mod refusals;
@@ -55,9 +56,9 @@ struct Service<'a> {
 }
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
-/// written, and one for each kind of misbehaviour.
+/// written, one for each kind of misbehaviour, and one for the HTTP calls.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
-    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS)
+    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS).chain([calls::EVENT])
 }
 
 /// Runs the phase. All other clients have been served, and stay silent.
@@ -67,7 +68,9 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     let mut refusals: Vec<&Refusal> = REFUSALS.iter().collect();
     service.rng.shuffle(&mut refusals);
     refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
-    refusals.into_iter().try_for_each(|refusal| service.meet(refusal))
+    refusals.into_iter().try_for_each(|refusal| service.meet(refusal))?;
+    let checked = service.check_calls();
+    world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 
 /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
