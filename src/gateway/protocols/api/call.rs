@@ -44,7 +44,7 @@ pub(super) trait Call: Debug + Send {
         ApiError::of_code(code, String::new())
     }
 
-    /// A [`Progress::AwaitRemoval`] has ended. `None`: its time is up.
+    /// A [`Progress::AwaitRemoval`] has ended. `None`: its time is up, or its watch may have missed the removal.
     fn on_wake(&mut self, _removal: Option<&KeyChange>, _now: Time) -> Result<Progress, ApiError> {
         Err(ApiError::unexpected())
     }

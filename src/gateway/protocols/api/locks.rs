@@ -128,8 +128,10 @@ impl Call for Acquire {
     }
 
     fn on_wake(&mut self, removal: Option<&KeyChange>, now: Time) -> Result<Progress, ApiError> {
-        if let Some((claim, removal)) = self.claim.as_mut().zip(removal) {
-            claim.on_change(removal);
+        let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
+        match removal {
+            Some(removal) => claim.on_change(removal),
+            None => claim.retry(),
         }
         self.next(now)
     }

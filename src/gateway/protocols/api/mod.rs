@@ -181,7 +181,7 @@ impl Session for ApiSession {
             (Phase::Waiting(_), WAIT_ID, Outcome::NotDone { code, detail, .. }) => {
                 self.wake(context, Err(ApiError::of_code(code, detail)));
             }
-            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Err(ApiError::of_code(Code::Busy, String::new()))),
+            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Ok(None)), // compacted
             _ => {}
         }
     }

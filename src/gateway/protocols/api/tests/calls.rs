@@ -95,6 +95,14 @@ fn a_waiter_wakes_only_for_a_removal_and_its_next_request_waits_behind_it() {
 }
 
 #[test]
+fn a_waiter_whose_watch_has_missed_the_removal_looks_again() {
+    let (mut node, id) = Node::with_waiter();
+    let after = node.log.write(del("lock/a")).revision;
+    node.tell_watch(Outcome::Done(Served::Compacted { after }));
+    assert!(node.serve(id).contains(HELD));
+}
+
+#[test]
 fn a_wait_renews_its_lease_and_ends_with_its_time_its_node_its_lease_or_its_client() {
     let (mut node, id) = Node::with_waiter();
     node.bench.pass(Duration::from_secs(3));
