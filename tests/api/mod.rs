@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 
+mod browsing;
 mod client;
 mod locks;
 mod schema;
@@ -27,6 +28,8 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     assert_eq!(api.get("/v1").ok()["readable"], json!([{ "prefix": "", "write": true }]));
     conditions(api);
     collections(api, &cluster);
+    browsing::elements(api, &cluster);
+    browsing::searches(api);
     lists(api);
     transactions(api);
     leases(api);

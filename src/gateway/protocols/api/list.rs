@@ -2,20 +2,25 @@
 //!
 //! A flat page is one read. Grouping and counting take several small ones, each in its own turn, and skip over every group.
 //! So their cost depends on the size of the response and not on the number of keys. Only the first read needs a quorum.
+//!
+//! A search takes several reads too. It passes over names without their values, and reads types and values only from a match on.
 
 use super::arguments::Arguments;
 use super::call::{Call, Facts, Freshness, Progress, page_of};
 use super::keys::Item;
 use super::response::{ApiError, Response};
+use super::search::Search;
 use bytes::Bytes;
 use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, end_of_prefix};
 use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
 
 pub(super) const PARAMETERS: &[&str] =
-    &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "stale"];
+    &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "contains", "stale"];
 const LIMIT_DEFAULT: u64 = 1000;
-/// Keys in one read of a grouped page. Those after the first of a group are read in vain.
-const GROUPED_READ_KEYS: usize = 32;
+/// Keys in one read of a grouped page, or from a match on. Those that the page leaves out are read in vain.
+const SHORT_READ_KEYS: usize = 32;
+/// Names in one read of a search, which bounds its work in one turn.
+const SEARCH_READ_KEYS: usize = 1000;
 /// Maximum number of reads for one page.
 const READS_MAX: usize = 256;
 /// A page ends after its reads have returned this many bytes.
@@ -27,6 +32,7 @@ struct List {
     range: Range,
     prefix_bytes: usize,
     delimiter: Option<Bytes>,
+    search: Option<Search>,
     limit: usize,
     has_values: bool,
     freshness: Freshness,
@@ -60,11 +66,20 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         let message = "count_only cannot be combined with delimiter, reverse or limit";
         return Err(ApiError::bad_request(message));
     }
-    let content = if is_counting { RangeContent::Count } else { RangeContent::Tagged };
+    let search = Search::of(arguments)?;
+    let content = match search {
+        Some(_) if is_counting || delimiter.is_some() || reverse => {
+            return Err(ApiError::bad_request("contains cannot be combined with count_only, delimiter or reverse"));
+        }
+        Some(_) => RangeContent::Keys,
+        None if is_counting => RangeContent::Count,
+        None => RangeContent::Tagged,
+    };
     Ok(Box::new(List {
         range: Range { content, reverse, ..arguments.range() },
         prefix_bytes: arguments.bytes("prefix").map_or(0, |prefix| prefix.len()),
         delimiter,
+        search,
         limit: limit_of(arguments)?,
         has_values: !arguments.flag("keys_only")?,
         freshness: Freshness::of(arguments.flag("stale")?),
@@ -93,7 +108,7 @@ impl Call for List {
             || self.kept_bytes >= PAGE_BYTES
             || self.reads == READS_MAX
             || self.read_bytes >= READ_BYTES_MAX;
-        let is_flat = self.delimiter.is_none() && !self.is_counting();
+        let is_flat = self.delimiter.is_none() && self.search.is_none() && !self.is_counting();
         match next {
             Some(next) if !is_full && !is_flat => {
                 self.range.start = next;
@@ -118,8 +133,9 @@ impl List {
         self.reads += 1;
         self.range.limit = match self.delimiter {
             _ if self.is_counting() => 0,
-            Some(_) => GROUPED_READ_KEYS + 1,
-            None => self.limit + 1,
+            _ if self.range.content == RangeContent::Keys => SEARCH_READ_KEYS + 1,
+            None if self.search.is_none() => self.limit + 1,
+            _ => SHORT_READ_KEYS + 1,
         } as u32;
         Progress::read(Query::Range(self.range.clone()), self.freshness)
     }
@@ -135,12 +151,27 @@ impl List {
             let first_outside = if self.range.reverse { page.entries.last() } else { beyond.as_ref() };
             page.next = first_outside.map(|entry| entry.key.clone());
         }
+        if let Some(search) = &mut self.search
+            && std::mem::replace(&mut self.range.content, RangeContent::Keys) == RangeContent::Keys
+        {
+            let passed = page.entries.iter().take_while(|entry| !search.matches(&entry.key)).count();
+            search.searched += passed as u64;
+            let Some(first_match) = page.entries.get(passed) else { return page.next };
+            self.range.content = RangeContent::Tagged;
+            return Some(first_match.key.clone());
+        }
         for entry in page.entries {
             if self.is_in_last_group(&entry.key) {
                 continue;
             }
             if self.len() == self.limit {
                 return Some(entry.key);
+            }
+            if let Some(search) = &mut self.search {
+                search.searched += 1;
+                if !search.matches(&entry.key) {
+                    continue;
+                }
             }
             if let Some(group) = self.group_of(&entry.key) {
                 self.kept_bytes += group.len();
@@ -181,6 +212,7 @@ impl List {
                 object.array("prefixes", &self.groups, |object, group| object.bytes("prefix", group));
             }
             object.value("count", &(self.counted + self.items.len() as u64));
+            object.optional("searched", self.search.as_ref().map(|search| search.searched));
             if let Some(next) = next {
                 object.bytes("next", &next);
             }

@@ -4,8 +4,9 @@
 //! operations run through the connection's local client. A watch keeps its connection until one of them ends.
 //!
 //! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
-//! * `keys`, `list`, `removal`, `txn`, `leases`, `locks`, `members`, `watch`: the calls.
+//! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `members`, `watch`: the calls.
 //! * `idempotency`: writes that run once, however often they are sent.
+//! * `search`: which keys a list with `contains` shows.
 //! * `response`, `json`: the bytes of responses and errors.
 //!
 //! The [rules for browsers](super::http::request) apply. In addition, a foreign page can send only GET and a POST of a form
@@ -14,6 +15,7 @@
 mod arguments;
 mod body;
 mod call;
+mod elements;
 mod idempotency;
 mod json;
 mod keys;
@@ -25,6 +27,7 @@ mod removal;
 mod request;
 mod response;
 mod routes;
+mod search;
 #[cfg(test)]
 mod tests;
 mod txn;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use synod_client::tls::Files;
 use synod_paxos::Slot;
-use synod_proto::kv::{Answer, Done, Op, Previous};
+use synod_proto::kv::{Answer, Done, Entry, Op, Page, Previous, Query, RangeContent, Versioned};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served};
 
 const JSON: &str = "Content-Type: application/json\r\n";
@@ -104,6 +104,10 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (lock("a", r#"{"lease":"lock/ab/1"}"#), 400, "with the prefix lock/a/"),
         (lock("a", r#"{"lease":"lock/a/1","wait_ms":60001}"#), 400, "at most 60000"),
         (lock("a", &format!(r#"{{"lease":"lock/a/1","holder":"{}"}}"#, "h".repeat(4097))), 400, "at most 4096"),
+        (get("/v1/keys?contains=a&reverse"), 400, "contains cannot be combined"),
+        (get(&format!("/v1/keys?contains={}", "k".repeat(1025))), 400, "longer than a key"),
+        (get("/v1/elements"), 400, "give the key of a collection"),
+        (get("/v1/elements?key=k&start=-1"), 400, "start must be a whole number"),
         (get("/v1/watch"), 400, "either key or prefix"),
         (get(&format!("/v1/keys/{}", "k".repeat(40_000))), 431, "32768 bytes"),
         (request("PUT /v1/keys/k?ttl=5s", "", "v"), 400, "takes: ttl_ms, keep_ttl, lease"),
@@ -218,6 +222,40 @@ fn each_request_of_a_connection_has_its_own_user_and_its_own_idempotency_keys() 
         bench.send(id, request("GET /v1/keys/other", headers, "").as_bytes());
         assert!(bench.text(id).contains(status) && bench.requests().is_empty());
     }
+}
+
+#[test]
+fn a_search_and_a_collection_need_the_right_to_read_them() {
+    for (target, is_allowed) in [
+        ("/v1/keys?contains=app/", false),
+        ("/v1/keys?contains=x&prefix=app/", true),
+        ("/v1/elements?key=other", false),
+        ("/v1/elements?key=app/jobs", true),
+    ] {
+        let (mut bench, id) = connected(Some("alice no-secret read=app/\n"));
+        bench.send(id, request(&format!("GET {target}"), "", "").as_bytes());
+        assert_eq!((bench.text(id).contains("403 "), bench.requests().len()), (!is_allowed, is_allowed.into()));
+    }
+}
+
+#[test]
+fn a_search_asks_for_few_names_at_a_time_and_ends_its_page_after_a_bounded_number() {
+    let (mut bench, id) = connected(None);
+    bench.send(id, request("GET /v1/keys?contains=x", "", "").as_bytes());
+    let mut names = 0;
+    while let Some((asked, op)) = bench.requests().pop() {
+        let (RequestOp::Query(Query::Range(range)) | RequestOp::QueryStale { query: Query::Range(range), .. }) = op
+        else {
+            panic!("{op:?}");
+        };
+        assert!(range.content == RangeContent::Keys && (1..=1001).contains(&range.limit) && names < 100_000);
+        let value = Versioned { value: Default::default(), created: 1, version: 1 };
+        let entry = |number: u32| Entry { key: format!("{number:06}").into(), value: value.clone(), ttl_ms: None };
+        let page = Page { entries: (names..names + range.limit).map(entry).collect(), ..Page::default() };
+        bench.reply(asked, done(Answer::Page(page.into())));
+        names += range.limit - 1;
+    }
+    assert!(bench.text(id).contains(&format!(r#""searched":{names},"next":"{names:06}""#)));
 }
 
 #[test]

@@ -37,6 +37,15 @@ enum Operation {
         misuses_key: bool,
     },
     Read,
+    /// Finds the key by a part of its name.
+    Search,
+    /// Looks for a list of the Redis clients.
+    Browse,
+    /// Reads the list that it has found in this version.
+    Elements {
+        key: String,
+        version: u64,
+    },
     /// Follows the key until the stream has shown the highest value seen.
     Watch,
 }
@@ -95,6 +104,8 @@ impl Counter {
         self.is_in_doubt = false;
         self.operation = match rng.u8(..10) {
             0 => Operation::Write,
+            1 | 2 if number % 4 == 1 => Operation::Search,
+            1 | 2 if number % 4 == 3 => Operation::Browse,
             1 | 2 => Operation::Read,
             3 | 4 if self.followed.is_some() => Operation::Watch,
             _ => Operation::Keyed { key: number, answer: None, misuses_key: false },
@@ -116,12 +127,16 @@ impl Counter {
             let headers = format!("{headers}Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
             ("POST /v1/txn".to_string(), headers, body)
         };
+        let get = |target: String| (format!("GET /v1/{target}"), String::new(), String::new());
         let (line, headers, body) = match &self.operation {
             Operation::Write => add(1, String::new()),
             Operation::Keyed { key, misuses_key, .. } => {
                 add(if *misuses_key { 1000 } else { 1 }, format!("Idempotency-Key: {name}/{key}\r\n"))
             }
-            Operation::Read => (format!("GET /v1/keys/{name}"), String::new(), String::new()),
+            Operation::Read => get(format!("keys/{name}")),
+            Operation::Search => get(format!("keys?prefix={KEY_PREFIX}-&contains={}", name.to_uppercase())),
+            Operation::Browse => get(format!("keys?start={KEY_PREFIX}0&end={KEY_PREFIX}:&keys_only")),
+            Operation::Elements { key, .. } => get(format!("elements?key={key}")),
             Operation::Watch => {
                 let headers = format!("Last-Event-ID: {}\r\n", self.followed.unwrap_or_default().0);
                 (format!("GET /v1/watch?key={name}"), headers, String::new())
@@ -180,6 +195,24 @@ impl Counter {
                 self.followed.get_or_insert((body["revision"].as_u64().expect("a read has one"), value));
                 Ok(Verdict::Served)
             }
+            (Operation::Search, 200) => self.on_searched(&body),
+            (Operation::Browse, 200) => {
+                let mut entries = body["entries"].as_array().into_iter().flatten();
+                let Some(list) = entries.rfind(|entry| entry["type"] == "list") else { return Ok(Verdict::Served) };
+                let key = list["key"].as_str().expect("Redis clients use text").into();
+                self.operation = Operation::Elements { key, version: list["version"].as_u64().expect("it has one") };
+                Ok(Verdict::Again)
+            }
+            (Operation::Elements { key, version }, 200) => {
+                let shown = body["elements"].as_array().map_or(0, Vec::len) as u64;
+                let has_all = body["next"].as_u64().or(body["length"].as_u64()) == Some(shown) && shown > 0;
+                if !has_all || body["version"].as_u64() < Some(*version) {
+                    return wrong("reads-see-done-writes", format!("{key} had version {version}, and then is {body}"));
+                }
+                self.marks.push("HTTP elements");
+                Ok(Verdict::Served)
+            }
+            (Operation::Elements { .. }, 404 | 409) => Ok(Verdict::Served),
             (Operation::Watch, 410) => {
                 self.followed = None;
                 Ok(Verdict::Served)
@@ -211,6 +244,17 @@ impl Counter {
                 wrong("api-error-states-outcome", format!("{operation:?} gets status {status} with {body}"))
             }
         }
+    }
+
+    fn on_searched(&mut self, body: &Value) -> Result<Verdict, Violation> {
+        match body["entries"].as_array().map_or(&[][..], Vec::as_slice) {
+            [] if body.get("next").is_some() => {}
+            [] => self.see(0, 0)?,
+            [entry] if entry["key"] == *self.key => self.see(number_in(&entry["value"]), 0)?,
+            _ => return wrong("answers-fit-slot", format!("a search for {} finds {body}", self.key)),
+        }
+        self.marks.push("HTTP searches");
+        Ok(Verdict::Served)
     }
 
     fn on_written(&mut self, body: Value, rng: &mut Rng) -> Result<Verdict, Violation> {

@@ -13,6 +13,14 @@ use synod_proto::wire::RequestOp;
 /// The keys of one slot.
 type Keys<'a> = BTreeMap<&'a Bytes, &'a Item>;
 
+impl Item {
+    fn tagged(&self) -> Item {
+        let value =
+            self.collection.as_ref().map_or_else(|| [&[0], &self.value[..]].concat(), |(kind, _)| vec![1, *kind]);
+        Item { value: value.into(), ..self.clone() }
+    }
+}
+
 impl Expected {
     /// Why `done` is not the answer to a read of the state after `done.slot`, if it is not.
     pub(in crate::sim::checks) fn mistake_in(&self, read: &RequestOp, done: &Done) -> Option<String> {
@@ -33,6 +41,10 @@ impl Expected {
                 let keys = self.keys_at(done.slot);
                 let checked = match query {
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
+                    Query::Range(range) if range.content == RangeContent::Tagged => {
+                        let tagged = Vec::from_iter(keys.iter().map(|(key, item)| (*key, item.tagged())));
+                        check_range(&tagged.iter().map(|(key, item)| (*key, item)).collect(), range, page, log_time)
+                    }
                     Query::Range(range) => check_range(&keys, range, page, log_time),
                     Query::Leases(query) => self.check_leases(query, done.slot, page, log_time),
                     Query::Changes { .. } if page.is_compacted => {

@@ -1,0 +1,131 @@
+//! One page of the elements of a collection, in the order and with the ranks that Redis clients see.
+//!
+//! The store knows only subkeys and their ranks ([`layout`](synod_redis::layout)). The first read shows the type and the
+//! version. A sorted set or a stream may need further reads of that version, each in its own turn.
+
+use super::arguments::Arguments;
+use super::call::{Call, Facts, Progress};
+use super::json::Object;
+use super::list::limit_of;
+use super::response::{ApiError, Response};
+use bytes::Bytes;
+use std::ops::Range;
+use synod_proto::kv::{Answer, Done, ElementPage};
+use synod_proto::wire::{Code, RequestOp};
+use synod_redis::dump::Element;
+use synod_redis::layout::{Kind, stream};
+use synod_redis::number::format_double;
+
+/// The groups, consumers and pending entries of most streams are fewer than this.
+const STREAM_TAIL: u64 = 256;
+
+#[derive(Debug)]
+struct Elements {
+    key: Bytes,
+    start: u64,
+    limit: u64,
+    /// The stored rank at which the read under way begins.
+    rank: u64,
+    /// The stored ranks that may or may not be entries of a stream. All before them are, and none after them.
+    undecided: Range<u64>,
+    /// That of the first read. A watch after it misses no change of the collection.
+    revision: Option<u64>,
+}
+
+pub(super) fn elements(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let key = arguments.bytes("key").filter(|key| !key.is_empty());
+    let key = key.ok_or_else(|| ApiError::bad_request("give the key of a collection, as in /v1/elements?key=jobs"))?;
+    let start = arguments.number("start")?.unwrap_or(0).min(1 << 62);
+    let limit = limit_of(arguments)? as u64;
+    Ok(Box::new(Elements { key, start, limit, rank: start, undecided: 1..u64::MAX, revision: None }))
+}
+
+impl Call for Elements {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        Ok(self.read(0, self.start))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let page = match done.answer {
+            Answer::Elements(page) => page,
+            Answer::NotFound if self.revision.is_none() => return Err(ApiError::not_found().at(done.revision)),
+            Answer::NotFound => return Err(ApiError::of_code(Code::Busy, "the collection has changed".into())),
+            _ => return Err(ApiError::unexpected()),
+        };
+        let revision = *self.revision.get_or_insert(done.revision);
+        let unknown = || ApiError::of_code(Code::NotSupported, "only a newer build can read this type".into());
+        let kind = Kind::from_tag(page.kind).ok_or_else(unknown)?;
+        let shown = match kind {
+            Kind::Hash | Kind::Set | Kind::List => 0..page.total,
+            Kind::SortedSet => page.total / 2..page.total,
+            Kind::Stream => match self.search_last_entry(&page) {
+                Some(rank) => return Ok(self.read(page.version, rank)),
+                None => 1..self.undecided.start,
+            },
+        };
+        let first = shown.start + self.start;
+        let (end, read_end) = (shown.end.min(first + self.limit), self.rank + page.elements.len() as u64);
+        let elements = if first >= end {
+            &[][..]
+        } else if self.rank == first || (self.rank < first && end <= read_end) {
+            &page.elements[(first - self.rank) as usize..(end.min(read_end) - self.rank) as usize]
+        } else {
+            return Ok(self.read(page.version, first));
+        };
+        let (length, next) = (shown.end - shown.start, self.start + elements.len() as u64);
+        Ok(Progress::Respond(Response::json(|object| {
+            object.value("type", kind.name());
+            object.value("version", &page.version);
+            object.value("length", &length);
+            let elements = elements.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
+            object.array("elements", elements, write_element);
+            object.optional("next", Some(next).filter(|next| *next < length));
+            object.value("revision", &revision);
+        })))
+    }
+}
+
+impl Elements {
+    fn read(&mut self, version: u64, rank: u64) -> Progress {
+        self.rank = rank;
+        Progress::Ask(RequestOp::Elements { key: self.key.clone(), version, rank })
+    }
+
+    /// A stream's entries lie between its counters and its groups, and nothing stores their number. Returns the rank to read
+    /// next in a binary search for their end, which tries the stream's tail first.
+    fn search_last_entry(&mut self, page: &ElementPage) -> Option<u64> {
+        let Range { start: low, end: high } = &mut self.undecided;
+        let entries = page.elements.partition_point(|(subkey, _)| subkey.first() <= Some(&stream::ENTRY));
+        *high = page.total.min(*high);
+        if entries > 0 {
+            *low = (self.rank + entries as u64).max(*low);
+        }
+        if entries < page.elements.len() {
+            *high = (self.rank + entries as u64).min(*high);
+        }
+        let next = if *high == page.total { high.saturating_sub(STREAM_TAIL) } else { low.midpoint(*high) };
+        (low < high).then(|| next.max(*low))
+    }
+}
+
+fn write_element(object: &mut Object<'_>, element: Element<'_>) {
+    let write_field = |object: &mut Object<'_>, field, value| {
+        object.bytes("field", field);
+        object.bytes("value", value);
+    };
+    match element {
+        Element::Field(field, value) => write_field(object, field, value),
+        Element::Item(value) => object.bytes("value", value),
+        // JSON has no number for infinity.
+        Element::Scored(member, score) => {
+            object.bytes("value", member);
+            object.value("score", &format_double(score));
+        }
+        Element::Entry(id, words) => {
+            object.value("id", &id.to_string());
+            object.array("fields", words.chunks_exact(2), |object, pair| write_field(object, pair[0], pair[1]));
+        }
+        // They lie outside the ranks that are shown.
+        Element::Counters(_) | Element::Group(..) | Element::Consumer(..) | Element::Pending(..) => {}
+    }
+}

@@ -1,0 +1,93 @@
+//! The elements of collections, and the search for names.
+
+use super::client::Api;
+use crate::support::TestCluster;
+use crate::support::redis::Redis;
+use serde_json::{Value, json};
+
+pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    for line in [
+        "HSET c/hash b 2 a 1",
+        "SADD c/set b a",
+        "LPUSH c/list a b",
+        "ZADD c/zset inf a -1.5 b",
+        "XADD c/stream 1-1 f v g w",
+        "XADD c/stream 2-0 f x",
+        "XGROUP CREATE c/stream group 0",
+        "XREADGROUP GROUP group consumer STREAMS c/stream >",
+    ] {
+        redis.ask(line);
+    }
+    let field = |field, value| json!({ "field": field, "value": value });
+    let entry = |id, fields: &[Value]| json!({ "id": id, "fields": fields });
+    for (kind, expected) in [
+        ("hash", [field("a", "1"), field("b", "2")]),
+        ("set", [json!({ "value": "a" }), json!({ "value": "b" })]),
+        ("list", [json!({ "value": "b" }), json!({ "value": "a" })]),
+        ("zset", [json!({ "value": "b", "score": "-1.5" }), json!({ "value": "a", "score": "inf" })]),
+        ("stream", [entry("1-1", &[field("f", "v"), field("g", "w")]), entry("2-0", &[field("f", "x")])]),
+    ] {
+        for (query, elements, next) in [
+            ("", &expected[..], None),
+            ("&limit=1", &expected[..1], Some(1)),
+            ("&start=1", &expected[1..], None),
+            ("&start=2", &[], None),
+            ("&start=18446744073709551615", &[], None),
+        ] {
+            let page = api.get(&format!("/v1/elements?key=c/{kind}{query}")).ok();
+            let shown = json!([page["type"], page["length"], page["elements"], page["next"]]);
+            assert_eq!(shown, json!([kind, 2, elements, next]), "{kind}{query}");
+        }
+    }
+    assert_eq!(api.get("/v1/elements?key=color").error(), "409 wrong_type");
+    assert_eq!(api.get("/v1/elements?key=colour").error(), "404 not_found");
+
+    // Each takes several reads. The stream's pending entries are more than its tail.
+    let fill = "local pad = string.rep('.', 4000) for i = 1, 600 do \
+                redis.call('ZADD', KEYS[1], -i, i .. pad) redis.call('XADD', KEYS[2], (i + 2) .. '-0', 'f', pad) end";
+    redis.call(&["EVAL", fill, "2", "c/zset", "c/stream"]);
+    redis.ask("XREADGROUP GROUP group consumer STREAMS c/stream >");
+    let scores = (2..=600).rev().map(|n| format!("-{n}")).chain(["-1.5", "-1", "inf"].map(String::from));
+    let ids = ["1-1".into()].into_iter().chain((2..=602).map(|n| format!("{n}-0")));
+    for (kind, name, expected) in [("zset", "score", Vec::from_iter(scores)), ("stream", "id", Vec::from_iter(ids))] {
+        let (mut all, mut next) = (Vec::new(), Some(0));
+        while let Some(start) = next {
+            let page = api.get(&format!("/v1/elements?key=c/{kind}&start={start}")).ok();
+            assert_eq!(page["length"], 602);
+            all.extend(page["elements"].as_array().unwrap().iter().map(|element| element[name].clone()));
+            next = page["next"].as_u64();
+        }
+        assert_eq!(all, expected, "{kind}");
+    }
+}
+
+pub(super) fn searches(api: &mut Api<'_>) {
+    for thousand in 0..3 {
+        let put = |n| json!({ "op": "put", "key": format!("s/{thousand}{n:03}"), "value": "v" });
+        api.post("/v1/txn", &[], &json!({ "then": (0..1000).map(put).collect::<Value>() })).ok();
+    }
+    for key in ["s/%C3%84rger", "s/%FFBytes"] {
+        api.put(&format!("/v1/keys/{key}"), "v").ok();
+    }
+    for (part, limit, count) in [
+        ("999", 1, 3),
+        ("000", 1000, 12),
+        ("S/2", 70, 1000),
+        ("%C3%A4RG", 5, 1),
+        ("%FFb", 5, 1),
+        ("%FEb", 5, 0),
+        ("v", 5, 0),
+    ] {
+        let (mut found, mut searched, mut next) = (0, 0, Some(String::new()));
+        while let Some(start) = next {
+            let page = api.get(&format!("/v1/keys?prefix=s/&contains={part}&limit={limit}&start={start}")).ok();
+            let entries = page["entries"].as_array().unwrap();
+            assert!(entries.len() <= limit && entries.iter().all(|entry| entry["value"] == "v"), "{page}");
+            (found, searched) = (found + entries.len(), searched + page["searched"].as_u64().unwrap());
+            next = page["next"].as_str().map(|next| next.replace('Ä', "%C3%84"));
+        }
+        assert_eq!((found, searched), (count, 3002), "{part}");
+    }
+    assert_eq!(api.get("/v1/keys?contains=c/ZSET").ok()["entries"][0]["type"], "zset");
+}
