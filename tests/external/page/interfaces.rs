@@ -169,38 +169,47 @@ macro_rules! call {
     }};
 }
 
-/// Opens the cell's key or prefix in a new page, and presses its buttons. The fields are filled in before Save.
+/// Follows the steps of a cell in a new page: a key or prefix to open, a field with its text, or a button.
 fn operate(browser: &mut Browser, cluster: &TestCluster, cell: &str) {
     browser.open("about:blank");
     browser.wait_for("location.href === 'about:blank'");
     browser.open(&format!("http://{}/#keys", cluster.debug_address(1)));
     browser.wait_for(&rows_are(&["app/", "color", "svc"]));
-    let parts = marked(cell, '`');
-    if parts.contains(&"none") {
-        browser.eval("document.getElementById('delimiter').value = ''");
-    }
-    if let Some(prefix) = parts.first() {
-        browser.type_into("prefix", prefix);
-        if !prefix.ends_with('/') {
-            browser.wait_for("document.querySelectorAll('#tree .name').length === 1");
-            browser.eval("document.querySelector('#tree .name').click()");
-            browser.wait_for("document.getElementById('value').value");
-        }
-    }
-    for label in marked(cell, '*') {
-        if label == "Save" {
-            if parts.is_empty() {
-                browser.type_into("key-input", "new");
+    for step in cell.split(", ").filter(|step| *step != "always shown") {
+        match step.split_once('`').map(|(field, text)| (field.trim(), text.trim_end_matches('`'))) {
+            Some(("", prefix)) if prefix.ends_with('/') => {
+                browser.type_into("prefix", prefix);
+                browser.press_key("Enter");
             }
-            browser.type_into("value", "7");
+            Some(("", key)) => {
+                browser.eval(&format!("location.hash = '#keys/{key}'"));
+                browser.wait_for("document.getElementById('value').value");
+            }
+            Some(("Folders", "none")) => drop(browser.eval("document.getElementById('delimiter').value = ''")),
+            Some(("TTL", text)) => browser.type_into("ttl", text),
+            Some(("Lease", text)) => browser.type_into("lease-input", text),
+            Some(("Lease TTL", text)) => browser.type_into("lease-ttl", text),
+            Some(_) => panic!("the test does not know the step {step}"),
+            None => press(browser, step.trim_matches('*')),
         }
-        let is_it = format!("(it) => it.checkVisibility() && !it.disabled && it.textContent.startsWith({label:?})");
-        let button = format!("[...document.querySelectorAll('#keys button')].findLast({is_it})");
-        browser.wait_for(&format!("(({button}).click(), true)"));
-        if label == "Delete" {
-            browser.wait_for("document.getElementById('confirm-yes').checkVisibility()");
-            browser.eval("document.getElementById('confirm-yes').click()");
-        }
+    }
+    if cell.ends_with('*') {
+        browser.wait_for("document.querySelector('#keys output.done') !== null");
+    }
+}
+
+/// Fills in what the button needs, and agrees if it asks.
+fn press(browser: &mut Browser, label: &str) {
+    if label == "Save" {
+        browser.type_into("value", "7");
+    }
+    let is_it = format!("(it) => it.checkVisibility() && !it.disabled && it.textContent === {label:?}");
+    browser.wait_for(&format!("([...document.querySelectorAll('#keys button')].findLast({is_it}).click(), true)"));
+    if label == "New key" {
+        browser.type_into("key-input", "new");
+    } else if label.ends_with('…') {
+        browser.wait_for("document.getElementById('confirm-yes').checkVisibility()");
+        browser.eval("document.getElementById('confirm-yes').click()");
     }
 }
 

@@ -2,11 +2,12 @@
 
 use super::browser::Browser;
 use super::{KEY, ask};
+use crate::support::redis::Redis;
 use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
 const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";
@@ -139,6 +140,65 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
     client.put(vec![b'k'; 1024], b"longest".to_vec()).expect("it is written");
     click_row(&mut browser, "kkkk");
     wait_for_text(&mut browser, "value", "longest");
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
+    let (cluster, mut browser) = start(&[&API[..], &["--redis-listen", REDIS_ADDRESS]].concat());
+    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    let mut stored = |key: &'static str| client.get(key).expect("it is read").expect("it exists").value;
+    redis.call(&["SET", "a/b/é %#?", r#"{"id": 12345678901234567890, "2":[{},"a, \"b\""],"1":1.0}"#]);
+    redis.ask(&format!("RPUSH jobs {}", Vec::from_iter((0..101).map(|n| format!("job{n}"))).join(" ")));
+    redis.call(&["HSET", "hash", KEY, KEY]);
+    redis.call(&["XADD", "stream", "1-1", KEY, KEY]);
+    redis.call(&["ZADD", "zset", "inf", KEY]);
+
+    let link = "#keys/a/b/%c3%a9%20%25%23%3f";
+    browser.open("about:blank");
+    browser.wait_for("location.href === 'about:blank'");
+    browser.open(&format!("http://{}/{link}", cluster.nodes.debug_address(1)));
+    browser.wait_for(&rows_are(&["a/", "b/", "é %#?", "hash", "jobs", "stream", "zset"]));
+    let indented =
+        "{\n  \"id\": 12345678901234567890,\n  \"2\": [\n    {},\n    \"a, \\\"b\\\"\"\n  ],\n  \"1\": 1.0\n}";
+    wait_for_text(&mut browser, "value", indented);
+    browser.type_into("value", "{");
+    click(&mut browser, "save");
+    wait_for_text(&mut browser, "outcome", "Turn off Format JSON");
+
+    // A new TTL is no conflict for the draft.
+    browser.type_into("value", &indented.replace("1.0", "2.0"));
+    for (ttl, id, text) in [("90", "outcome", "with its unit"), ("1h30m", "key-facts", "1h29m left")] {
+        browser.type_into("ttl", ttl);
+        browser.press_key("Enter");
+        wait_for_text(&mut browser, id, text);
+    }
+    click(&mut browser, "save");
+    wait_for_text(&mut browser, "outcome", "Saved");
+    assert_eq!(stored("a/b/é %#?"), r#"{"id":12345678901234567890,"2":[{},"a, \"b\""],"1":2.0}"#);
+    browser.wait_for("!document.getElementById('value').readOnly");
+    click(&mut browser, "persist");
+    wait_for_text(&mut browser, "key-facts", "none");
+
+    click_row(&mut browser, "jobs");
+    wait_for_text(&mut browser, "elements-note", "1 to 100 of 101");
+    click(&mut browser, "elements-next");
+    wait_for_text(&mut browser, "elements", "100\tjob100");
+    redis.ask("LTRIM jobs 98 -1");
+    wait_for_text(&mut browser, "elements", "0\tjob98");
+    assert_eq!(browser.eval("location.hash"), "#keys/jobs");
+    browser.eval("history.back()");
+    wait_for_text(&mut browser, "value", "2.0");
+    assert_eq!(browser.eval("location.hash"), link);
+
+    for (key, row) in [("hash", "KEY\tKEY"), ("stream", "1-1\tKEY: KEY"), ("zset", "inf\tKEY")] {
+        click_row(&mut browser, key);
+        wait_for_text(&mut browser, "elements", &row.replace("KEY", KEY));
+    }
+    browser.resize(360, 740);
+    let page = browser.eval("[document.title, document.images.length, document.documentElement.scrollWidth]");
+    assert_eq!(page, json!(["Synod", 0, 360]));
     assert_eq!(browser.complaints(), [""; 0]);
 }
 

@@ -13,6 +13,9 @@ class ApiError extends Error {
   }
 }
 
+/** Whether the request itself is refused, so that repeating it would not help. */
+const isLasting = (error) => ["forbidden", "bad_request", "too_large"].includes(error.code);
+
 /** A parameter is bytes, a number, or `true` for a flag. One that is empty or false is left out. */
 function queryOf(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value || value === 0);
@@ -35,6 +38,8 @@ async function send(path, parameters, options) {
 
 const call = async (path, parameters = {}, options = {}) => (await send(path, parameters, options)).json();
 
+const post = (path, body) => call(path, {}, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+
 /** `expiresAt` is on the clock of `performance.now()`. */
 const entryOf = (row) => ({
   key: bytesOf(row, "key"), value: bytesOf(row, "value"), lease: bytesOf(row, "lease"), type: row.type, version: row.version,
@@ -45,7 +50,16 @@ const entryOf = (row) => ({
 async function listKeys(parameters) {
   const page = await call("/keys", parameters);
   const folders = (page.prefixes ?? []).map((row) => bytesOf(row, "prefix"));
-  return { entries: page.entries.map(entryOf), folders, next: bytesOf(page, "next"), revision: page.revision };
+  return { entries: page.entries.map(entryOf), folders, next: bytesOf(page, "next"), searched: page.searched, revision: page.revision };
+}
+
+async function countKeys(prefix) {
+  let count = 0;
+  for (let start = ""; start !== undefined; ) {
+    const page = await call("/keys", { prefix, start, count_only: true });
+    [count, start] = [count + page.count, bytesOf(page, "next")];
+  }
+  return count;
 }
 
 /** A bound may not be longer than a key. No other key begins with one of the maximum length. */
@@ -66,19 +80,19 @@ async function getKey(key) {
   }
 }
 
-/** Runs an action on a key if it still has this version, or is absent for null. Returns the new revision, or null if not. */
-async function changeKey(key, version, action) {
+/** Why an action of a transaction has failed. */
+const ACTION_ERRORS = {
+  no_lease: "there is no such lease.", not_a_number: "the value is not a whole number of 64 bits.", overflow: "the sum would not fit into 64 bits.",
+};
+
+/** Runs an action on a key if the test holds. Returns the key's new version. Otherwise it throws the error `unmet`. */
+async function changeKey(key, test, action, unmet = "the key has changed.") {
   const key_base64 = btoa(key);
-  const body = { if: [version === null ? { key_base64, exists: false } : { key_base64, version }], then: [{ key_base64, ...action }] };
-  const { held, answers, revision } = await call("/txn", {}, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
-  if (answers[0]?.error) throw new ApiError({ error: answers[0].error, message: answers[0].error });
-  return held ? revision : null;
+  const { held, answers, revision } = await post("/txn", { if: [{ key_base64, ...test }], then: [{ key_base64, ...action }] });
+  const error = answers[0]?.error;
+  if (error || !held) throw new Error(held ? (ACTION_ERRORS[error] ?? error) : unmet);
+  return revision;
 }
-
-/** The key keeps its TTL or lease. */
-const putKey = (key, version, value) => changeKey(key, version, { op: "put", value_base64: btoa(value), keep_ttl: true });
-
-const deleteKey = (key, version) => changeKey(key, version, { op: "delete" });
 
 const leaseOf = (row) => ({
   id: bytesOf(row, "id"), ttlMs: row.ttl_ms, expiresAt: performance.now() + row.remaining_ms, keyCount: row.key_count,
@@ -90,7 +104,7 @@ async function listLeases(parameters) {
   return { leases: page.leases.map(leaseOf), hasMore: bytesOf(page, "next") !== undefined };
 }
 
-const getLease = async (id) => leaseOf(await call(`/leases/${percentEncoded(id)}`));
+const callLease = (method, id) => call(`/leases/${percentEncoded(id)}`, {}, { method });
 
 /**
  * Resolves when a key with this prefix changes after the revision, or when the watch ends. Fails at the `signal`, and when

@@ -84,6 +84,7 @@ async function visit(signal) {
   setClusterName(browser.about.cluster);
   showApiOff(false);
   offerReadable();
+  followAddress();
   followKeys(signal);
   followHolders(signal);
 }
@@ -135,14 +136,18 @@ async function followHolders(signal) {
 
 function applyFilter() {
   clearTimeout(browser.typing);
-  const input = byId("prefix");
-  try {
-    setListing(unescaped(input.value), byId("delimiter").value, byId("contains").value);
-    input.setCustomValidity("");
-  } catch (error) {
-    input.setCustomValidity(error.message);
-    return input.reportValidity();
-  }
+  const [prefix, contains] = [byId("prefix"), byId("contains")].map((input) => {
+    try {
+      input.setCustomValidity("");
+      return unescaped(input.value);
+    } catch (error) {
+      input.setCustomValidity(error.message);
+      return null;
+    }
+  });
+  if (!byId("filter").reportValidity()) return;
+  setListing(prefix, byId("delimiter").value, contains);
+  report("prefix-outcome", "");
   byId("tree").scrollTop = 0;
   wake();
 }
@@ -151,6 +156,9 @@ function startKeys() {
   setListing("", "/", "");
   startTree();
   startEditor();
+  startElements();
+  startHolders();
+  byId("confirm-no").addEventListener("click", () => byId("confirm").close());
   byId("filter").addEventListener("input", () => {
     clearTimeout(browser.typing);
     browser.typing = setTimeout(applyFilter, TYPING_MS);

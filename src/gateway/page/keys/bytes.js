@@ -3,7 +3,8 @@
 
 const toArray = (bytes) => Uint8Array.from(bytes, (byte) => byte.charCodeAt(0));
 
-const fromText = (text) => Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
+const fromText = (text) =>
+  /[^\0-\x7f]/.test(text) ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("") : text;
 
 /** The text in `bytes`, or null if they are not UTF-8. */
 function toText(bytes) {
@@ -39,6 +40,19 @@ const escaped = (bytes, keepsLines = false) =>
     return text !== null && !UNPRINTABLE.test(text) ? text : part.replace(/[^]/g, (byte) => `\\x${hexOf(byte)}`);
   });
 
+const grouped = (number) => number.toLocaleString("en");
+
+const counted = (count, noun) => `${grouped(count)} ${noun}${count === 1 ? "" : "s"}`;
+
+const EXCERPT_BYTES = 2_000;
+
+/** A value that is shown but not edited. */
+function excerpt(bytes) {
+  const beginning = bytes.slice(0, EXCERPT_BYTES);
+  const text = isPlain(beginning) ? toText(beginning) : escaped(beginning, true);
+  return bytes.length > EXCERPT_BYTES ? `${text}… (${counted(bytes.length, "byte")})` : text;
+}
+
 /** The reverse of `escaped`. Throws an error for any other backslash. */
 const unescaped = (text) =>
   fromText(text).replace(/\\(\\|x[\da-fA-F]{2})?/g, (_, rest) => {
@@ -50,6 +64,16 @@ const unescaped = (text) =>
 function isPlain(bytes) {
   const text = toText(bytes);
   return text !== null && !UNPRINTABLE.test(text.replace(/[\n\t]/g, ""));
+}
+
+const UNIT_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** The milliseconds in a text such as 1h30m. Throws an error for any other. */
+function parseDuration(text) {
+  const part = /(\d{1,12})(ms|[smhd]) */g;
+  const ms = [...text.matchAll(part)].reduce((sum, [, count, unit]) => sum + count * UNIT_MS[unit], 0);
+  if (text.replace(part, "").trim() !== "" || ms === 0) throw new Error("enter a time with its unit, such as 90s, 1h30m or 7d.");
+  return Math.min(ms, Number.MAX_SAFE_INTEGER);
 }
 
 /** The two largest units: 45s, 9m59s, 3d4h. */

@@ -1,29 +1,30 @@
-// The selected key: its facts and its value. Every change is a compare-and-set on the version that the user saw.
+// The selected key: its facts and its value. Every change but an increment is a compare-and-set on the version that the user saw.
 
-/** `key`: null for none, and for a new one. `entry`: as the store has it; null if it is absent, undefined until that is known. */
-const editor = { key: null, isNew: false, entry: undefined, isSaving: false };
-/** Unsaved values by key, or under null for a new key: `{ text, hasEscapes, version }`. They outlast the selection. */
+/**
+ * `key`: null for none, and for a new one. `entry`: as the store has it; null if it is absent, undefined until that is known.
+ * `form`: how the text area shows the bytes: `plain`, with `escapes`, or as indented `json`.
+ */
+const editor = { key: null, isNew: false, entry: undefined, isSaving: false, form: "plain", prefersJson: true };
+/** Unsaved values by key, or under null for a new key: `{ text, form, version }`. They outlast the selection. */
 const drafts = new Map();
-
-const COLLECTION_READS = { hash: "HGETALL", list: "LRANGE", set: "SMEMBERS", zset: "ZRANGE", stream: "XRANGE" };
-
-function report(text, tone = "") {
-  Object.assign(byId("outcome"), { className: tone, textContent: text });
-}
 
 /** Shows one of `nothing`, `editor` and `lease`. */
 function showInspector(part) {
   for (const id of ["nothing", "editor", "lease"]) byId(id).hidden = id !== part;
   if (part !== "editor") Object.assign(editor, { key: null, isNew: false });
   if (part !== "lease") holders.inspected = null;
+  showAddress();
   showTree();
 }
 
 async function inspectKey(key) {
   Object.assign(editor, { key, isNew: key === null, entry: key === null ? null : undefined });
-  report("");
+  Object.assign(collection, { starts: [0], page: null });
+  byId("ttl").value = "";
+  report("outcome", "");
   showInspector("editor");
   showValue();
+  showElements();
   if (key === null) return byId("key-input").focus();
   await guarded(loadKey);
   byId("inspector").scrollIntoView({ block: "nearest" });
@@ -42,27 +43,40 @@ async function loadKey() {
     editor.entry = entry;
     if (isSame || drafts.has(key)) showEditor();
     else showValue();
+    await loadElements();
   } catch (error) {
-    if (error.code !== "forbidden") throw error;
-    report(error.message, "failed");
+    if (!isLasting(error)) throw error;
+    if (editor.key === key) report("outcome", error.message, "failed");
   }
 }
 
-/** Puts the draft into the text area, or else the stored value. */
-function showValue() {
-  const bytes = editor.entry?.value ?? "";
-  const hasEscapes = !isPlain(bytes);
-  const shown = drafts.get(editor.key) ?? { text: hasEscapes ? escaped(bytes, true) : toText(bytes), hasEscapes };
-  if (byId("value").value !== shown.text) byId("value").value = shown.text;
-  byId("escapes").checked = shown.hasEscapes;
+function textOf(bytes) {
+  if (!isPlain(bytes)) return { text: escaped(bytes, true), form: "escapes" };
+  const json = editor.prefersJson ? indentedJson(toText(bytes)) : null;
+  return json === null ? { text: toText(bytes), form: "plain" } : { text: json, form: "json" };
+}
+
+/** By default, the text area gets the draft, or else the stored value. */
+function showValue({ text, form } = drafts.get(editor.key) ?? textOf(editor.entry?.value ?? "")) {
+  if (byId("value").value !== text) byId("value").value = text;
+  editor.form = form;
+  byId("escapes").checked = form === "escapes";
+  byId("json").checked = form === "json";
+  showForms();
   showEditor();
+}
+
+function showForms() {
+  const { form } = editor;
+  byId("escapes-field").hidden = form === "json";
+  byId("json-field").hidden = form === "escapes" || (form === "plain" && indentedJson(byId("value").value) === null);
 }
 
 const linkTo = (bytes, onclick) => make("button", { type: "button", class: "link-button", onclick }, shorten(escaped(bytes), 200));
 
 function factsOf({ type, value, version, created, expiresAt, lease }) {
   return [
-    ["type", value === undefined ? type : `${type}, ${plural(value.length, "byte")}`],
+    ["type", value === undefined ? type : `${type}, ${counted(value.length, "byte")}`],
     ["version", `${version}, created at ${created}`],
     ["TTL", expiresAt === null ? "none" : `${timeLeft(expiresAt - performance.now())} left`],
     ...(lease === undefined ? [] : [["lease", linkTo(lease, () => inspectLease(lease))]]),
@@ -74,120 +88,136 @@ function showEditor() {
   const draft = drafts.get(key);
   const isCollection = Boolean(entry) && entry.type !== "string";
   say(byId("key-name"), isNew ? "New key" : escaped(key));
-  byId("key-field").hidden = !isNew;
+  byId("new-fields").hidden = !isNew;
   const absent = make("p", { class: "about" }, entry === null && !isNew ? "This key does not exist. Saving creates it." : "");
   update(byId("key-facts"), [entry ? fieldList(factsOf(entry)) : absent]);
-  const hint = isCollection && `A Redis client shows and changes the elements of a ${entry.type}, with ${COLLECTION_READS[entry.type] ?? "its commands"}.`;
-  say(byId("collection"), hint || "");
-  for (const id of ["value", "save", "discard", "escapes-field"]) byId(id).hidden = isCollection && !draft;
+  byId("ttl-actions").hidden = !entry;
+  byId("persist").hidden = !entry?.expiresAt;
+  byId("increment").hidden = Boolean(draft) || !/^-?\d{1,19}$/.test(entry?.value);
+  byId("collection").hidden = !isCollection;
+  for (const id of ["value", "save", "discard", "forms"]) byId(id).hidden = isCollection && !draft;
   byId("value").readOnly = entry === undefined || isSaving;
   byId("discard").disabled = !draft;
   byId("delete").hidden = !entry;
-  const hasConflict = Boolean(draft) && entry !== undefined && !isSaving && draft.version !== (entry?.version ?? null);
+  const hasConflict = Boolean(draft) && entry !== undefined && !isSaving && draft.version !== (entry?.version ?? 0);
   byId("save").disabled = hasConflict || (!draft && entry !== null);
   byId("conflict").hidden = !hasConflict;
   if (!hasConflict) return;
   say(byId("conflict-text"), entry ? `The key was changed while you edited it. Version ${entry.version} is:` : "The key was deleted while you edited it.");
-  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}` : shorten(escaped(entry.value.slice(0, 8_000), true), 2_000));
+  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}` : excerpt(entry.value));
   byId("conflict-value").hidden = !entry;
   say(byId("overwrite"), entry ? `Overwrite version ${entry.version} with my value` : "Create it with my value");
 }
 
-/** The draft remembers the version from which it began. */
+/** The draft remembers the version from which it began, which is 0 for an absent key. */
 function keepDraft() {
-  const version = drafts.has(editor.key) ? drafts.get(editor.key).version : (editor.entry?.version ?? null);
-  drafts.set(editor.key, { text: byId("value").value, hasEscapes: byId("escapes").checked, version });
-  report("");
+  const version = (drafts.get(editor.key) ?? editor.entry)?.version ?? 0;
+  drafts.set(editor.key, { text: byId("value").value, form: editor.form, version });
+  report("outcome", "");
+  showForms();
   showEditor();
 }
 
-const typedBytes = (hasEscapes) => (hasEscapes ? unescaped : fromText)(byId("value").value);
+function typedBytes() {
+  const text = byId("value").value;
+  try {
+    return editor.form === "escapes" ? unescaped(text) : fromText(editor.form === "json" ? compactJson(text) : text);
+  } catch (error) {
+    throw error instanceof SyntaxError ? new Error(`${error.message}. Turn off Format JSON to save the text as it is.`) : error;
+  }
+}
 
 function toggleEscapes() {
   const hasEscapes = byId("escapes").checked;
   try {
-    const bytes = typedBytes(!hasEscapes);
+    const bytes = typedBytes();
     if (!hasEscapes && !isPlain(bytes)) throw new Error("This value is not plain text, so it needs escapes.");
-    byId("value").value = hasEscapes ? escaped(bytes, true) : toText(bytes);
+    showValue(hasEscapes ? { text: escaped(bytes, true), form: "escapes" } : { text: toText(bytes), form: "plain" });
     if (drafts.has(editor.key)) keepDraft();
   } catch (error) {
     byId("escapes").checked = !hasEscapes;
-    report(error.message, "failed");
+    report("outcome", error.message, "failed");
   }
 }
 
-function reportFailure(error, done) {
-  if (error instanceof Refusal) return askForSecret(error.message);
-  const text = error.isUnknown ? `It is unknown whether the key was ${done}: ${error.message}` : `Not ${done}: ${error.message}`;
-  report(error instanceof ApiError ? text : error.message, "failed");
+/** A draft keeps its text when the format is turned off, because it may not be JSON any more. */
+function toggleJson() {
+  editor.prefersJson = byId("json").checked;
+  if (!drafts.has(editor.key)) return showValue();
+  const text = byId("value").value;
+  showValue(editor.prefersJson ? { text: indentedJson(text), form: "json" } : { text, form: "plain" });
+  keepDraft();
 }
 
-/** Saves the text area if the key has this version. Whatever goes wrong, the draft stays. */
+/** Saves the text area if the key has this version. It keeps its TTL or lease. Whatever goes wrong, the draft stays. */
 async function save(version) {
   const { key: selected, isNew, isSaving } = editor;
   if (isSaving) return;
   editor.isSaving = true;
   showEditor();
-  try {
-    const key = isNew ? unescaped(byId("key-input").value) : selected;
-    if (key === "") throw new Error("Enter a name for the key.");
-    const revision = await putKey(key, version, typedBytes(byId("escapes").checked));
-    if (revision === null) throw new Error(isNew ? "Not saved: this key exists already." : "Not saved: the key has changed.");
+  await attempt("outcome", "saved", async () => {
+    const [key, lease] = isNew ? [unescaped(byId("key-input").value), unescaped(byId("lease-input").value)] : [selected, ""];
+    if (key === "") throw new Error("enter a name for the key.");
+    const action = { op: "put", value_base64: btoa(typedBytes()), ...(lease === "" ? { keep_ttl: true } : { lease_base64: btoa(lease) }) };
+    const saved = await changeKey(key, { version }, action, isNew ? "this key exists already." : undefined);
     drafts.delete(selected);
     if (editor.key === selected && editor.isNew === isNew) Object.assign(editor, { key, isNew: false });
-    report(`Saved as version ${revision}.`, "done");
-  } catch (error) {
-    reportFailure(error, "saved");
-  }
-  await guarded(loadKey);
+    showAddress();
+    return `Saved as version ${saved}.`;
+  });
   editor.isSaving = false;
   if (!byId("editor").hidden) showEditor();
-  wake();
 }
+
+/** `text`: null removes the TTL. Either way the key leaves its lease. Its value stays, so a draft is still up to date. */
+const setTtl = (text) =>
+  attempt("outcome", "changed", async () => {
+    const { key, version, lease } = editor.entry;
+    const ttl_ms = text === null ? undefined : parseDuration(text);
+    const changed = await changeKey(key, { version }, { op: "expire", ttl_ms });
+    if (drafts.get(key)?.version === version) drafts.get(key).version = changed;
+    return `The key ${lease === undefined ? "" : "has left its lease, and "}${text === null ? "does not expire" : `expires in ${timeLeft(ttl_ms)}`}.`;
+  });
+
+const increment = () =>
+  attempt("outcome", "incremented", async () => `Incremented in version ${await changeKey(editor.key, { exists: true }, { op: "incr" })}.`);
 
 /** Deletes only the version that the dialog names. */
 function confirmDeletion() {
   const { key, version } = editor.entry;
-  const warning = key.startsWith(LOCKS) ? " This breaks the lock: its holder may still be working when the next one starts." : "";
-  say(byId("confirm-key"), escaped(key));
-  say(byId("confirm-text"), `Version ${version} is removed from every node. This cannot be undone.${warning}`);
-  byId("confirm-yes").onclick = async () => {
-    byId("confirm").close();
-    try {
-      if ((await deleteKey(key, version)) === null) throw new Error("Not deleted: the key has changed since you were asked.");
-      drafts.delete(key);
-      if (listing.search) listing.search.matches = listing.search.matches.filter((entry) => entry.key !== key);
-      report("Deleted.", "done");
-      byId("tree").focus({ preventScroll: true });
-    } catch (error) {
-      reportFailure(error, "deleted");
-    }
-    await guarded(loadKey);
-    wake();
+  const effect = `Version ${version} is removed from every node.${key.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
+  const remove = async () => {
+    await changeKey(key, { version }, { op: "delete" }, "the key has changed since you were asked.");
+    drafts.delete(key);
+    if (listing.search) listing.search.matches = listing.search.matches.filter((entry) => entry.key !== key);
+    byId("tree").focus({ preventScroll: true });
+    return "Deleted.";
   };
-  byId("confirm").showModal();
-  byId("confirm-no").focus();
+  confirmThen({ verb: "Delete", what: "this key", subject: key, effect }, () => attempt("outcome", "deleted", remove));
 }
 
 function startEditor() {
   byId("editor").addEventListener("submit", (event) => {
     event.preventDefault();
-    if (!byId("save").disabled) save(drafts.get(editor.key)?.version ?? null);
+    if (!byId("save").disabled) save(drafts.get(editor.key)?.version ?? 0);
   });
   byId("value").addEventListener("keydown", (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && byId("editor").requestSubmit());
   byId("value").addEventListener("input", keepDraft);
   byId("escapes").addEventListener("change", toggleEscapes);
-  byId("overwrite").addEventListener("click", () => save(editor.entry?.version ?? null));
+  byId("json").addEventListener("change", toggleJson);
+  byId("overwrite").addEventListener("click", () => save(editor.entry?.version ?? 0));
+  onButtonOrEnter("expire", "ttl", () => setTtl(byId("ttl").value));
+  byId("persist").addEventListener("click", () => setTtl(null));
+  byId("increment").addEventListener("click", increment);
   byId("discard").addEventListener("click", () => {
     drafts.delete(editor.key);
-    report("");
+    report("outcome", "");
     showValue();
     byId("value").focus();
   });
   byId("delete").addEventListener("click", confirmDeletion);
-  byId("confirm-no").addEventListener("click", () => byId("confirm").close());
   byId("new-key").addEventListener("click", () => {
-    if (!drafts.has(null)) byId("key-input").value = escaped(listing.prefix);
+    if (!drafts.has(null)) [byId("key-input").value, byId("lease-input").value] = [escaped(listing.prefix), ""];
     inspectKey(null);
   });
   addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());

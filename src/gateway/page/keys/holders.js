@@ -1,10 +1,11 @@
-// Who holds each lock, who waits for it, and the leases.
+// Who holds each lock and who waits for it; and the leases, which can be granted, renewed and revoked.
 //
 // A lock is the key `lock/NAME`, and its lease is `lock/NAME/HEX`. A waiter is the key `lock-queue/NAME/HEX`, with a lease
 // of the same name. The value of each says who it is. Waiters are served in the order in which their keys were created.
 
 const LOCKS = "lock/";
 const WAITERS = "lock-queue/";
+const BREAKS_LOCK = " This breaks the lock: its holder may still be working when the next one starts.";
 const HOLDERS_MAX = 100;
 const WAITERS_MAX = 1_000;
 const WAITERS_SHOWN = 10;
@@ -88,7 +89,9 @@ function showHolders() {
 
 async function inspectLease(id) {
   holders.inspected = id;
-  byId("lease").replaceChildren();
+  byId("lease-facts").replaceChildren();
+  byId("lease-actions").hidden = true;
+  report("lease-outcome", "");
   showInspector("lease");
   await guarded(loadLease);
   byId("inspector").scrollIntoView({ block: "nearest" });
@@ -96,9 +99,9 @@ async function inspectLease(id) {
 
 async function loadLease() {
   const id = holders.inspected;
-  let parts;
+  let [parts, exists] = [null, true];
   try {
-    const lease = await getLease(id);
+    const lease = leaseOf(await callLease("GET", id));
     const keys = lease.keys.slice(0, HOLDERS_MAX);
     const holder = holderOfLease(lease);
     parts = [
@@ -108,7 +111,38 @@ async function loadLease() {
     ];
   } catch (error) {
     if (error.code !== "no_lease" && error.code !== "forbidden") throw error;
+    exists = false;
     parts = [make("p", { class: "about" }, error.code === "no_lease" ? "This lease has ended." : error.message)];
   }
-  if (holders.inspected === id) update(byId("lease"), [make("h2", {}, `Lease ${escaped(id)}`), ...parts]);
+  if (holders.inspected !== id) return;
+  update(byId("lease-facts"), [make("h2", {}, `Lease ${escaped(id)}`), ...parts]);
+  byId("lease-actions").hidden = !exists;
+}
+
+async function changeLease(output, done, work) {
+  await attempt(output, done, work);
+  await guarded(loadHolders);
+  showHolders();
+}
+
+/** The id begins with the prefix of the tree, where the user has rights, and where the list shows it. */
+const grantLease = () =>
+  changeLease("grant-outcome", "granted", async () => {
+    const lease = await post("/leases", { ttl_ms: parseDuration(byId("lease-ttl").value), prefix_base64: btoa(listing.prefix) });
+    inspectLease(bytesOf(lease, "id"));
+    return "Granted.";
+  });
+
+function confirmRevocation() {
+  const id = holders.inspected;
+  const effect = `All its keys are deleted.${id.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
+  const revoke = async () => `Revoked, and deleted ${counted((await callLease("DELETE", id)).key_count, "key")}.`;
+  confirmThen({ verb: "Revoke", what: "this lease", subject: id, effect }, () => changeLease("lease-outcome", "revoked", revoke));
+}
+
+function startHolders() {
+  onButtonOrEnter("grant", "lease-ttl", grantLease);
+  const renew = async () => `Renewed for ${timeLeft((await callLease("PUT", holders.inspected)).ttl_ms)}.`;
+  byId("renew").addEventListener("click", () => changeLease("lease-outcome", "renewed", renew));
+  byId("revoke").addEventListener("click", confirmRevocation);
 }

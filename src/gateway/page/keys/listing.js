@@ -1,10 +1,8 @@
-// Which keys the tree shows. Each open folder holds one page, and a search reads in small pages, so neither this tab nor
-// the node ever handles more than a few thousand keys at once.
+// Which keys the tree shows. Each open folder holds one page, and so does a search, which the node runs.
 
 const PAGE_KEYS = 100;
-const SCAN_KEYS = 1_000;
-/** A search stops after this many pages, until the user asks for more. */
-const SCAN_PAGES = 100;
+/** A search stops after this many requests, which cover about a million keys, until the user asks for more. */
+const SCAN_PAGES = 16;
 /** A search of at most this many keys is repeated after each change. */
 const LIVE_SCAN_KEYS = 5_000;
 
@@ -21,12 +19,6 @@ function setListing(prefix, delimiter, contains) {
   listing.search = contains === "" ? null : newSearch();
 }
 
-/** The folders whose rows are in the tree, parents first. */
-function visibleFolders(folder = listing.folders.get(listing.prefix)) {
-  const open = (folder.page?.folders ?? []).map((prefix) => listing.folders.get(prefix)).filter(Boolean);
-  return [folder, ...open.flatMap((child) => visibleFolders(child))];
-}
-
 /** Only a refusal concerns the folder alone. After other errors, the last page stays. */
 async function loadFolder(folder) {
   const start = folder.starts.at(-1);
@@ -35,26 +27,33 @@ async function loadFolder(folder) {
     const page = await listKeys({ prefix: folder.prefix, start, delimiter: listing.delimiter, limit: PAGE_KEYS, keys_only: true });
     if (folder.loading === loading) Object.assign(folder, { page, problem: null });
   } catch (error) {
-    if (error.code !== "forbidden" && error.code !== "bad_request") throw error;
+    if (!isLasting(error)) throw error;
     Object.assign(folder, { page: null, problem: error.message });
   }
 }
 
-/** Reads one page at a time until it has a page of matches. `onProgress` is called after each. */
+/** Also reads the open folders in it. */
+async function loadFolders(folder) {
+  await loadFolder(folder);
+  for (const prefix of folder.page?.folders ?? []) {
+    if (listing.folders.has(prefix)) await loadFolders(listing.folders.get(prefix));
+  }
+}
+
+/** Asks until it has a page of matches. `onProgress` is called after each. */
 async function runSearch(search, onProgress) {
-  const wanted = listing.contains.toLowerCase();
+  const { prefix, contains } = listing;
   search.isRunning = true;
   try {
     for (let pages = 0; pages < SCAN_PAGES && search.next !== undefined && search.matches.length < PAGE_KEYS; pages += 1) {
-      const page = await listKeys({ prefix: listing.prefix, start: search.next, limit: SCAN_KEYS, keys_only: true });
+      const page = await listKeys({ prefix, contains, start: search.next, limit: PAGE_KEYS - search.matches.length, keys_only: true });
       if (listing.search !== search || browser.visit.signal.aborted) return;
-      const matches = page.entries.filter((entry) => escaped(entry.key).toLowerCase().includes(wanted));
-      search.matches.push(...matches);
-      Object.assign(search, { next: page.next, scanned: search.scanned + page.entries.length });
+      search.matches.push(...page.entries);
+      Object.assign(search, { next: page.next, scanned: search.scanned + page.searched });
       onProgress();
     }
   } catch (error) {
-    if (error.code !== "forbidden") throw error;
+    if (!isLasting(error)) throw error;
     search.problem = error.message;
   } finally {
     search.isRunning = false;
@@ -67,7 +66,7 @@ const isSearchLive = (search) => search.start === "" && search.next === undefine
 async function loadListing(onProgress) {
   const { search } = listing;
   if (!search) {
-    for (const folder of visibleFolders()) await loadFolder(folder);
+    await loadFolders(listing.folders.get(listing.prefix));
   } else if (!search.isRunning && search.scanned === 0 && search.next !== undefined) {
     await runSearch(search, onProgress);
   } else if (isSearchLive(search)) {

@@ -42,7 +42,7 @@ function noteOf(search) {
   const root = listing.folders.get(listing.prefix);
   if ((search ?? root).problem) return browser.readable.length > 0 ? `Enter a prefix that you may read: ${browser.readable.map((prefix) => escaped(prefix)).join(", ")}` : "";
   if (!search) return root.page && tree.rows.length === 0 ? (listing.prefix === "" ? "There are no keys yet." : "No key has this prefix.") : "";
-  const keys = `${search.next === undefined ? "all" : "the first"} ${search.scanned.toLocaleString("en")} keys`;
+  const keys = `${search.next === undefined ? "all" : "the first"} ${counted(search.scanned, "key")}`;
   const state = search.isRunning ? " Searching…" : isSearchLive(search) ? "" : " The result is not updated.";
   return `${search.matches.length}${search.start === "" ? "" : " more"} found in ${keys}.${state}`;
 }
@@ -58,6 +58,8 @@ function showTree() {
   if (tree.cursor === null) box.removeAttribute("aria-activedescendant");
   else box.setAttribute("aria-activedescendant", "tree-cursor");
   say(byId("tree-note"), noteOf(search));
+  // They act on the whole prefix, not on the matches.
+  byId("prefix-actions").hidden = Boolean(search);
 }
 
 function fillTreeRow(known, row) {
@@ -114,7 +116,15 @@ function onTreeKey(event) {
   act();
 }
 
+async function countPrefix() {
+  const { prefix } = listing;
+  report("prefix-outcome", "Counting…");
+  const outcome = await countKeys(prefix).then((count) => [counted(count, "key"), "done"], (error) => [`Not counted: ${error.message}`, "failed"]);
+  if (listing.prefix === prefix) report("prefix-outcome", ...outcome);
+}
+
 function startTree() {
+  byId("count").addEventListener("click", countPrefix);
   byId("tree").addEventListener("keydown", onTreeKey);
   byId("tree").addEventListener("click", (event) => {
     const row = event.target.closest("[role=treeitem]")?.row;

@@ -3,9 +3,11 @@
 const TABS = { "#cluster": clusterTab, "#keys": keysTab };
 
 function openNamedTab() {
-  const name = location.hash in TABS ? location.hash : "#cluster";
-  for (const link of byId("tabs").children) link.ariaCurrent = link.hash === name ? "page" : null;
-  if (TABS[name] !== session.tab) openTab(TABS[name]);
+  const tabAt = (hash) => TABS[hash.split("/")[0]] ?? clusterTab;
+  const tab = tabAt(location.hash);
+  for (const link of byId("tabs").children) link.ariaCurrent = tabAt(link.hash) === tab ? "page" : null;
+  if (tab !== session.tab) openTab(tab);
+  else if (tab === keysTab) followAddress();
 }
 
 startSession();
