@@ -1,6 +1,8 @@
 // The HTTP API, as the key browser uses it. Keys, values and ids are bytes, as in `bytes.js`.
 
 const API_TIMEOUT_MS = 15_000;
+/** The node deletes keys for up to 30 s. */
+const DELETION_TIMEOUT_MS = 45_000;
 /** A watch without any event for this long is dead. */
 const WATCH_SILENCE_MS = 30_000;
 const KEY_BYTES_MAX = 1_024;
@@ -61,6 +63,9 @@ async function countKeys(prefix) {
   }
   return count;
 }
+
+/** Returns the number of deleted keys. */
+const deleteKeys = async (prefix) => (await call("/keys", { prefix }, { method: "DELETE", signal: AbortSignal.timeout(DELETION_TIMEOUT_MS) })).count;
 
 /** A bound may not be longer than a key. No other key begins with one of the maximum length. */
 const rangeOfKey = (key) => (key.length < KEY_BYTES_MAX ? { start: key, end: `${key}\0` } : { prefix: key });

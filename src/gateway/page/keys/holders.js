@@ -1,4 +1,4 @@
-// Who holds each lock and who waits for it; and the leases, which can be granted, renewed and revoked.
+// Who holds each lock and who waits for it; the leases, which can be granted, renewed and revoked; and the members.
 //
 // A lock is the key `lock/NAME`, and its lease is `lock/NAME/HEX`. A waiter is the key `lock-queue/NAME/HEX`, with a lease
 // of the same name. The value of each says who it is. Waiters are served in the order in which their keys were created.
@@ -11,7 +11,7 @@ const WAITERS_MAX = 1_000;
 const WAITERS_SHOWN = 10;
 
 /** `inspected`: the id of the lease that the inspector shows. `problems`: why a list is not shown. */
-const holders = { locks: null, waiters: null, leases: null, problems: {}, inspected: null };
+const holders = { locks: null, waiters: null, leases: null, members: null, problems: {}, inspected: null };
 
 /** The name of a lock, from the key of a waiter or from the id of a holder's lease. */
 const lockNameIn = (id, prefix) => id.slice(prefix.length, id.lastIndexOf("/"));
@@ -24,6 +24,7 @@ async function loadHolders() {
     locks: () => listKeys({ prefix: LOCKS, limit: HOLDERS_MAX }),
     waiters: () => listKeys({ prefix: WAITERS, limit: WAITERS_MAX }),
     leases: () => listLeases({ prefix: listing.prefix, limit: HOLDERS_MAX }),
+    members: () => call("/members"),
   };
   for (const [name, load] of Object.entries(lists)) {
     try {
@@ -69,8 +70,13 @@ const leaseItems = () =>
     titleOf(linkTo(lease.id, () => inspectLease(lease.id)), lease.expiresAt),
     make("p", { class: "about" }, [holderOfLease(lease), plural(lease.keyCount, "key"), `TTL ${timeLeft(lease.ttlMs)}`].filter(Boolean).join(", "))));
 
+const memberItems = ({ members, leader }) =>
+  members.map(({ id, address, role, target, problem }) => make("li", {},
+    make("div", { class: "title" }, `Node ${id}, ${address}`, make("span", {}, `${role}${id === leader ? ", leader" : ""}${target === role ? "" : ` → ${target}`}`)),
+    problem && make("p", { class: "about failed" }, problem)));
+
 function showHolders() {
-  const { locks, waiters, leases, problems } = holders;
+  const { locks, waiters, leases, members, problems } = holders;
   const fillList = (id, items, notes) => update(byId(id), [...items, ...notes.filter(Boolean).map((note) => make("li", { class: "about" }, note))]);
   const lockList = locks ? lockItems() : [];
   fillList("locks", lockList, [
@@ -85,6 +91,7 @@ function showHolders() {
     leases?.leases.length === 0 && (listing.prefix === "" ? "There are no leases." : "No lease has this prefix."),
     leases?.hasMore && `These are the first ${leases.leases.length}. Enter a prefix to see others.`,
   ]);
+  fillList("members", members ? memberItems(members) : [], [problems.members, members?.leader === null && "No leader has answered, so this may be outdated."]);
 }
 
 async function inspectLease(id) {

@@ -60,6 +60,7 @@ function showTree() {
   say(byId("tree-note"), noteOf(search));
   // They act on the whole prefix, not on the matches.
   byId("prefix-actions").hidden = Boolean(search);
+  byId("delete-prefix").disabled = listing.prefix === "";
 }
 
 function fillTreeRow(known, row) {
@@ -116,15 +117,34 @@ function onTreeKey(event) {
   act();
 }
 
+/** Shows the number of keys with the prefix, and returns it. Null if that fails, or if the prefix changes meanwhile. */
 async function countPrefix() {
   const { prefix } = listing;
   report("prefix-outcome", "Counting…");
-  const outcome = await countKeys(prefix).then((count) => [counted(count, "key"), "done"], (error) => [`Not counted: ${error.message}`, "failed"]);
-  if (listing.prefix === prefix) report("prefix-outcome", ...outcome);
+  try {
+    const count = await countKeys(prefix);
+    if (listing.prefix !== prefix) return null;
+    report("prefix-outcome", counted(count, "key"), "done");
+    return count;
+  } catch (error) {
+    report("prefix-outcome", `Not counted: ${error.message}`, "failed");
+    return null;
+  }
+}
+
+async function confirmPrefixDeletion() {
+  const { prefix } = listing;
+  const count = await countPrefix();
+  if (!count || session.tab !== keysTab) return;
+  const hasLocks = prefix.startsWith(LOCKS) || (LOCKS.startsWith(prefix) && holders.locks?.entries.length > 0);
+  const effect = `All keys that begin with this are deleted, also those that are written meanwhile.${hasLocks ? BREAKS_LOCK : ""}`;
+  const remove = async () => `Deleted ${counted(await deleteKeys(prefix), "key")}.`;
+  confirmThen({ verb: "Delete", what: counted(count, "key"), subject: prefix, effect }, () => attempt("prefix-outcome", "deleted", remove));
 }
 
 function startTree() {
   byId("count").addEventListener("click", countPrefix);
+  byId("delete-prefix").addEventListener("click", confirmPrefixDeletion);
   byId("tree").addEventListener("keydown", onTreeKey);
   byId("tree").addEventListener("click", (event) => {
     const row = event.target.closest("[role=treeitem]")?.row;
