@@ -61,7 +61,11 @@ function lockItems() {
 function holderOfLease({ id, keyCount }) {
   const waiter = holders.waiters?.entries.find((entry) => entry.key === id);
   if (waiter) return `${holderIn(waiter)}, who waits`;
-  const lock = id.startsWith(LOCKS) && keyCount > 0 && holders.locks?.entries.find((entry) => entry.key === LOCKS + lockNameIn(id, LOCKS));
+  if (!id.startsWith(LOCKS) || keyCount === 0) return null;
+  const key = LOCKS + lockNameIn(id, LOCKS);
+  // The lease of a waiter of the HTTP API is named like that of the holder.
+  const isRival = (other) => other.id !== id && other.keyCount > 0 && other.id.startsWith(`${key}/`);
+  const lock = !holders.leases?.leases.some(isRival) && holders.locks?.entries.find((entry) => entry.key === key);
   return lock ? holderIn(lock) : null;
 }
 
