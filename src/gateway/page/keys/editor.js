@@ -4,7 +4,7 @@
  * `key`: null for none, and for a new one. `entry`: as the store has it; null if it is absent, undefined until that is known.
  * `form`: how the text area shows the bytes: `plain`, with `escapes`, or as indented `json`.
  */
-const editor = { key: null, isNew: false, entry: undefined, isSaving: false, form: "plain", prefersJson: true };
+const editor = { key: null, isNew: false, entry: undefined, isSaving: false, form: "plain", prefersJson: true, loadsBegun: 0, loadShown: 0 };
 /** Unsaved values by key, or under null for a new key: `{ text, form, version }`. They outlast the selection. */
 const drafts = new Map();
 
@@ -34,14 +34,16 @@ async function inspectKey(key) {
 async function loadKey() {
   const { key, entry: known } = editor;
   if (key === null) return;
-  const loading = (editor.loading = {});
+  const load = (editor.loadsBegun += 1);
   try {
     const now = await peekKey(key);
     const isSame = known !== undefined && now?.version === known?.version;
     const entry = now && (isSame ? { ...known, expiresAt: now.expiresAt } : await getKey(key));
-    if (editor.key !== key || editor.loading !== loading) return;
-    editor.entry = entry;
-    if (isSame || drafts.has(key)) showEditor();
+    // A later read that is still under way does not void this one: the next change needs the version that it has found.
+    if (editor.key !== key || load < editor.loadShown) return;
+    const isShown = editor.entry !== undefined && editor.entry?.version === entry?.version;
+    Object.assign(editor, { entry, loadShown: load });
+    if (isShown || drafts.has(key)) showEditor();
     else showValue();
     await loadElements();
   } catch (error) {
