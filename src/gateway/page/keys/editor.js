@@ -122,8 +122,9 @@ function keepDraft() {
 
 function typedBytes() {
   const text = byId("value").value;
+  const end = editor.entry?.value?.endsWith("\n") ? "\n" : "";
   try {
-    return editor.form === "escapes" ? unescaped(text) : fromText(editor.form === "json" ? compactJson(text) : text);
+    return editor.form === "escapes" ? unescaped(text) : fromText(editor.form === "json" ? compactJson(text) + end : text);
   } catch (error) {
     throw error instanceof SyntaxError ? new Error(`${error.message}. Turn off Format JSON to save the text as it is.`) : error;
   }
@@ -181,6 +182,13 @@ const setTtl = (text) =>
     return `The key ${lease === undefined ? "" : "has left its lease, and "}${text === null ? "does not expire" : `expires in ${timeLeft(ttl_ms)}`}.`;
   });
 
+/** A lock that leaves its lease ends too early, or never. */
+function changeTtl(text) {
+  const { key, lease } = editor.entry;
+  if (lease === undefined || ![LOCKS, WAITERS].some((prefix) => key.startsWith(prefix))) return setTtl(text);
+  confirmThen({ verb: "Change", what: "this TTL", subject: key, effect: `The key leaves its lease.${BREAKS_LOCK}` }, () => setTtl(text));
+}
+
 const increment = () =>
   attempt("outcome", "incremented", async () => `Incremented in version ${await changeKey(editor.key, { exists: true }, { op: "incr" })}.`);
 
@@ -208,8 +216,8 @@ function startEditor() {
   byId("escapes").addEventListener("change", toggleEscapes);
   byId("json").addEventListener("change", toggleJson);
   byId("overwrite").addEventListener("click", () => save(editor.entry?.version ?? 0));
-  onButtonOrEnter("expire", "ttl", () => setTtl(byId("ttl").value));
-  byId("persist").addEventListener("click", () => setTtl(null));
+  onButtonOrEnter("expire", "ttl", () => changeTtl(byId("ttl").value));
+  byId("persist").addEventListener("click", () => changeTtl(null));
   byId("increment").addEventListener("click", increment);
   byId("discard").addEventListener("click", () => {
     drafts.delete(editor.key);
