@@ -52,8 +52,10 @@ impl Folders {
 
     /// The child for the next key that is not listed yet.
     pub fn child(&mut self, entry: Entry) -> Child {
-        let is_delimiter = |at: &usize| !self.delimiter.is_empty() && entry.key[*at..].starts_with(&self.delimiter);
-        match (self.prefix_bytes..entry.key.len()).find(is_delimiter) {
+        if self.delimiter.is_empty() {
+            return Child::Key(entry);
+        }
+        match (self.prefix_bytes..entry.key.len()).find(|at| entry.key[*at..].starts_with(&self.delimiter)) {
             Some(at) => Child::Folder(self.last.insert(entry.key.slice(..at + self.delimiter.len())).clone()),
             None => Child::Key(entry),
         }

@@ -11,7 +11,8 @@ use super::keys::Item;
 use super::response::{ApiError, Response};
 use super::search::Search;
 use bytes::Bytes;
-use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, end_of_prefix};
+use synod_client::tasks::level::{Child, Folders};
+use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
 
 pub(super) const PARAMETERS: &[&str] =
@@ -30,7 +31,7 @@ const READ_BYTES_MAX: usize = 8 << 20;
 struct List {
     /// What is left to read.
     range: Range,
-    prefix_bytes: usize,
+    folders: Folders,
     delimiter: Option<Bytes>,
     search: Option<Search>,
     limit: usize,
@@ -77,7 +78,10 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
     };
     Ok(Box::new(List {
         range: Range { content, reverse, ..arguments.range() },
-        prefix_bytes: arguments.bytes("prefix").map_or(0, |prefix| prefix.len()),
+        folders: Folders::new(
+            arguments.bytes("prefix").map_or(0, |prefix| prefix.len()),
+            delimiter.clone().unwrap_or_default(),
+        ),
         delimiter,
         search,
         limit: limit_of(arguments)?,
@@ -161,7 +165,7 @@ impl List {
             return Some(first_match.key.clone());
         }
         for entry in page.entries {
-            if self.is_in_last_group(&entry.key) {
+            if self.folders.is_listed(&entry.key) {
                 continue;
             }
             if self.len() == self.limit {
@@ -173,36 +177,21 @@ impl List {
                     continue;
                 }
             }
-            if let Some(group) = self.group_of(&entry.key) {
-                self.kept_bytes += group.len();
-                self.groups.push(group);
-                continue;
-            }
-            let mut item = Item::new(entry, true);
+            let mut item = match self.folders.child(entry) {
+                Child::Key(entry) => Item::new(entry, true),
+                Child::Folder(group) => {
+                    self.kept_bytes += group.len();
+                    self.groups.push(group);
+                    continue;
+                }
+            };
             if !self.has_values {
                 item.entry.value.value = Bytes::new();
             }
             self.kept_bytes += item.entry.key.len() + item.entry.value.value.len();
             self.items.push(item);
         }
-        match (page.next?, self.groups.last()) {
-            (next, Some(group)) if next.starts_with(group) => {
-                Some(end_of_prefix(group)).filter(|end| !end.is_empty() && self.range.contains(end))
-            }
-            (next, _) => Some(next),
-        }
-    }
-
-    fn is_in_last_group(&self, key: &[u8]) -> bool {
-        self.groups.last().is_some_and(|group| key.starts_with(group))
-    }
-
-    /// The key up to the end of its first delimiter after the prefix.
-    fn group_of(&self, key: &Bytes) -> Option<Bytes> {
-        let delimiter = self.delimiter.as_ref()?;
-        let mut windows = key.get(self.prefix_bytes..)?.windows(delimiter.len());
-        let at = windows.position(|window| window == delimiter)?;
-        Some(key.slice(..self.prefix_bytes + at + delimiter.len()))
+        self.folders.skip(page.next?, &self.range)
     }
 
     fn response(&self, next: Option<Bytes>, revision: u64) -> Response {
