@@ -135,6 +135,9 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
     let tip = match error.kind() {
         ErrorKind::InvalidSubcommand => line.foreign_command(),
         ErrorKind::UnknownArgument if lacks_dashes => Some("write -- before the command to run".into()),
+        ErrorKind::MissingRequiredArgument if lacks_dashes && line.before("debounce").is_some() => {
+            Some("--debounce needs a command to run, after --".into())
+        }
         _ => None,
     };
     if let Some(tip) = tip {
