@@ -4,6 +4,7 @@
 
 use crate::blocking::{Cas, Error, Settled, TxnDone};
 use crate::outcome::{Cause, End, Failure};
+use crate::tasks::page_of;
 use crate::write_id::WriteId;
 use bytes::Bytes;
 use synod_proto::kv::{
@@ -48,6 +49,13 @@ pub(crate) fn get(key: Bytes) -> Call<Option<Versioned>> {
             Served::Done(Done { answer: Answer::Found(found), .. }) => Ok(Some(found)),
             _ => Ok(None),
         },
+    }
+}
+
+pub(crate) fn get_at(key: Bytes, revision: u64) -> Call<Option<Versioned>> {
+    Call {
+        op: RequestOp::Query(Query::Keys(vec![key]).at(revision)),
+        decode: |served| Ok(page_of(served).map_err(Error::NotDone)?.1.entries.pop().map(|entry| entry.value)),
     }
 }
 
@@ -199,10 +207,7 @@ pub(crate) fn task_error(failure: Failure, was_write: bool) -> Error {
 /// Why a watch has ended.
 pub(crate) fn watch_failure(end: End) -> Failure {
     match end {
-        End::Done(Served::Compacted { after }) => Failure {
-            tries: 1,
-            ..Failure::new(Cause::Compacted, format!("they remember all changes after revision {after}"))
-        },
+        End::Done(Served::Compacted { after }) => Failure::compacted(after),
         End::Done(_) => protocol_error(),
         End::NotDone(failure) | End::Unknown(failure) => failure,
     }

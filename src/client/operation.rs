@@ -82,7 +82,7 @@ pub(super) struct Operation {
     pub(super) attempts: u64,
     /// How many times a connected endpoint was not asked because it could not serve this operation.
     pub(super) passed_over: usize,
-    /// Of a watch: a node has forgotten the changes from its position up to this revision. `None` after any progress.
+    /// Of a watch or an old read: the nodes so far have forgotten the changes up to this revision. `None` after any progress.
     pub(super) compacted: Option<u64>,
     /// Since when it has waited for a node that serves it. `None`: it is a watch, and one does.
     pub(super) unserved_since: Option<Time>,

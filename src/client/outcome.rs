@@ -114,7 +114,20 @@ impl End {
     }
 }
 
+/// Precedes the revision in the detail of [`Cause::Compacted`].
+const OLDEST_LABEL: &str = "they remember all changes after revision ";
+
 impl Failure {
+    /// The failure that [`Served::Compacted`] stands for.
+    pub fn compacted(after: u64) -> Failure {
+        Failure { tries: 1, ..Failure::new(Cause::Compacted, format!("{OLDEST_LABEL}{after}")) }
+    }
+
+    /// Of [`Cause::Compacted`]: the lowest revision at which the read, or after which the watch, could have begun.
+    pub fn oldest_revision(&self) -> Option<u64> {
+        self.detail.strip_prefix(OLDEST_LABEL)?.parse().ok()
+    }
+
     pub(super) fn new(cause: Cause, detail: impl Into<String>) -> Failure {
         Failure { cause, tries: 0, detail: detail.into() }
     }

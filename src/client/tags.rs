@@ -72,7 +72,7 @@ fn range_of(op: &mut RequestOp) -> Option<&mut Range> {
         RequestOp::Watch { range, .. } => Some(range),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
             Query::Range(range) | Query::Changes { range, .. } => Some(range),
-            Query::Keys(_) | Query::Leases(_) => None,
+            Query::Keys(_) | Query::Leases(_) | Query::At { .. } => None,
         },
         _ => None,
     }

@@ -4,6 +4,7 @@
 //! safe: `docs/internals/safety.md`, "Damage".
 
 use super::turn::Turn;
+use crate::kv::HISTORY_BYTES;
 use crate::machine::{DamageFinding, Machine, Origin, Settings};
 use crate::storage::snapshot::{Header, snapshot_name};
 use crate::storage::unreadable;
@@ -45,9 +46,20 @@ pub fn recover<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
+    watch: impl FnMut(Progress<'_>),
+) -> Result<(Turn<F>, Identity), RecoverError> {
+    recover_with_history(files, options, settings, HISTORY_BYTES, watch)
+}
+
+/// As [`recover`], with this `--history-bytes` from the first replayed entry on.
+pub fn recover_with_history<F: Files>(
+    files: F,
+    options: &Options,
+    settings: Settings,
+    history_bytes: usize,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
+    let error = match recover_once(files.clone(), options, settings.clone(), history_bytes, &[], &mut watch) {
         Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
         opened => return opened,
     };
@@ -65,7 +77,7 @@ pub fn recover<F: Files>(
          have shown it what that may have been (docs/troubleshooting.md, \"Damage\")"
     );
     watch(Progress::LogLost);
-    recover_once(files, options, settings, &findings(error), &mut watch)
+    recover_once(files, options, settings, history_bytes, &findings(error), &mut watch)
 }
 
 /// Whether no peer could replace the log. The `--cluster` of a voter with peers lists some of them
@@ -81,6 +93,7 @@ fn recover_once<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
+    history_bytes: usize,
     lost: &[DamageFinding],
     watch: &mut dyn FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
@@ -93,6 +106,7 @@ fn recover_once<F: Files>(
     };
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
+    machine.set_history_limit(history_bytes);
     let mut restart = storage.newest_snapshot(&machine.empty_state()).map_err(RecoverError::Directory)?;
     let base = restart.slot();
     if let Some(state) = restart.state.take() {

@@ -19,15 +19,7 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         RequestOp::Get { key }
         | RequestOp::GetStale { key, at_least: _ }
         | RequestOp::Elements { key, version: _, rank: _ } => check(Right::Read(key)),
-        RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => match query {
-            Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
-                keys.iter().try_for_each(|key| check(Right::Read(key)))
-            }
-            Query::Range(range) | Query::Changes { range, after: _ } | Query::Leases(LeaseQuery::Range(range)) => {
-                check(Right::ReadRange(range))
-            }
-            Query::Leases(LeaseQuery::Keys { lease, start: _ }) => check(Right::Read(lease)),
-        },
+        RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => of_query(query, check),
         RequestOp::Watch { range, after: _ } => check(Right::ReadRange(range)),
         // Private parts of the status are left out for users who are no admins.
         RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { request_id: _ } => Ok(()),
@@ -35,6 +27,19 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         RequestOp::ReadProgram(_) | RequestOp::ReplyPart { offset: _ } | RequestOp::WritePart(_) => Ok(()),
         RequestOp::Members(_) if !op.has_effect() => Ok(()),
         RequestOp::FinishUpgrade | RequestOp::Members(_) | RequestOp::Init(_) => check(Right::Admin),
+    }
+}
+
+fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
+    match query {
+        Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
+            keys.iter().try_for_each(|key| check(Right::Read(key)))
+        }
+        Query::Range(range) | Query::Changes { range, after: _ } | Query::Leases(LeaseQuery::Range(range)) => {
+            check(Right::ReadRange(range))
+        }
+        Query::Leases(LeaseQuery::Keys { lease, start: _ }) => check(Right::Read(lease)),
+        Query::At { query, revision: _ } => of_query(query, check),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::tasks::count::Count;
 use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
 use crate::tasks::sorted::SortedScan;
-use crate::tasks::{Task, page_of};
+use crate::tasks::{At, Task, page_of};
 use bytes::Bytes;
 use futures_core::Stream;
 use std::future::poll_fn;
@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::vec;
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Query, Range};
+use synod_proto::kv::{Query, Range, Versioned};
 use synod_proto::wire::RequestOp;
 
 /// The entries of a range, fetched page by page: [`Client::entries`]. The stream ends after an error.
@@ -41,6 +41,19 @@ impl Client {
         let mut scan = SortedScan::new(range);
         self.run_task(&mut scan).await?;
         Ok(scan.into_snapshot().expect("the task is complete"))
+    }
+
+    /// All entries of a range as they were at a recent revision, without TTLs. Fails with
+    /// [`Cause::Compacted`](crate::Cause::Compacted) if no node remembers it.
+    pub async fn scan_at(&self, range: Range, revision: u64) -> Result<Snapshot, Error> {
+        let mut scan = At { revision, task: SortedScan::new(range) };
+        self.run_task(&mut scan).await?;
+        Ok(scan.task.into_snapshot().expect("the task is complete"))
+    }
+
+    /// As [`Client::scan_at`], for one key. `None`: it was absent.
+    pub async fn get_at(&self, key: impl Into<Bytes>, revision: u64) -> Result<Option<Versioned>, Error> {
+        self.send(calls::get_at(key.into(), revision)).await
     }
 
     /// The keys and folders directly below `prefix`, in order and without values: with `app/` and `/`, the key `app/port`

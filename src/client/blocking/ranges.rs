@@ -7,11 +7,11 @@ use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
 use crate::tasks::scan::{Scan, Update};
 use crate::tasks::sorted::{Snapshot, SortedScan};
-use crate::tasks::{Task, page_of};
+use crate::tasks::{At, Task, page_of};
 use bytes::Bytes;
 use std::vec;
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Query, Range};
+use synod_proto::kv::{Query, Range, Versioned};
 use synod_proto::wire::RequestOp;
 
 /// The entries of a range, fetched page by page: [`Client::entries`].
@@ -55,6 +55,19 @@ impl Client {
     /// corrections may remove some of these.
     pub fn updates(&mut self, range: Range) -> Updates<'_> {
         Updates { client: self, scan: Scan::new(range), has_failed: false }
+    }
+
+    /// All entries of a range as they were at a recent revision, without TTLs. Fails with
+    /// [`Cause::Compacted`](crate::Cause::Compacted) if no node remembers it.
+    pub fn scan_at(&mut self, range: Range, revision: u64) -> Result<Snapshot, Error> {
+        let mut scan = At { revision, task: SortedScan::new(range) };
+        self.run_task(&mut scan)?;
+        Ok(scan.task.into_snapshot().expect("the task is complete"))
+    }
+
+    /// As [`Client::scan_at`], for one key. `None`: it was absent.
+    pub fn get_at(&mut self, key: impl Into<Bytes>, revision: u64) -> Result<Option<Versioned>, Error> {
+        self.send(calls::get_at(key.into(), revision))
     }
 
     /// The keys and folders directly below `prefix`, in order and without values: with `app/` and `/`, the key `app/port`

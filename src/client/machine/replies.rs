@@ -44,7 +44,9 @@ impl ClientMachine {
                 return;
             }
         }
-        let other_way = match &reply.leader {
+        // The leader remembers no more than others, and following it would keep them from being asked.
+        let is_compacted = matches!(reply.outcome, Outcome::Done(Served::Compacted { .. }));
+        let other_way = match reply.leader.as_ref().filter(|_| !is_compacted) {
             Some((node, address)) => {
                 let leader = (*node, &**address);
                 self.links.follow(endpoint, leader, now, &self.options, effects)
@@ -58,6 +60,7 @@ impl ClientMachine {
         let is_awaited =
             operation.attempt().is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
         let is_watch = operation.is_watch();
+        let needs_history = is_watch || operation.op.is_old_read();
         if let Some(tags) = &mut operation.tags {
             let are_missing = match &mut reply.outcome {
                 _ if !is_awaited => return, // that attempt may have asked for another form of values
@@ -77,7 +80,7 @@ impl ClientMachine {
         }
         match reply.outcome {
             // A watch goes on from its own position with each attempt, so replies to earlier ones do not count.
-            Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if is_watch && !is_awaited => {}
+            Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if needs_history && !is_awaited => {}
             Outcome::Done(Served::Changes(changes)) if is_watch => {
                 self.links.served(endpoint);
                 let Purpose::Caller(token) = operation.purpose else {
@@ -87,11 +90,14 @@ impl ClientMachine {
                 let end = End::Done(Served::Changes(changes));
                 effects.push(Effect::Finished { token, end });
             }
-            Outcome::Done(Served::Compacted { after })
-                if is_watch && operation.passed_over + 1 < self.links.all().count() =>
-            {
+            Outcome::Done(Served::Compacted { after }) if needs_history => {
                 // Each node remembers other changes: those since its own start.
+                let after = operation.compacted.map_or(after, |lowest| lowest.min(after));
                 operation.passed_over += 1;
+                if operation.passed_over >= self.links.all().count() {
+                    self.links.served(endpoint);
+                    return self.on_done(now, serial, Served::Compacted { after }, effects);
+                }
                 operation.compacted = Some(after);
                 operation.refuse_attempt(Failure::new(Cause::Compacted, ""));
                 self.links.answered(endpoint);

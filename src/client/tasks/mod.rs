@@ -33,10 +33,30 @@ pub trait Task {
     fn receive(&mut self, served: Served) -> Result<(), Failure>;
 }
 
+/// A scan, count or level as of a recent revision. All its pages have that revision, so it needs no corrections.
+#[derive(Clone, Debug)]
+pub struct At<T> {
+    /// The revision.
+    pub revision: u64,
+    /// The task, which has the result.
+    pub task: T,
+}
+
+impl<T: Task> Task for At<T> {
+    fn next_op(&self) -> Option<RequestOp> {
+        self.task.next_op().map(|op| op.at(self.revision))
+    }
+
+    fn receive(&mut self, served: Served) -> Result<(), Failure> {
+        self.task.receive(served)
+    }
+}
+
 /// The page in the answer to a query, and the revision of its read.
 pub(super) fn page_of(served: Served) -> Result<(u64, Page), Failure> {
     match served {
         Served::Done(Done { revision, answer: Answer::Page(page), .. }) => Ok((revision, *page)),
+        Served::Compacted { after } => Err(Failure::compacted(after)),
         _ => Err(Failure::new(Cause::Protocol, "another answer than a page to a query")),
     }
 }

@@ -286,7 +286,7 @@ fn a_watch_ends_as_compacted_once_every_node_has_forgotten() {
     script.goes_on_at("c", 3);
     assert!(script.ends.is_empty());
     script.answer("c", compacted(85));
-    assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 85 }))]);
+    assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 80 }))], "the lowest");
     assert_eq!(script.client.open_operations(), 0);
 }
 

@@ -7,6 +7,7 @@
 //!   three come from `synod_proto`.
 //! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes, and
 //!   `headroom`: their space for one large entry. `pages`: the answers to queries.
+//! * `old_values`: what the last changes replaced. `old_read`: queries at an old revision.
 //! * `actions`: what transactions do to the map. `read_txn`: those that only read. `decimal`: sums of decimal numbers.
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
@@ -45,6 +46,8 @@ mod lease_actions;
 mod leases;
 mod map;
 mod notices;
+mod old_read;
+mod old_values;
 mod open_values;
 mod overlay;
 mod pages;
@@ -67,6 +70,8 @@ mod usage;
 mod write;
 
 #[cfg(test)]
+mod history_tests;
+#[cfg(test)]
 mod lease_tests;
 #[cfg(test)]
 mod model_tests;
@@ -84,6 +89,8 @@ pub use collection::{Collection, HoldsCollection};
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
 pub use key::Key;
 pub use notices::{Notice, What};
+pub(crate) use old_read::OldRead;
+pub use old_values::HISTORY_BYTES;
 pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;

@@ -4,19 +4,21 @@ use super::changes::Recorded;
 use super::collection::HoldsCollection;
 use super::command::{Answer, Versioned};
 use super::lease::{LeaseInfo, LeaseQuery};
+use super::old_read::OldRead;
 use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
 use super::state::State;
 use super::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
+use synod_proto::kv::history::KeyState;
 use synod_proto::kv::typed::tagged;
 
 /// Most changes that a node goes through for one page. If there are more, it answers as if it had forgotten some.
 const CHANGES_MAX: usize = 30_000;
 
 /// A page that is being filled.
-struct Filling {
+pub(super) struct Filling {
     page: Page,
     bytes: usize,
     /// The page ends when it reaches this size.
@@ -49,8 +51,21 @@ impl Filled {
 }
 
 impl Filling {
-    fn new(bytes_max: usize) -> Filling {
+    pub(super) fn new(bytes_max: usize) -> Filling {
         Filling { page: Page::default(), bytes: 0, bytes_max, skipped: 0, first_expiry: None, collection: None }
+    }
+
+    pub(super) fn finish(self) -> Filled {
+        Filled { page: self.page, first_expiry: self.first_expiry, collection: self.collection }
+    }
+
+    pub(super) fn mark_compacted(&mut self) {
+        self.page.is_compacted = true;
+    }
+
+    /// Makes the page full.
+    pub(super) fn end(&mut self) {
+        self.bytes_max = 0;
     }
 
     fn is_full(&self) -> bool {
@@ -78,7 +93,7 @@ impl Filling {
         }
         let value = match content {
             RangeContent::Values => self.value_of(key, stored),
-            RangeContent::Tagged => Versioned {
+            RangeContent::Tagged | RangeContent::Transitions => Versioned {
                 value: tagged(stored.collection().map(|collection| collection.kind()), stored.value()),
                 created: stored.created(),
                 version: stored.version(),
@@ -90,11 +105,28 @@ impl Filling {
         self.push_entry(Entry { key: Bytes::copy_from_slice(key), value, ttl_ms });
     }
 
-    /// Passes the `entries` of `range` to `add` in its direction, until its limit is reached or the page is full.
-    fn walk<'e, T>(
+    /// As [`Filling::push`], for a key as it was.
+    pub(super) fn push_old(&mut self, key: &[u8], old: KeyState<'_>, content: RangeContent) {
+        self.page.count += 1;
+        let value = match content {
+            RangeContent::Count => return,
+            RangeContent::Keys => Bytes::new(),
+            RangeContent::Values => Bytes::copy_from_slice(old.value.value),
+            RangeContent::Tagged | RangeContent::Transitions => tagged(old.collection, old.value.value),
+        };
+        let key = Bytes::copy_from_slice(key);
+        if content == RangeContent::Values && old.collection.is_some() {
+            self.collection.get_or_insert(key.clone());
+        }
+        let value = Versioned { value, created: old.value.created, version: old.value.version };
+        self.push_entry(Entry { key, value, ttl_ms: None });
+    }
+
+    /// Passes the `entries` of `range`, which are in its direction, to `add` until its limit is reached or the page is full.
+    pub(super) fn walk<'e, T>(
         &mut self,
         range: &Range,
-        mut entries: impl DoubleEndedIterator<Item = (&'e [u8], T)>,
+        mut entries: impl Iterator<Item = (&'e [u8], T)>,
         mut add: impl FnMut(&mut Filling, &[u8], T),
     ) {
         let limit = match range.limit {
@@ -103,8 +135,7 @@ impl Filling {
         };
         let mut last = None;
         while self.page.count < limit {
-            let next = if range.reverse { entries.next_back() } else { entries.next() };
-            let Some((key, entry)) = next else { break };
+            let Some((key, entry)) = entries.next() else { break };
             if self.is_full() {
                 // The next page begins here. Going back, it ends before the last key of this one.
                 self.page.next = if range.reverse { last } else { Some(key) }.map(Bytes::copy_from_slice);
@@ -142,11 +173,15 @@ impl State {
             Query::Keys(keys) => self.query_keys(keys, now, &mut filling),
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
+            Query::At { revision, query } => {
+                let mut read = OldRead::new(*revision, (**query).clone());
+                return read.advance(self, &mut { usize::MAX }, bytes_max).expect("there are fewer records");
+            }
             Query::Leases(LeaseQuery::Range(range)) => self.query_leases(range, now, &mut filling),
             Query::Leases(LeaseQuery::Keys { lease, start }) => self.query_lease_keys(lease, start, now, &mut filling),
             Query::Leases(LeaseQuery::OfKeys(keys)) => self.query_leases_of(keys, now, &mut filling),
         }
-        Filled { page: filling.page, first_expiry: filling.first_expiry, collection: filling.collection }
+        filling.finish()
     }
 
     /// A due key that is not removed yet is no change, so this query must wait until there is none
@@ -154,8 +189,7 @@ impl State {
     fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
         let changed = self.store().changed_after(after);
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
-            filling.page.is_compacted = true;
-            return;
+            return filling.mark_compacted();
         };
         let is_in_range = |key: &&[u8]| range.contains(key);
         let mut keys: Vec<&[u8]> = changed.map(Recorded::key).filter(is_in_range).collect();
@@ -191,7 +225,8 @@ impl State {
 
     fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
         let Some(bounds) = bounds_of(range) else { return };
-        filling.walk(range, self.store().range(bounds), |filling, key, stored| match self.hides(stored) {
+        let entries = range_order(range, self.store().range(bounds));
+        filling.walk(range, entries, |filling, key, stored| match self.hides(stored) {
             true => filling.skipped += 1,
             false => filling.push(self, (key, stored), range.content, now),
         });
@@ -200,7 +235,7 @@ impl State {
     fn query_leases(&self, range: &Range, now: LogTime, filling: &mut Filling) {
         let Some(bounds) = bounds_of(range) else { return };
         let leases = self.store().leases().range(bounds).map(|lease| (&*lease.id, lease));
-        filling.walk(range, leases, |filling, id, lease| {
+        filling.walk(range, range_order(range, leases), |filling, id, lease| {
             if lease.head.deadline <= self.log_time() {
                 filling.skipped += 1;
             } else if let Some(remaining_ms) = filling.count(Some(lease.head.deadline), now)
@@ -249,10 +284,15 @@ impl State {
     }
 }
 
+/// Ascending entries in the direction of `range`.
+pub(super) fn range_order<I: DoubleEndedIterator>(range: &Range, mut entries: I) -> impl Iterator<Item = I::Item> {
+    std::iter::from_fn(move || if range.reverse { entries.next_back() } else { entries.next() })
+}
+
 type Bounds<'r> = (Bound<&'r [u8]>, Bound<&'r [u8]>);
 
 /// `None`: the range is empty.
-fn bounds_of(range: &Range) -> Option<Bounds<'_>> {
+pub(super) fn bounds_of(range: &Range) -> Option<Bounds<'_>> {
     let end = match &*range.end {
         [] => Bound::Unbounded,
         end if end <= &*range.start => return None,

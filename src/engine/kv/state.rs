@@ -418,6 +418,11 @@ impl State {
         self.store.changes_known_after()
     }
 
+    /// Sets the memory for old values, which is none at first.
+    pub fn set_history_budget(&mut self, bytes: usize) {
+        self.store.history.set_budget(bytes);
+    }
+
     /// Names the buffer that the next entry was decoded from, so that recent changes can refer to it instead of copying.
     pub fn share(&mut self, entry: &Bytes) {
         self.store.share(entry);

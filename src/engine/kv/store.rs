@@ -26,6 +26,7 @@ use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
 use super::leases::Leases;
 use super::map::{OrderedMap, Place};
+use super::old_values::History;
 use super::stored::Stored;
 use super::tree::Garbage;
 use crate::program::Found;
@@ -41,6 +42,8 @@ pub(super) struct Store {
     leases: Leases,
     /// Not part of the replicated state.
     recent: RecentChanges,
+    /// Nor is this.
+    pub(super) history: History,
     revision: u64,
     totals: Totals,
     cut: Option<MapCut>,
@@ -399,6 +402,7 @@ impl Store {
             return false;
         };
         self.recent.push(self.revision, key.into(), None);
+        self.history.push(self.revision, key, &old, false);
         self.totals.subtract(key, &old);
         assert!(
             !self.map.is_empty() || self.totals.bytes == 0,
@@ -468,6 +472,7 @@ impl Store {
         }
         let present = self.map.at_mut(place);
         assert!(present.version() < version, "version-never-repeats: version {version} after {}", present.version());
+        self.history.push(version, key, present, is_new);
         if !is_new {
             new.created = present.created();
         }
@@ -553,6 +558,7 @@ impl Store {
     pub(super) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
         self.recent.begin_after(revision);
+        self.history.begin_after(revision);
     }
 
     /// The highest key.

@@ -17,6 +17,7 @@ use super::map::CACHE_LINE_BYTES;
 use crate::program::Value;
 use bytes::Bytes;
 use std::fmt;
+use synod_proto::kv::history::KeyState;
 
 /// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
 const SMALL_BYTES_MAX: usize = 1024;
@@ -54,6 +55,8 @@ struct Large {
     /// Empty in a collection.
     value: Bytes,
     collection: Option<Collection>,
+    /// That of the collection. It stays while the collection is taken out.
+    kind: Option<u8>,
 }
 
 impl Stored {
@@ -77,6 +80,26 @@ impl Stored {
             Block::Small(_) => None,
             Block::Large(large) => large.collection.as_ref(),
         }
+    }
+
+    /// The kind of the collection, even if it is taken out.
+    pub(super) fn kind(&self) -> Option<u8> {
+        match &self.block {
+            Block::Small(_) => None,
+            Block::Large(large) => large.kind,
+        }
+    }
+
+    /// The bytes of the value, unless copying them is cheaper than sharing.
+    pub(super) fn shared_value(&self) -> Option<&Bytes> {
+        match &self.block {
+            Block::Small(_) => None,
+            Block::Large(large) => Some(&large.value),
+        }
+    }
+
+    pub(super) fn state(&self) -> KeyState<'_> {
+        KeyState { value: self.view(), collection: self.kind() }
     }
 
     /// Takes the collection out, and leaves an empty string.
@@ -214,6 +237,7 @@ impl Large {
             version: head.version,
             expiry: head.expiry.map_or(0, Expiry::word),
             value: Bytes::new(),
+            kind: Some(collection.kind()),
             collection: Some(collection),
         }
     }
@@ -228,6 +252,7 @@ impl Block {
                 expiry: expiry.map_or(0, Expiry::word),
                 value: Bytes::copy_from_slice(of.value),
                 collection: None,
+                kind: None,
             })),
             None => Block::Small([&version, of.value].concat().into()),
             Some(expiry) => Block::Small([&version, &expiry.word().to_be_bytes(), of.value].concat().into()),

@@ -66,12 +66,30 @@ impl Machine {
 
     pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
-        let change = self.memory.measure(memory, usage, self.settings.quota.bytes);
+        let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
+        self.fit_history();
         self.note_reply_room();
         directives.extend(change.map(|is_short| match is_short {
             true => Directive::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),
             false => Directive::Note(Note::MemoryAvailable),
         }));
+    }
+
+    /// `--history-bytes`.
+    pub fn history_limit(&self) -> usize {
+        self.history_limit
+    }
+
+    /// Sets `--history-bytes`.
+    pub fn set_history_limit(&mut self, bytes: usize) {
+        self.history_limit = bytes;
+        self.fit_history();
+    }
+
+    /// Old values get only the memory that the data leaves.
+    pub(super) fn fit_history(&mut self) {
+        let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
+        self.state.set_history_budget(self.history_limit.min(spare));
     }
 
     pub(super) fn reply_room(&self) -> ReplyRoom {

@@ -24,7 +24,7 @@ use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
 use super::translate;
 use super::watches::Watches;
-use crate::kv::State;
+use crate::kv::{HISTORY_BYTES, State};
 use crate::program::Executor;
 use std::time::Duration;
 use synod_paxos::rules::Basics;
@@ -54,6 +54,8 @@ pub struct Machine {
     pub(super) entry_bytes: usize,
     pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
+    /// `--history-bytes`.
+    pub(super) history_limit: usize,
     pub(super) shutdown: Option<Shutdown>,
     /// The request to found a cluster that waits for a survey.
     pub(super) waiting_init: Option<(Requester, Box<InitRequest>)>,
@@ -86,6 +88,8 @@ impl Machine {
         let alone = settings.nodes.is_empty().then_some(settings.node);
         let membership = Membership::founding(settings.nodes.iter().copied().chain(alone)).under(settings.rules);
         assert!(membership.contains(settings.node), "{} is not among its own cluster's nodes", settings.node);
+        let mut state = State::under(settings.rules, settings.seed);
+        state.set_history_budget(HISTORY_BYTES);
         Machine {
             identity: Identity::new(&settings),
             clients: Clients::new(&settings),
@@ -99,7 +103,8 @@ impl Machine {
             sync_times: SyncTimes::default(),
             lag: Lag::new(settings.election_timeout),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
-            state: State::under(settings.rules, settings.seed),
+            state,
+            history_limit: HISTORY_BYTES,
             replica: Replica::new(settings.replica_config(membership)),
             settings,
             shutdown: None,

@@ -77,9 +77,20 @@ impl RealMemory {
         self.last.map_or(configured, |last| lowered(last).min(configured))
     }
 
-    /// Takes a measurement at this `usage`. Returns whether the node is short of memory, if that has changed.
-    pub(super) fn measure(&mut self, memory: Memory, usage: u64, configured_bytes: u64) -> Option<bool> {
-        self.last = Some((memory, memory.usage_max(usage)));
+    /// By how much the memory allows `usage` to grow.
+    pub(super) fn spare_bytes(&self, usage: u64) -> u64 {
+        self.last.map_or(u64::MAX, |(_, usage_max)| usage_max.saturating_sub(usage))
+    }
+
+    /// Takes a measurement at this `usage`. The bytes of the `history` are no overhead, because it yields to data.
+    /// Returns whether the node is short of memory, if that has changed.
+    pub(super) fn measure(
+        &mut self,
+        memory: Memory,
+        (usage, history): (u64, u64),
+        configured_bytes: u64,
+    ) -> Option<bool> {
+        self.last = Some((memory, memory.usage_max(usage + history)));
         let (quota, was_short) = (self.quota_bytes(configured_bytes), self.is_short);
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
         self.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;

@@ -30,6 +30,7 @@ impl Machine {
         self.replica.skip_to(state.applied(), state.log_time());
         self.replica.note_digest(state.applied(), state.digest());
         self.state = state;
+        self.fit_history();
     }
 
     /// The slot of the snapshot from which it started; 0 if there was none.
@@ -139,6 +140,7 @@ impl Machine {
         self.replica.skip_to(slot, state.log_time());
         self.replica.note_digest(slot, state.digest());
         let old = std::mem::replace(&mut self.state, state);
+        self.fit_history();
         self.time.follow(&self.state);
         self.expired_before += old.expired_keys();
         self.append(vec![Record::Installed { slot }], directives);

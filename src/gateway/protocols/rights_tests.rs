@@ -91,7 +91,9 @@ fn next_query(last: Option<&Query>) -> Option<Query> {
         Some(Query::Changes { .. }) => LeaseQuery::Range(range).into(),
         Some(Query::Leases(LeaseQuery::Range(_))) => LeaseQuery::keys(KEY).into(),
         Some(Query::Leases(LeaseQuery::Keys { .. })) => LeaseQuery::OfKeys(vec![KEY]).into(),
-        Some(Query::Leases(LeaseQuery::OfKeys(_))) => return None,
+        Some(Query::Leases(LeaseQuery::OfKeys(_))) => Query::Keys(vec![KEY]).at(1),
+        Some(Query::At { query, .. }) if matches!(**query, Query::Keys(_)) => Query::Range(range).at(1),
+        Some(Query::At { .. }) => return None,
     })
 }
 

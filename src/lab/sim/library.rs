@@ -200,6 +200,10 @@ impl Library {
             self.check_outcome(cluster, (client, lane), token, op, end)?;
         }
         cluster.log_at(Host::Client(client), || format!("is told on lane {lane}: {}", narrate::operation_end(end)));
+        if let (Some(true), OperationEnd::Done(served)) = (op.as_ref().map(RequestOp::is_old_read), end) {
+            let is_compacted = matches!(served, Served::Compacted { .. });
+            cluster.shared.counts.borrow_mut().mark(if is_compacted { "old reads compacted" } else { "old reads" });
+        }
         let why = String::new();
         let (ended, count): (Ended, fn(&mut Counts) -> &mut u64) = match end {
             OperationEnd::Done(served) => (Ended::Done(served.clone()), |counts| &mut counts.done),

@@ -366,10 +366,18 @@ impl SimNode {
         }
         self.failed_before = (self.failures(DiskOp::Sync), self.failures(DiskOp::Write));
         let mut records = Vec::new();
-        let opened = recover::recover(self.disk.clone(), &options, settings, |reading| match reading {
-            Progress::Record(record) => records.push(record.clone()),
-            Progress::LogLost => records.clear(),
-        });
+        let history_bytes = [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize];
+        let opened =
+            recover::recover_with_history(
+                self.disk.clone(),
+                &options,
+                settings,
+                history_bytes,
+                |reading| match reading {
+                    Progress::Record(record) => records.push(record.clone()),
+                    Progress::LogLost => records.clear(),
+                },
+            );
         let turn = match opened {
             Ok((turn, identity)) => {
                 self.start = identity.start();

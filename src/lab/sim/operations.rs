@@ -29,7 +29,7 @@ const UPGRADES: u32 = 16;
 pub(super) struct Pages {
     /// The query for the next page.
     next: Option<Query>,
-    /// The revision of the last page.
+    /// The highest revision of any page.
     revision: u64,
 }
 
@@ -37,23 +37,24 @@ impl Pages {
     /// A page has arrived.
     pub(super) fn on_page(&mut self, query: &Query, page: &Page, revision: u64) {
         self.next = query.after(page);
-        self.revision = revision;
+        self.revision = self.revision.max(revision);
     }
 
     fn query(&mut self, rng: &mut Rng) -> Query {
         if let Some(next) = self.next.take().filter(|_| rng.u8(0..4) > 0) {
             return next;
         }
+        let at = (rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
         match rng.u8(0..5) {
             0 => {
                 let mut keys: Vec<Bytes> = (0..rng.usize(0..6)).map(|_| any_key(rng)).collect();
                 keys.sort();
                 keys.dedup();
                 rng.shuffle(&mut keys);
-                Query::Keys(keys)
+                Query::Keys(keys).at(at)
             }
             1 => Query::Changes { range: range(rng), after: self.revision.saturating_sub(rng.u64(0..4)) },
-            _ => Query::Range(range(rng)),
+            _ => Query::Range(range(rng)).at(at),
         }
     }
 }

@@ -87,6 +87,10 @@ impl Permission {
     fn permits(self, op: &RequestOp) -> bool {
         let names_nothing = match op {
             RequestOp::Write(Op::Close) | RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { .. } => true,
+            RequestOp::Query(Query::At { query, .. })
+            | RequestOp::QueryStale { query: Query::At { query, .. }, .. } => {
+                return self.permits(&RequestOp::Query((**query).clone()));
+            }
             RequestOp::Query(Query::Keys(keys)) | RequestOp::QueryStale { query: Query::Keys(keys), .. } => {
                 keys.is_empty()
             }

@@ -216,13 +216,17 @@ fn range(rng: &mut Rng) -> KeyRange {
         1 => KeyRange { start: key(rng).into(), ..KeyRange::default() },
         _ => KeyRange::of_prefix(["", "", "k", "t"][rng.usize(0..4)]),
     };
-    let content = [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys][rng.usize(0..3)];
+    let content =
+        [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys, RangeContent::Transitions][rng.usize(0..4)];
     KeyRange { content, ..range }
 }
 
 /// A history has plain values, in which a collection is empty.
 fn without_tags(mut list: KeyChanges, content: RangeContent) -> KeyChanges {
-    if content == RangeContent::Tagged {
+    if content == RangeContent::Transitions {
+        list.changes.iter_mut().for_each(|change| *change = change.transition().expect("it was checked").change);
+    }
+    if matches!(content, RangeContent::Tagged | RangeContent::Transitions) {
         for value in list.changes.iter_mut().flat_map(|change| &mut change.value) {
             *value = match TypedValue::from_tagged(value) {
                 TypedValue::String(plain) => plain,

@@ -2,7 +2,7 @@
 //!
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
-//!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types.
+//!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types. [`history`]: old values.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -11,6 +11,7 @@ pub mod command;
 pub mod decimal;
 pub mod effect;
 pub mod elements;
+pub mod history;
 pub mod lease;
 pub mod lock;
 pub mod query;
@@ -23,6 +24,7 @@ pub use command::{
 };
 pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use elements::{ElementPage, Load};
+pub use history::Transition;
 pub use lease::{LeaseInfo, LeaseQuery};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};

@@ -35,6 +35,13 @@ pub enum Query {
     },
     /// Version 3: leases, and the keys that are attached to them.
     Leases(LeaseQuery),
+    /// Version 4: keys as they were at a recent revision, without TTLs. A page may be empty and still have a next one.
+    At {
+        /// The revision.
+        revision: u64,
+        /// [`Query::Keys`] or [`Query::Range`].
+        query: Box<Query>,
+    },
 }
 
 /// A range of keys, and what to return of it.
@@ -65,6 +72,9 @@ pub enum RangeContent {
     /// Version 3: keys with their values, each after one more byte. That is 0 before a string. A collection has 1 and its
     /// kind, and no elements. See [`Range::with_types`].
     Tagged,
+    /// Version 4, only for watches: every change has a value, also a removal, which encodes the key before and after it.
+    /// See [`Range::with_previous`].
+    Transitions,
 }
 
 /// A part of the answer to a query.
@@ -204,6 +214,7 @@ impl Query {
         match self {
             Query::Keys(keys) => keys_from(keys, &next, page).map(Query::Keys),
             Query::Range(range) => range.resume(next, page).map(Query::Range),
+            Query::At { revision, query } => query.after(page).map(|query| query.at(*revision)),
             Query::Leases(query) => query.resume(next, page).map(Query::Leases),
             Query::Changes { range, after } => {
                 Some(Query::Changes { range: Range { start: next, ..range.clone() }, after: *after })

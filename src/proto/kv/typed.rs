@@ -54,9 +54,18 @@ pub fn collection_type(kind: u8) -> &'static str {
 
 /// The tagged form of a collection of this kind, or else of the string `value`.
 pub fn tagged(collection: Option<u8>, value: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(1 + collection.map_or(value.len(), |_| 1));
+    push_tagged(collection, value, &mut out);
+    out.into()
+}
+
+pub(super) fn push_tagged(collection: Option<u8>, value: &[u8], out: &mut Vec<u8>) {
     match collection {
-        Some(kind) => vec![COLLECTION_TAG, kind].into(),
-        None => [&[STRING_TAG], value].concat().into(),
+        Some(kind) => out.extend([COLLECTION_TAG, kind]),
+        None => {
+            out.push(STRING_TAG);
+            out.extend_from_slice(value);
+        }
     }
 }
 

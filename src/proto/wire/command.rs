@@ -58,11 +58,13 @@ const QUERY_CHANGES: u8 = 3;
 const QUERY_LEASES: u8 = 4;
 const QUERY_LEASE_KEYS: u8 = 5;
 const QUERY_LEASES_OF_KEYS: u8 = 6;
+const QUERY_AT: u8 = 7;
 
 const CONTENT_VALUES: u8 = 1;
 const CONTENT_KEYS: u8 = 2;
 const CONTENT_COUNT: u8 = 3;
 const CONTENT_TAGGED: u8 = 4;
+const CONTENT_TRANSITIONS: u8 = 5;
 
 const FLAG_WANT_PREVIOUS: u8 = 1;
 const FLAG_IF_ABSENT: u8 = 2;
@@ -448,6 +450,11 @@ fn put_query(query: &Query, out: &mut Writer<'_>) {
             put_range(range, out);
             out.u64(*after);
         }
+        Query::At { revision, query } => {
+            out.u8(QUERY_AT);
+            out.u64(*revision);
+            put_query(query, out);
+        }
         Query::Leases(LeaseQuery::Range(range)) => {
             out.u8(QUERY_LEASES);
             put_range(range, out);
@@ -484,6 +491,7 @@ fn put_range(range: &Range, out: &mut Writer<'_>) {
         RangeContent::Keys => CONTENT_KEYS,
         RangeContent::Count => CONTENT_COUNT,
         RangeContent::Tagged => CONTENT_TAGGED,
+        RangeContent::Transitions => CONTENT_TRANSITIONS,
     });
     out.flag(range.reverse);
 }
@@ -493,6 +501,14 @@ fn take_query(from: &mut Reader<'_>) -> Result<Query, DecodeError> {
         QUERY_KEYS => Query::Keys(take_keys(from)?),
         QUERY_RANGE => Query::Range(take_range(from)?),
         QUERY_CHANGES => Query::Changes { range: take_range(from)?, after: from.count("after")? },
+        QUERY_AT => {
+            let revision = from.count("revision")?;
+            match from.u8("query")? {
+                QUERY_KEYS => Query::Keys(take_keys(from)?).at(revision),
+                QUERY_RANGE => Query::Range(take_range(from)?).at(revision),
+                byte => return Err(DecodeError::Unknown { field: "query", byte }),
+            }
+        }
         QUERY_LEASES => Query::Leases(LeaseQuery::Range(take_range(from)?)),
         QUERY_LEASE_KEYS => Query::Leases(LeaseQuery::Keys { lease: take_key(from)?, start: take_key(from)? }),
         QUERY_LEASES_OF_KEYS => Query::Leases(LeaseQuery::OfKeys(take_keys(from)?)),
@@ -510,6 +526,7 @@ fn take_range(from: &mut Reader<'_>) -> Result<Range, DecodeError> {
             CONTENT_KEYS => RangeContent::Keys,
             CONTENT_COUNT => RangeContent::Count,
             CONTENT_TAGGED => RangeContent::Tagged,
+            CONTENT_TRANSITIONS => RangeContent::Transitions,
             byte => return Err(DecodeError::Unknown { field: "content", byte }),
         },
         reverse: from.flag("reverse")?,

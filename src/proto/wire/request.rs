@@ -216,7 +216,7 @@ pub enum Served {
     },
     /// The next changes of a watched range. More replies follow.
     Changes(KeyChanges),
-    /// The replying node has forgotten some of the changes that a watch asks for.
+    /// The replying node has forgotten some of the changes that a watch or a [`Query::At`] needs.
     Compacted {
         /// It knows all changes after this revision.
         after: u64,
@@ -282,6 +282,21 @@ impl RequestOp {
         }
     }
 
+    /// This query as of `revision` ([`Query::at`]). Any other operation stays as it is.
+    #[must_use]
+    pub fn at(self, revision: impl Into<Option<u64>>) -> RequestOp {
+        match self {
+            RequestOp::Query(query) => RequestOp::Query(query.at(revision)),
+            RequestOp::QueryStale { query, at_least } => RequestOp::QueryStale { query: query.at(revision), at_least },
+            other => other,
+        }
+    }
+
+    /// Whether it is a [`Query::At`].
+    pub fn is_old_read(&self) -> bool {
+        matches!(self, RequestOp::Query(Query::At { .. }) | RequestOp::QueryStale { query: Query::At { .. }, .. })
+    }
+
     /// Whether the replying node answers from its own state.
     #[inline]
     pub fn is_stale_read(&self) -> bool {
@@ -293,6 +308,8 @@ impl RequestOp {
     pub fn version(&self) -> u16 {
         match self {
             RequestOp::WritePart(_) => 4,
+            _ if self.is_old_read() => 4,
+            RequestOp::Watch { range, .. } if range.content == RangeContent::Transitions => 4,
             _ if self.is_large() => 4,
             _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
             RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
@@ -440,6 +457,15 @@ fn check_query(query: &Query) -> Result<(), (Code, String)> {
         Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
             check_count("keys", keys.len(), KEYS_MAX)?;
             keys.iter().try_for_each(check_key)
+        }
+        Query::At { revision, query } if matches!(**query, Query::Keys(_) | Query::Range(_)) => {
+            check_query(query).and_then(|()| check_counter("revision", *revision))
+        }
+        Query::At { .. } => Err((Code::BadRequest, "only keys and ranges can be read at a revision".into())),
+        Query::Range(range) | Query::Changes { range, .. } | Query::Leases(LeaseQuery::Range(range))
+            if range.content == RangeContent::Transitions =>
+        {
+            Err((Code::BadRequest, "only a watch can ask for previous values".into()))
         }
         Query::Range(range) | Query::Leases(LeaseQuery::Range(range)) => check_range(range),
         Query::Leases(LeaseQuery::Keys { lease, start }) => check_lease(lease).and_then(|()| check_bound(start)),

@@ -256,6 +256,7 @@ fn put_range(fields: &mut Map<String, Value>, range: &Range) {
         RangeContent::Keys => "keys",
         RangeContent::Count => "count",
         RangeContent::Tagged => "tagged",
+        RangeContent::Transitions => "transitions",
     };
     fields.insert("content".into(), content.into());
     fields.insert("reverse".into(), range.reverse.into());
@@ -267,6 +268,10 @@ fn query(name: &str, of: &Query) -> Map<String, Value> {
         fields.insert("leases".into(), true.into());
     }
     match of {
+        Query::At { revision, query: inner } => {
+            fields = query(name, inner);
+            fields.insert("at".into(), (*revision).into());
+        }
         Query::Leases(LeaseQuery::Range(range)) => put_range(&mut fields, range),
         Query::Leases(LeaseQuery::Keys { lease, start }) => {
             put_bytes(&mut fields, "lease", lease);

@@ -14,6 +14,7 @@
 mod attempt;
 mod elements;
 mod large_replies;
+mod old_reads;
 mod programs;
 mod read_index;
 mod read_queue;
@@ -590,7 +591,7 @@ impl Clients {
             slow_writes: self.runner.slow.len_of(Kind::Write),
             write_bytes: self.writes.queue().bytes() + self.runner.slow.write_bytes(),
             proposed_batches: self.writes.proposed_batches(),
-            reads: self.reads.queue().len() + self.runner.slow.len_of(Kind::Read),
+            reads: self.reads.len() + self.runner.slow.len_of(Kind::Read),
             read_index_requests: self.reads.pending_requests(),
             relays: self.relays.len(),
             relay_bytes: self.relays.bytes(),

@@ -38,6 +38,15 @@ pub(super) enum Lookup {
     Txn(Box<Request>),
 }
 
+impl Lookup {
+    /// The revision and the query of a read at an old revision.
+    pub(super) fn old(&self) -> Option<(u64, &Query)> {
+        let Lookup::Query(query) = self else { return None };
+        let Query::At { revision, query } = &**query else { return None };
+        Some((*revision, query))
+    }
+}
+
 impl TryFrom<Request> for Lookup {
     /// The request is no linearizable read.
     type Error = Request;

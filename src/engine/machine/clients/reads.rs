@@ -7,6 +7,7 @@
 
 use super::attempt::{Attempt, Connection};
 use super::elements::Exports;
+use super::old_reads::OldReads;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
 use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue, ReadyProgram};
 use super::reply::{Requester, WRONG_TYPE, not_done, refuse, reply, wrong_type};
@@ -44,6 +45,7 @@ pub(in crate::machine) struct Reads {
     index_counts: ReadIndexCounts,
     by_lease: u64,
     exports: Exports,
+    old: OldReads,
     /// Work that queries may still take in this turn, in keys.
     work_left: usize,
     /// Pause before a read index request is sent again.
@@ -62,6 +64,7 @@ impl Reads {
             index_counts: ReadIndexCounts::default(),
             by_lease: 0,
             exports: Exports::default(),
+            old: OldReads::new(settings.page_bytes),
             work_left: WORK_MAX,
             // As long as before an ACCEPT is sent again: over TCP little is lost without the connection.
             resend_after: settings.heartbeat * 2,
@@ -72,6 +75,10 @@ impl Reads {
 
     pub(super) fn queue(&self) -> &ReadQueue {
         &self.queue
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + self.old.len()
     }
 
     pub(super) fn push(&mut self, read: Read) {
@@ -85,12 +92,13 @@ impl Reads {
     /// A turn begins.
     pub(super) fn on_turn(&mut self, now: Time) {
         self.exports.on_turn(now);
+        self.old.on_turn();
         self.work_left = WORK_MAX;
     }
 
     /// Whether reads are left to the next turn, because queries have taken enough of this one.
     pub(in crate::machine) fn is_pausing(&self) -> bool {
-        self.work_left == 0 && self.queue.len() > 0
+        (self.work_left == 0 && self.queue.len() > 0) || self.old.len() > 0
     }
 
     /// See [`State::free_garbage`].
@@ -210,6 +218,7 @@ impl Reads {
                 out.send(to, Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time: clocks.0 });
             }
         }
+        self.answer_old(agreement, state, directives);
         let keys = || self.queue.ready_keys(confirmed, state.applied());
         if self.work_left > 0 && keys().nth(1).is_some() {
             state.prefetch_keys(keys());
@@ -229,6 +238,9 @@ impl Reads {
                 });
                 continue;
             }
+            if self.begin_old(&read, None, agreement, state, directives) {
+                continue;
+            }
             match self.look_up(&read.what, state, clock, || clocks.1) {
                 Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, directives),
                 Some(Err(refusal)) => reply(read.requester, refusal, agreement, directives),
@@ -240,6 +252,33 @@ impl Reads {
             if let Some(outcome) = self.run(ready, (state, runner), clocks.1) {
                 reply(requester, outcome, agreement, directives);
             }
+        }
+    }
+
+    /// Takes over a read if it is at an old revision. `age_ms`: it is a stale read.
+    #[inline]
+    fn begin_old(
+        &mut self,
+        read: &Read,
+        age_ms: Option<u32>,
+        agreement: &Agreement<'_>,
+        state: &State,
+        directives: &mut Vec<Directive>,
+    ) -> bool {
+        let Some(old) = read.what.old() else { return false };
+        match self.old.push((read.requester, read.deadline), old, age_ms, state) {
+            Ok(()) => self.answer_old(agreement, state, directives),
+            Err(refusal) => reply(read.requester, refusal, agreement, directives),
+        }
+        true
+    }
+
+    fn answer_old(&mut self, agreement: &Agreement<'_>, state: &State, directives: &mut Vec<Directive>) {
+        while self.work_left > 0
+            && let Some((old, filled)) = self.old.advance(state)
+        {
+            self.work_left = self.work_left.saturating_sub(work_of(old.read.query(), &filled.page));
+            reply(old.requester, old.outcome(filled, state), agreement, directives);
         }
     }
 
@@ -366,6 +405,9 @@ impl Reads {
         }
         let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
         for read in ready {
+            if self.begin_old(&read, Some(age_ms), agreement, state, directives) {
+                continue;
+            }
             let served = match &read.what {
                 Lookup::Key(key) => state.read(key).map_err(wrong_type).map(|found| Served::Stale {
                     slot: state.applied(),
@@ -409,6 +451,7 @@ impl Reads {
         let stale = self.queue.take_expired_stale(now).into_iter();
         linearizable
             .map(|read| (read.requester, not_done(Code::Expired)))
+            .chain(self.old.take_expired(now).map(|requester| (requester, not_done(Code::Expired))))
             .chain(stale.map(|read| (read.requester, not_done(Code::NotCaughtUp))))
     }
 
@@ -444,7 +487,8 @@ fn work_in(keys: usize, bytes: usize) -> usize {
 
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
-    matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
+    matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_) | Query::At { .. }))
+        && state.has_expiry_backlog()
 }
 
 fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {

@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::history::{TRANSITION_HEAD_BYTES, encode_transition};
 use synod_proto::kv::typed::tagged;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
@@ -332,9 +333,10 @@ impl Watches {
         let bytes_max = TURN_BYTES_MAX / if self.behind.is_empty() { 1 } else { 2 };
         for (id, changes) in news {
             let range = &self.watches[&id].range;
-            let bytes: usize = changes.iter().map(|change| change_bytes(change, range.content)).sum();
-            if bytes <= reports.page_bytes && reports.bytes < bytes_max && reports.has_room(id.connection) {
-                let news = changes.into_iter().map(|change| key_change(change, range)).collect();
+            let bytes: usize = changes.iter().map(|change| change_bytes(change, range.content, reports.state)).sum();
+            let fits = bytes <= reports.page_bytes && before >= known_after(range, reports.state);
+            if fits && reports.bytes < bytes_max && reports.has_room(id.connection) {
+                let news = changes.into_iter().map(|change| key_change(change, range, reports.state)).collect();
                 reports.send(id, self.reported, news);
             } else {
                 self.fall_behind(id, before);
@@ -414,7 +416,9 @@ impl Watches {
                     watch.position = Some(revision);
                     self.has_more = true;
                 }
-                if is_new || !news.is_empty() {
+                // A reader of the history must learn that it has all of it.
+                let ends_history = revision == now_at && watch.range.content == RangeContent::Transitions;
+                if is_new || ends_history || !news.is_empty() {
                     reports.send(id, revision, news);
                 }
             }
@@ -443,8 +447,8 @@ impl Watch {
     fn next(&self, position: u64, reports: &mut Reports<'_>) -> Next {
         let state = reports.state;
         reports.changes_left = reports.changes_left.saturating_sub(1);
-        let Some(changes) = state.changes_after(position) else {
-            let after = state.changes_known_after();
+        let after = known_after(&self.range, state);
+        let Some(changes) = state.changes_after(position).filter(|_| position >= after) else {
             return Next::Compacted { after };
         };
         let (mut found, mut bytes) = (Vec::new(), 0);
@@ -461,7 +465,7 @@ impl Watch {
             if !self.range.contains(change.key()) {
                 continue;
             }
-            let change_bytes = change_bytes(change, self.range.content);
+            let change_bytes = change_bytes(change, self.range.content, state);
             (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
             if revision_bytes > if state.takes_large_values() { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX } {
                 if whole == 0 {
@@ -470,7 +474,7 @@ impl Watch {
                 found.truncate(whole);
                 return Next::Report(found, revision - 1);
             }
-            found.push(key_change(change, &self.range));
+            found.push(key_change(change, &self.range, state));
         }
         Next::Report(found, state.revision())
     }
@@ -520,18 +524,35 @@ fn watch_bytes(range: &Range) -> usize {
     WATCH_BYTES + 2 * (range.start.len() + range.end.len())
 }
 
-fn change_bytes(change: &Recorded, content: RangeContent) -> usize {
-    let has_values = matches!(content, RangeContent::Values | RangeContent::Tagged);
-    let value = change.value().filter(|_| has_values);
-    size_of::<KeyChange>() + change.key().len() + value.map_or(0, Bytes::len)
+/// The revision after which the node has all that a watch of `range` reports.
+fn known_after(range: &Range, state: &State) -> u64 {
+    let oldest = if range.content == RangeContent::Transitions { state.oldest_revision() } else { 0 };
+    state.changes_known_after().max(oldest)
 }
 
-fn key_change(change: &Recorded, range: &Range) -> KeyChange {
-    let value = change.value().map(|value| match range.content {
-        RangeContent::Values => value.clone(),
-        RangeContent::Tagged => tagged(change.collection(), value),
-        RangeContent::Keys | RangeContent::Count => Bytes::new(),
-    });
+fn change_bytes(change: &Recorded, content: RangeContent, state: &State) -> usize {
+    let value_bytes = match content {
+        RangeContent::Values | RangeContent::Tagged => change.value().map_or(0, Bytes::len),
+        RangeContent::Keys | RangeContent::Count => 0,
+        RangeContent::Transitions => state
+            .transition(change)
+            .iter()
+            .flatten()
+            .fold(TRANSITION_HEAD_BYTES, |sum, key| sum + key.value.value.len()),
+    };
+    size_of::<KeyChange>() + change.key().len() + value_bytes
+}
+
+fn key_change(change: &Recorded, range: &Range, state: &State) -> KeyChange {
+    let value = match range.content {
+        RangeContent::Values => change.value().cloned(),
+        RangeContent::Tagged => change.value().map(|value| tagged(change.collection(), value)),
+        RangeContent::Keys | RangeContent::Count => change.value().map(|_| Bytes::new()),
+        RangeContent::Transitions => {
+            let [previous, current] = state.transition(change);
+            Some(encode_transition(previous, current))
+        }
+    };
     KeyChange { revision: change.revision(), key: Bytes::copy_from_slice(change.key()), value }
 }
 

@@ -360,3 +360,17 @@ fn watches_with_much_news_fall_behind_and_others_do_not() {
     assert_eq!(received.remove(&999), Some(1));
     assert_eq!(received.into_values().collect::<Vec<_>>(), [400; 200]);
 }
+
+#[test]
+fn deleting_more_than_the_history_holds_ends_only_watches_with_previous_values() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    log.state.set_history_budget(crate::kv::HISTORY_BYTES);
+    (0..100).for_each(|key| drop(log.write(put_of(key.to_string(), vec![0; 1 << 20]))));
+    begin(&mut watches, id(1, 1), Range::default().with_previous(), 100, &log.state);
+    report(&mut watches, Time::ZERO, &log.state, None);
+    transact(&mut log, (0..100).map(|key| Action::del(key.to_string())).collect());
+    begin(&mut watches, id(1, 2), Range::default(), 100, &log.state);
+    let told = report(&mut watches, Time::ZERO, &log.state, None);
+    assert_eq!(told[0], (1, Served::Compacted { after: 101 }));
+    assert!(matches!(&told[1], (2, Served::Changes(list)) if list.changes.len() == 100));
+}

@@ -46,6 +46,8 @@ pub(super) struct Expected {
     present: BTreeMap<Bytes, Item>,
     /// All values of each key, by the slot that set or removed them.
     past: BTreeMap<Bytes, Vec<(Slot, Option<Item>)>>,
+    /// The same by revision, without TTLs and elements.
+    versions: BTreeMap<Bytes, BTreeMap<u64, Option<Item>>>,
     /// The key that changed, or the keys, at each revision, with the new value.
     pub(super) changes: Vec<(u64, Bytes, Option<NewValue>)>,
     /// Revision and log time after each slot; the first is slot 1.
@@ -184,6 +186,14 @@ impl Expected {
         }
         let kind = |item: &Item| item.collection.as_ref().map(|(kind, _)| *kind);
         let value = item.as_ref().map(|item| (kind(item), item.value.clone()));
+        let old = item.as_ref().map(|item| Item {
+            value: item.value.clone(),
+            collection: kind(item).map(|kind| (kind, BTreeMap::new())),
+            expiry: None,
+            lease: None,
+            ..*item
+        });
+        self.versions.entry(key.clone()).or_default().insert(self.revision, old);
         self.changes.push((self.revision, key.clone(), value));
         self.remember(key, item);
     }

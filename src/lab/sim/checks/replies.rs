@@ -175,7 +175,7 @@ impl Checks {
             return Ok(());
         };
         let text = format!("{node} answers {} with {done:?}: {mistake}", narrate::operation(read));
-        fail("answers-fit-slot", text)
+        fail(if read.is_old_read() { "old-read-is-exact" } else { "answers-fit-slot" }, text)
     }
 
     /// Clocks may be slow by up to an eighth, and the age is rounded to milliseconds.

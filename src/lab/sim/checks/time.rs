@@ -253,7 +253,7 @@ impl TimeCheck {
 
     /// A linearizable read that arrived at `arrived` is answered.
     pub(super) fn on_read(&mut self, read: &RequestOp, done: &Done, arrived: Time) -> CheckResult {
-        if self.barriers.first().is_none_or(|first| done.slot < *first) {
+        if read.is_old_read() || self.barriers.first().is_none_or(|first| done.slot < *first) {
             return Ok(());
         }
         self.last_read = self.last_read.max(arrived);

@@ -70,14 +70,14 @@ impl Expected {
         let shown = within.map(|(revision, key, value)| KeyChange {
             revision: *revision,
             key: key.clone(),
-            value: value.as_ref().map(|(kind, value)| match range.content {
-                RangeContent::Values => value.clone(),
-                RangeContent::Tagged => match kind {
-                    Some(kind) => vec![1, *kind].into(),
-                    None => [&[0], &value[..]].concat().into(),
-                },
-                RangeContent::Keys | RangeContent::Count => Default::default(),
-            }),
+            value: match (range.content, value) {
+                (RangeContent::Transitions, _) => Some(self.transition(key, *revision)),
+                (_, None) => None,
+                (RangeContent::Values, Some((_, value))) => Some(value.clone()),
+                (RangeContent::Tagged, Some((Some(kind), _))) => Some(vec![1, *kind].into()),
+                (RangeContent::Tagged, Some((None, value))) => Some([&[0], &value[..]].concat().into()),
+                (RangeContent::Keys | RangeContent::Count, Some(_)) => Some(Default::default()),
+            },
         });
         shown.collect()
     }

@@ -115,7 +115,8 @@ pub(super) fn command_of_client() -> impl Strategy<Value = Command> {
 }
 
 fn range() -> BoxedStrategy<Range> {
-    let content = select(vec![RangeContent::Values, RangeContent::Keys, RangeContent::Count]);
+    let content =
+        select(vec![RangeContent::Values, RangeContent::Keys, RangeContent::Count, RangeContent::Transitions]);
     let range = (bytes(20), bytes(20), any::<u32>(), content, any::<bool>());
     let range = range.prop_map(|(start, end, limit, content, reverse)| Range { start, end, limit, content, reverse });
     range.boxed()
@@ -125,6 +126,8 @@ fn query() -> BoxedStrategy<Query> {
     prop_oneof![
         vec(bytes(20), 0..5).prop_map(Query::Keys),
         range().prop_map(Query::Range),
+        (range(), count()).prop_map(|(range, revision)| Query::Range(range).at(revision)),
+        (vec(bytes(20), 0..5), count()).prop_map(|(keys, revision)| Query::Keys(keys).at(revision)),
         (range(), count()).prop_map(|(range, after)| Query::Changes { range, after }),
         range().prop_map(|range| LeaseQuery::Range(range).into()),
         (bytes(20), bytes(20)).prop_map(|(lease, start)| LeaseQuery::Keys { lease, start }.into()),

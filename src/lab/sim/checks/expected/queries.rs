@@ -28,7 +28,12 @@ impl Expected {
             Some(place) => *self.slots.get(place as usize)?,
             None => (0, LogTime(0)),
         };
-        if done.revision != revision {
+        let old = match read {
+            RequestOp::Query(Query::At { revision, query })
+            | RequestOp::QueryStale { query: Query::At { revision, query }, .. } => Some((*revision, &**query)),
+            _ => None,
+        };
+        if done.revision != old.map_or(revision, |(at, _)| at) || done.revision > revision {
             return Some(format!("the revision was {revision}"));
         }
         match (read, &done.answer) {
@@ -38,8 +43,14 @@ impl Expected {
                 (*answer != expected).then(|| format!("it was {expected:?}"))
             }
             (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }, Answer::Page(page)) => {
-                let keys = self.keys_at(done.slot);
+                let (keys, query) = match old {
+                    Some((at, query)) => {
+                        (self.versions.keys().filter_map(|key| Some((key, self.version_at(key, at)?))).collect(), query)
+                    }
+                    None => (self.keys_at(done.slot), query),
+                };
                 let checked = match query {
+                    Query::At { .. } => Err("it has two revisions"),
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
                     Query::Range(range) if range.content == RangeContent::Tagged => {
                         let tagged = Vec::from_iter(keys.iter().map(|(key, item)| (*key, item.tagged())));
@@ -124,6 +135,19 @@ impl Expected {
                 check_range(&shown.iter().map(|(id, item)| (*id, item)).collect(), range, page, log_time)
             }
         }
+    }
+
+    fn version_at(&self, key: &Bytes, revision: u64) -> Option<&Item> {
+        self.versions.get(key)?.range(..=revision).next_back()?.1.as_ref()
+    }
+
+    /// The value of a change in a watch with previous values.
+    pub(in crate::sim::checks) fn transition(&self, key: &Bytes, revision: u64) -> Bytes {
+        let absent = Versioned { value: Bytes::new(), created: 0, version: 0 };
+        let at = |revision| self.version_at(key, revision).map_or(absent.clone(), |item| item.tagged().versioned());
+        let (old, new) = (at(revision - 1), at(revision));
+        let numbers = [new.created, old.created, old.version].map(u64::to_be_bytes);
+        [numbers.as_flattened(), &(old.value.len() as u32).to_be_bytes(), &old.value, &new.value].concat().into()
     }
 
     fn item_at(&self, key: &Bytes, slot: Slot) -> Option<&Item> {

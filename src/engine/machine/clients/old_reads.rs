@@ -1,0 +1,100 @@
+//! Reads at an old revision that wait only for their search, which may take several turns. One searches at a time.
+//!
+//! Not here: the search (`kv::old_read`), and the wait for a read index before it (`read_queue`).
+
+use super::reply::{Requester, refuse, wrong_type};
+use crate::kv::query::PAGE_BYTES;
+use crate::kv::{Done, Filled, OldRead, Query, State};
+use std::collections::VecDeque;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Code, Outcome, Served};
+
+const READS_MAX: usize = 64;
+/// Records that one turn examines. A simulation with smaller pages gets fewer in proportion.
+const TURN_RECORDS_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub(super) struct OldReads {
+    waiting: VecDeque<Waiting>,
+    records_left: usize,
+    page_bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub(super) requester: Requester,
+    pub(super) read: OldRead,
+    deadline: Time,
+    /// Of a stale read: the age of the state when its search began.
+    age_ms: Option<u32>,
+}
+
+impl OldReads {
+    pub(super) fn new(page_bytes: usize) -> OldReads {
+        OldReads { waiting: VecDeque::new(), records_left: 1, page_bytes }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(super) fn on_turn(&mut self) {
+        self.records_left = (TURN_RECORDS_MAX * self.page_bytes).div_ceil(PAGE_BYTES);
+    }
+
+    /// Adds a read for which `state` is recent enough. `age_ms`: it is a stale read.
+    pub(super) fn push(
+        &mut self,
+        (requester, deadline): (Requester, Time),
+        (revision, query): (u64, &Query),
+        age_ms: Option<u32>,
+        state: &State,
+    ) -> Result<(), Outcome> {
+        let current = state.revision();
+        let (code, words) = match age_ms {
+            Some(_) if revision > current => {
+                (Code::NotCaughtUp, format!("this node is at revision {current}, before {revision}"))
+            }
+            None if revision > current => {
+                (Code::BadRequest, format!("revision {revision} is in the future: the store is at revision {current}"))
+            }
+            _ if self.len() == READS_MAX => (Code::Busy, format!("{READS_MAX} reads at old revisions are in progress")),
+            _ => {
+                let read = OldRead::new(revision, query.clone());
+                self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
+                return Ok(());
+            }
+        };
+        Err(refuse(code, words))
+    }
+
+    /// Continues the first read, and returns it once it has its page.
+    pub(super) fn advance(&mut self, state: &State) -> Option<(Waiting, Filled)> {
+        if self.records_left == 0 {
+            return None;
+        }
+        let filled = self.waiting.front_mut()?.read.advance(state, &mut self.records_left, self.page_bytes)?;
+        Some((self.waiting.pop_front()?, filled))
+    }
+
+    /// Takes the reads whose deadline has passed.
+    pub(super) fn take_expired(&mut self, now: Time) -> impl Iterator<Item = Requester> + use<> {
+        let (gone, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(|waiting| now >= waiting.deadline);
+        self.waiting = kept;
+        gone.into_iter().map(|waiting| waiting.requester)
+    }
+}
+
+impl Waiting {
+    pub(super) fn outcome(&self, filled: Filled, state: &State) -> Outcome {
+        if filled.page.is_compacted {
+            return Outcome::Done(Served::Compacted { after: state.oldest_revision() });
+        }
+        let done = filled.into_answer().map(|answer| Done { revision: self.read.revision(), ..state.done(answer) });
+        match (done, self.age_ms) {
+            (Ok(done), None) => Outcome::Done(Served::Done(done)),
+            (Ok(done), Some(age_ms)) => Outcome::Done(Served::StaleDone { done, age_ms }),
+            (Err(collection), _) => wrong_type(collection),
+        }
+    }
+}
