@@ -30,7 +30,7 @@ fn main() -> ExitCode {
             return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
         }
     };
-    let mut node = match Node::start_when_there_is_space(&config) {
+    let mut node = match Node::start_when_there_is_space(&config, arguments.history_bytes) {
         Ok(Some(node)) => node,
         Ok(None) => {
             log::logger().flush();

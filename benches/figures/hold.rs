@@ -25,13 +25,14 @@ const MANY: u64 = 1_000_000;
 /// The key of the large value that clients request.
 const LARGE_KEY: &str = "large";
 /// The relevant bounds in MiB. The write load produces 64 MiB of data.
-const BOUNDS: [(&str, u32); 9] = [
+const BOUNDS: [(&str, u32); 10] = [
     ("buffers of all connections (--buffer-bytes)", 64),
     ("inputs of one turn: clients, two peers", 4 + 2 * 4),
     ("writes that wait (--queue-bytes), relays", 64 + 64),
     ("open slots", 16),
     ("accepted above what is chosen", 20),
     ("recent entries (--cache-bytes)", 64),
+    ("old values (--history-bytes)", 32),
     ("outputs of two peers", 2 * 32),
     ("keys and values, twice while a snapshot is written", 2 * 64),
     ("the program, its tables and its log buffers", 48),

@@ -52,6 +52,7 @@ const TABLES: &[Table] = &[
     ("members", "time without writes in a change of members or a leader transfer", failover::members),
     ("leases", "leases that are lost while leaders are killed", leases::leases),
     ("tls", "the cost of TLS", overhead::tls),
+    ("history", "the cost of keeping old values", overhead::history),
     ("page", "the cost of an open web UI", overhead::page),
     ("watch", "the cost of idle watches, and the delay of a change at many watches", overhead::watch),
     ("scan", "a scan during writes, beside etcd", scan::scan),

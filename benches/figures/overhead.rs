@@ -1,4 +1,4 @@
-//! What a feature costs the other clients: TLS, an open web UI, and watches.
+//! What a feature costs the other clients: TLS, the history, an open web UI, and watches.
 
 use crate::background::{Work, answer_all, beside};
 use crate::cluster::{Cluster, TIMEOUT};
@@ -38,6 +38,14 @@ pub(crate) fn tls(settings: &Settings, driver: &mut Driver) {
     });
     let kills = settings.kills.unwrap_or(10);
     driver.row(kills, both, ("leader killed", &[]), |cluster| failover::fail(cluster, Failure::LeaderKilled));
+}
+
+pub(crate) fn history(settings: &Settings, driver: &mut Driver) {
+    let off = Cluster::start(settings, &["--history-bytes", "0"]);
+    let both = &mut [("history", Cluster::start(settings, &[])), ("none", off)];
+    let shape = Shape::of(settings.clients_or(64), 1);
+    let row = (&*format!("put, {shape}"), &[("none", AtLeast(0.95))][..]);
+    driver.row(settings.rounds_or(20), both, row, |cluster| cluster.measure("put", shape, settings.span_or(2.0)));
 }
 
 /// Puts beside a background client may be 5% slower than without it. `with` runs them beside that client.

@@ -79,6 +79,11 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes)]
     pub redis_bytes: usize,
 
+    /// Memory for replaced and deleted values, which `synod history` and `--at` show; 0 keeps none [default: 32MiB, at
+    /// most 1/32 of the memory]
+    #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub history_bytes: Option<u64>,
+
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
     #[command(flatten)]
     pub flags: Flags,

@@ -27,11 +27,11 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`], except for a full disk.
-    pub fn start_when_there_is_space(config: &Config) -> Result<Option<Node>, StartError> {
+    pub fn start_when_there_is_space(config: &Config, history_bytes: Option<u64>) -> Result<Option<Node>, StartError> {
         let disk = Disk::new(&config.data_dir);
         let mut checks = 1;
         loop {
-            match Node::start(config.clone()) {
+            match Node::start_with_history(config.clone(), history_bytes) {
                 Err(StartError::Directory(error)) if error.is_no_space() => log::error!(
                     "{error}; waiting for disk space, and starting by itself then: free up to {} outside the data \
                      directory, or enlarge the disk or its quota",

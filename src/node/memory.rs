@@ -1,5 +1,6 @@
 //! How a node divides the memory that it may use between its buffers and its data.
 
+use synod_engine::kv::HISTORY_BYTES;
 use synod_engine::machine::Quota;
 
 /// Smallest `--queue-bytes`: the largest request must fit.
@@ -43,6 +44,12 @@ impl Given {
     }
 }
 
+/// `--history-bytes`, or its default. It does not reduce the quota, because the history yields its memory to data.
+pub(super) fn history_bytes(given: Option<u64>, memory: Option<u64>) -> usize {
+    let default = memory.map_or(u64::MAX, |memory| memory / 32).min(HISTORY_BYTES as u64);
+    usize::try_from(given.unwrap_or(default)).unwrap_or(usize::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,6 +66,7 @@ mod tests {
         assert_eq!(mebibytes(Given::default(), 8192), [256, 64, 64, 3872]);
         assert_eq!(mebibytes(Given::default(), 256), [32, 32, 32, 48]);
         assert_eq!(mebibytes(Given::default(), 16), [8, 4, 2, 1]);
+        assert_eq!([256, 8192].map(|memory| history_bytes(None, Some(memory * MIB))), [8 << 20, 32 << 20]);
         assert_eq!(Given::default().with_defaults(None).quota, Quota::NONE);
     }
 

@@ -85,7 +85,12 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`]: nothing is left running.
-    pub fn start(mut config: Config) -> Result<Node, StartError> {
+    pub fn start(config: Config) -> Result<Node, StartError> {
+        Node::start_with_history(config, None)
+    }
+
+    /// The same with `--history-bytes`.
+    pub(super) fn start_with_history(mut config: Config, history_bytes: Option<u64>) -> Result<Node, StartError> {
         let wanted = config.max_connections;
         let room = rlimit::raise(wanted);
         config.max_connections = room.clients;
@@ -98,7 +103,8 @@ impl Node {
         getrandom::fill(&mut secret).map_err(StartError::Randomness)?;
         let mut server = Server::new(&config, room.sockets, secret).map_err(StartError::Server)?;
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
-        let mut turn = open_directory(&config, seed)?;
+        let history_bytes = crate::memory::history_bytes(history_bytes, synod_platform::memory_limit());
+        let mut turn = open_directory(&config, seed, history_bytes)?;
         turn.set_executor(server.executor());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
@@ -201,7 +207,7 @@ impl Node {
 
 /// Opens the directory and recovers a machine from it.
 #[expect(clippy::disallowed_methods, reason = "the duration of a start is logged")]
-fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> {
+fn open_directory(config: &Config, seed: u64, history_bytes: usize) -> Result<Turn<Disk>, StartError> {
     let options = Options {
         segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
         snapshot_bytes: config.snapshot_bytes,
@@ -215,7 +221,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         ..config.settings()
     };
     let (mut records, began): (u64, _) = (0, Instant::now());
-    let opened = recover::recover(disk, &options, settings, |reading| match reading {
+    let opened = recover::recover_with_history(disk, &options, settings, history_bytes, |reading| match reading {
         Progress::Record(_) => records += 1,
         Progress::LogLost => records = 0,
     });

@@ -101,6 +101,7 @@ pub fn json(
     for more in [
         members(machine, &status, now),
         disk(machine),
+        history(machine),
         leases(&status),
         snapshots(storage, now),
         versions(&status),
@@ -121,11 +122,12 @@ pub(crate) fn add_usage(status: &mut Value, usage: Usage) {
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.
-const PRIVATE: [&str; 13] = [
+const PRIVATE: [&str; 14] = [
     "digest",
     "content",
     "keys",
     "data_bytes",
+    "history_used_bytes",
     "quota_used_bytes",
     "sessions",
     "watches",
@@ -166,6 +168,11 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
         "joins": join.is_some(),
         "join_addresses": addresses.collect::<Vec<Value>>(),
     })
+}
+
+fn history(machine: &Machine) -> Value {
+    let state = machine.state();
+    json!({ "oldest_revision": state.oldest_revision(), "history_used_bytes": state.history_bytes() })
 }
 
 fn disk(machine: &Machine) -> Value {

@@ -10,6 +10,7 @@ use crate::redis::session::COUNTED_ERRORS;
 use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
+use synod_engine::kv::State;
 use synod_engine::machine::{Status, is_quota_lowered};
 use synod_paxos::Ballot;
 use synod_proto::wire::Code;
@@ -73,6 +74,14 @@ pub(crate) fn render_usage(usage: Usage) -> String {
         let help = "Memory that the process may use: the lowest of RAM, cgroup limits and resource limits.";
         page.gauge("synod_memory_limit_bytes", help, bytes);
     }
+    page.0
+}
+
+/// The part of `/metrics` about old values.
+pub(crate) fn render_history(state: &State) -> String {
+    let mut page = Page::default();
+    page.gauge("synod_oldest_revision", "Lowest revision that this node can show.", state.oldest_revision());
+    page.gauge("synod_history_used_bytes", "Memory of replaced and deleted values.", state.history_bytes());
     page.0
 }
 

@@ -145,7 +145,7 @@ impl Interpreter {
             Command::Digests { from, count } => return Some(views::digests(node, from, count)),
             Command::Sessions { count } => return Some(views::sessions(node, count)),
             Command::Timers => return Some(views::timers(context, node)),
-            Command::Config => return Some(views::config(context)),
+            Command::Config => return Some(views::config(context, node)),
             Command::Metrics => return Some(views::metrics(context, node)),
             Command::Ping if json => return Some(json!({ "pong": true })),
             Command::Ping => reply::ok(&mut self.out, "pong"),

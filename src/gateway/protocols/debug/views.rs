@@ -188,7 +188,7 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     json!({ "timers": rows.collect::<Vec<Value>>() })
 }
 
-pub(super) fn config(context: &Context<'_>) -> Value {
+pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
     let config = &context.shared.config;
     let members = config.members.iter();
     let members: Vec<String> = members
@@ -245,6 +245,7 @@ pub(super) fn config(context: &Context<'_>) -> Value {
         "queue_bytes": config.queue_bytes,
         "buffer_bytes": config.buffer_bytes,
         "cache_bytes": config.cache_bytes,
+        "history_bytes": node.machine.history_limit(),
         "allow_faults": config.allow_faults,
         "acceptor_failures": config.acceptor_failures.map(|spec| spec.to_string()),
     })

@@ -242,7 +242,8 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
         });
-        return Response::metrics(text + &prometheus::render_usage(node.host.usage()));
+        let history = prometheus::render_history(node.machine.state());
+        return Response::metrics(text + &history + &prometheus::render_usage(node.host.usage()));
     }
     let (is_ok, part) = match page {
         Page::Live => (readiness.alive.holds, &readiness.alive),
