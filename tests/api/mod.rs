@@ -4,6 +4,7 @@
 
 mod browsing;
 mod client;
+mod history;
 mod locks;
 mod schema;
 
@@ -30,6 +31,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     collections(api, &cluster);
     browsing::elements(api, &cluster);
     browsing::searches(api);
+    history::old_reads(api);
     lists(api);
     transactions(api);
     leases(api);
@@ -238,6 +240,10 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     jobs.get(&format!("/v1/watch?key=jobs&after={}", pushed - 1));
     let list = json!([{ "change": "put", "key": "jobs", "value": "", "type": "list" }]);
     assert_eq!(jobs.changes(1), [(pushed, list)]);
+    let mut history = connect();
+    history.get("/v1/watch?key=w/a&after=0&prev");
+    let changes = history.changes(2);
+    assert_eq!([&changes[0].1[0]["created"], &changes[1].1[0]["previous"]["version"]], [first; 2]);
     assert_eq!(api.get("/v1/watch?key=k&after=99999999").error(), "410 compacted");
 }
 

@@ -193,6 +193,8 @@ fn fuzzed_api_requests_are_accepted_or_refused_the_same_however_they_arrive() {
         "GET /v1/keys?prefix=a%2F&delimiter=/&limit=5 HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /v1/keys?contains=%C3%84%ff&keys_only HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /v1/elements?key=k&start=18446744073709551615&limit=5 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        "GET /v1/keys?prefix=a&at=4611686018427387904 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        "GET /v1/watch?prefix=&after=0&prev HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /v1/watch?key=k HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: 7\r\n\r\n",
         "PUT /v1/keys/k?ttl_ms=5 HTTP/1.1\r\nHost: localhost\r\nIf-Match: \"3\"\r\nIdempotency-Key: a\r\nContent-Length: 1\r\n\r\nv",
         "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\nab\r\n1\r\nc\r\n0\r\nT: t\r\n\r\n",

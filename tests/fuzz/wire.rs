@@ -83,6 +83,9 @@ fn describe_frame(header: Header, body: Bytes, taken: &[u8]) -> String {
                 again == taken || may_have_more(&decoded) && is_same(&decoded, &again),
                 "{decoded:?} says other bytes:\n{again:02x?}\n{taken:02x?}"
             );
+            if let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = &decoded {
+                list.changes.iter().for_each(|change| drop(change.transition()));
+            }
             decoded.name().into()
         }
         Err(error) => format!("{:?}: {:?} {error}", header.frame_type, error.code()),

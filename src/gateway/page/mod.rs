@@ -54,6 +54,7 @@ pub(crate) static LIVE: LazyLock<Document> = LazyLock::new(|| {
             include_str!("keys/tree.js"),
             include_str!("keys/editor.js"),
             include_str!("keys/elements.js"),
+            include_str!("keys/changes.js"),
             include_str!("keys/holders.js"),
             include_str!("keys/address.js"),
             include_str!("keys/browser.js"),

@@ -9,9 +9,9 @@ const KEY_BYTES_MAX = 1_024;
 
 /** An error of the API. `code`: its name there. `isUnknown`: a write may have run. */
 class ApiError extends Error {
-  constructor({ error, message, outcome }) {
+  constructor({ error, message, outcome, oldest_revision }) {
     super(message);
-    Object.assign(this, { code: error, isUnknown: outcome === "unknown" });
+    Object.assign(this, { code: error, isUnknown: outcome === "unknown", oldest: oldest_revision });
   }
 }
 
@@ -110,6 +110,24 @@ async function listLeases(parameters) {
 }
 
 const callLease = (method, id) => call(`/leases/${percentEncoded(id)}`, {}, { method });
+
+/** The data of each event of a watch. Its `end` event is thrown. */
+async function* watchEvents(parameters) {
+  const reader = (await send("/watch", parameters)).body.pipeThrough(new TextDecoderStream()).getReader();
+  try {
+    for (let tail = "", read; !(read = await reader.read()).done; ) {
+      const lines = read.value.split("\n");
+      lines[0] = tail + lines[0];
+      tail = lines.pop();
+      for (const data of lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5)))) {
+        if (data.error) throw new ApiError(data);
+        yield data;
+      }
+    }
+  } finally {
+    await reader.cancel();
+  }
+}
 
 /**
  * Resolves when a key with this prefix changes after the revision, or when the watch ends. Fails at the `signal`, and when

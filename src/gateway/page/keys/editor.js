@@ -25,6 +25,7 @@ async function inspectKey(key) {
   showInspector("editor");
   showValue();
   showElements();
+  hideChanges();
   if (key === null) return byId("key-input").focus();
   await guarded(loadKey);
   byId("inspector").scrollIntoView({ block: "nearest" });
@@ -42,6 +43,7 @@ async function loadKey() {
     // A later read that is still under way does not void this one: the next change needs the version that it has found.
     if (editor.key !== key || load < editor.loadShown) return;
     const isShown = editor.entry !== undefined && editor.entry?.version === entry?.version;
+    if (!isShown && editor.entry !== undefined) hideChanges();
     Object.assign(editor, { entry, loadShown: load });
     if (isShown || drafts.has(key)) showEditor();
     else showValue();
@@ -91,6 +93,7 @@ function showEditor() {
   const isCollection = Boolean(entry) && entry.type !== "string";
   say(byId("key-name"), isNew ? "New key" : escaped(key));
   byId("new-fields").hidden = !isNew;
+  byId("show-changes").hidden = isNew;
   const absent = make("p", { class: "about" }, entry === null && !isNew ? "This key does not exist. Saving creates it." : "");
   update(byId("key-facts"), [entry ? fieldList(factsOf(entry)) : absent]);
   byId("ttl-actions").hidden = !entry;
@@ -225,6 +228,7 @@ function startEditor() {
     showValue();
     byId("value").focus();
   });
+  byId("show-changes").addEventListener("click", () => guarded(showChanges));
   byId("delete").addEventListener("click", confirmDeletion);
   byId("new-key").addEventListener("click", () => {
     if (!drafts.has(null)) [byId("key-input").value, byId("lease-input").value] = [escaped(listing.prefix), ""];

@@ -25,6 +25,7 @@ pub(super) trait Call: Debug + Send {
     fn on_served(&mut self, served: Served, _now: Time) -> Result<Progress, ApiError> {
         match served {
             Served::Done(done) | Served::StaleDone { done, .. } => self.on_done(done),
+            Served::Compacted { after } => Err(ApiError::too_old(after)),
             _ => Err(ApiError::unexpected()),
         }
     }

@@ -68,6 +68,11 @@ impl Object<'_> {
         self.out.push(b']');
     }
 
+    pub(super) fn object(&mut self, name: &'static str, fill: impl FnOnce(&mut Object<'_>)) {
+        self.name(name, "");
+        Object::write(self.out, fill);
+    }
+
     fn name(&mut self, name: &'static str, suffix: &'static str) {
         let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
         for part in [comma, "\"", name, suffix, "\":"] {

@@ -110,6 +110,7 @@ struct Get {
     key: Bytes,
     is_raw: bool,
     freshness: Freshness,
+    at: Option<u64>,
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
     has_leases: bool,
@@ -132,6 +133,7 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
         key: key_of(arguments)?,
         is_raw: arguments.flag("raw")?,
         freshness: Freshness::of(arguments.flag("stale")?),
+        at: arguments.number("at")?,
         if_match,
         if_none_match,
         has_leases: false,
@@ -142,7 +144,7 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
 impl Call for Get {
     fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
         self.has_leases = facts.version >= VERSION_WITH_TYPES;
-        Ok(Progress::read(Query::Keys(vec![self.key.clone()]), self.freshness))
+        Ok(Progress::read(Query::Keys(vec![self.key.clone()]).at(self.at), self.freshness))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
@@ -177,7 +179,7 @@ impl Call for Get {
         }
         self.step = GetStep::Type;
         let range = Range { content: RangeContent::Tagged, ..Range::of_key(self.key.clone()) };
-        Ok(Progress::read(Query::Range(range), self.freshness))
+        Ok(Progress::read(Query::Range(range).at(self.at), self.freshness))
     }
 }
 

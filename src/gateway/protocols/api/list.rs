@@ -16,7 +16,7 @@ use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
 
 pub(super) const PARAMETERS: &[&str] =
-    &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "contains", "stale"];
+    &["prefix", "start", "end", "limit", "keys_only", "count_only", "reverse", "delimiter", "contains", "stale", "at"];
 const LIMIT_DEFAULT: u64 = 1000;
 /// Keys in one read of a grouped page, or from a match on. Those that the page leaves out are read in vain.
 const SHORT_READ_KEYS: usize = 32;
@@ -37,6 +37,7 @@ struct List {
     limit: usize,
     has_values: bool,
     freshness: Freshness,
+    at: Option<u64>,
     items: Vec<Item>,
     groups: Vec<Bytes>,
     /// Keys so far, if they are only counted.
@@ -87,6 +88,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         limit: limit_of(arguments)?,
         has_values: !arguments.flag("keys_only")?,
         freshness: Freshness::of(arguments.flag("stale")?),
+        at: arguments.number("at")?,
         items: Vec::new(),
         groups: Vec::new(),
         counted: 0,
@@ -141,7 +143,7 @@ impl List {
             None if self.search.is_none() => self.limit + 1,
             _ => SHORT_READ_KEYS + 1,
         } as u32;
-        Progress::read(Query::Range(self.range.clone()), self.freshness)
+        Progress::read(Query::Range(self.range.clone()).at(self.at), self.freshness)
     }
 
     /// Adds what a read has returned. Returns where the range continues.

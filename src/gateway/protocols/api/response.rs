@@ -68,6 +68,7 @@ pub(super) struct ApiError {
     message: String,
     /// The store's revision, if its state is the reason.
     revision: Option<u64>,
+    oldest_revision: Option<u64>,
     headers: String,
 }
 
@@ -161,7 +162,14 @@ impl From<ApiError> for Response {
 
 impl ApiError {
     fn new(status: &'static str, code: &'static str, message: impl Into<String>) -> ApiError {
-        ApiError { status, code, message: message.into(), revision: None, headers: String::new() }
+        ApiError {
+            status,
+            code,
+            message: message.into(),
+            revision: None,
+            oldest_revision: None,
+            headers: String::new(),
+        }
     }
 
     fn with_header(self, name: &str, value: &str) -> ApiError {
@@ -178,6 +186,7 @@ impl ApiError {
         object.value("message", &self.message);
         object.value("outcome", if self.status == UNKNOWN { "unknown" } else { "not_done" });
         object.optional("revision", self.revision);
+        object.optional("oldest_revision", self.oldest_revision);
     }
 
     /// The error for an operation that was refused, or whose outcome is unknown.
@@ -267,6 +276,17 @@ impl ApiError {
     pub(super) fn compacted(message: &str) -> ApiError {
         let message = format!("{message}: read the keys again, and watch after the revision of that read");
         ApiError::new("410 Gone", "compacted", message)
+    }
+
+    /// A read at a revision before `oldest`.
+    pub(super) fn too_old(oldest: u64) -> ApiError {
+        let message = format!("this node has no revision before {oldest}; another node may");
+        ApiError::new("410 Gone", "compacted", message).with_oldest(oldest)
+    }
+
+    /// The request would have worked with this revision.
+    pub(super) fn with_oldest(self, revision: u64) -> ApiError {
+        ApiError { oldest_revision: Some(revision), ..self }
     }
 
     pub(super) fn precondition_failed() -> ApiError {

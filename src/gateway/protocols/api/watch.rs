@@ -9,6 +9,7 @@
 use super::arguments::{Arguments, decimal};
 use super::call::{Call, Facts, Freshness, Progress};
 use super::json::Object;
+use super::keys::Item;
 use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
 use crate::context::Context;
 use crate::protocols::http::date::DateHeader;
@@ -45,6 +46,12 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
     let (after, is_initial) = (arguments.number("after")?, arguments.flag("initial")?);
     if is_initial && after.is_some() {
         return Err(ApiError::bad_request("initial cannot be combined with after"));
+    }
+    if arguments.flag("prev")? {
+        if is_initial || range.content == RangeContent::Keys {
+            return Err(ApiError::bad_request("prev cannot be combined with initial or keys_only"));
+        }
+        range = range.with_previous();
     }
     Ok(Box::new(Start { range, after: last_id.or(after), is_initial: is_initial && last_id.is_none() }))
 }
@@ -96,6 +103,10 @@ impl Stream {
         self.has_begun
     }
 
+    fn has_previous(&self) -> bool {
+        self.range.content == RangeContent::Transitions
+    }
+
     /// The read of the next current values. `None`: the changes follow.
     pub(super) fn next_read(&self) -> Option<RequestOp> {
         self.scan.as_ref()?.next_op()
@@ -110,8 +121,14 @@ impl Stream {
     pub(super) fn on_reply(&mut self, context: &mut Context<'_>, outcome: Outcome) {
         let error = match outcome {
             Outcome::Done(Served::Changes(changes)) => return self.report(context, &changes),
-            Outcome::Done(Served::Compacted { .. }) => {
-                ApiError::compacted("this node no longer has all changes after that revision")
+            Outcome::Done(Served::Compacted { after }) => {
+                let hint = if self.has_previous() {
+                    " with their previous values (a watch without prev may work)"
+                } else {
+                    ""
+                };
+                ApiError::compacted(&format!("this node no longer has all changes after that revision{hint}"))
+                    .with_oldest(after)
             }
             Outcome::Done(served) => match self.scan.as_mut().map(|scan| scan.receive(served)) {
                 Some(Ok(Update::Read(page) | Update::Changed(page))) => return self.report_values(context, page),
@@ -184,7 +201,9 @@ impl Stream {
             });
         }
         // A quiet watch repeats its position, which also keeps proxies from closing it.
-        if report.changes.is_empty() && (!is_first || report.revision > self.position) {
+        let is_quiet = report.changes.is_empty() && (!is_first || report.revision > self.position);
+        // A reader of the history must learn that it has all of it.
+        if is_quiet || (self.has_previous() && report.revision > self.position) {
             self.position = self.position.max(report.revision);
             push_progress(&mut events, self.position);
         }
@@ -192,9 +211,11 @@ impl Stream {
     }
 
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
+        let transition = self.has_previous().then(|| change.transition()).flatten();
+        let change = transition.as_ref().map_or(change, |transition| &transition.change);
         object.value("change", if change.value.is_some() { "put" } else { "delete" });
         object.bytes("key", &change.key);
-        match change.typed_value().filter(|_| self.range.content == RangeContent::Tagged) {
+        match change.typed_value().filter(|_| self.range.content != RangeContent::Keys) {
             Some(TypedValue::String(value)) => object.bytes("value", &value),
             // Clients may rely on a value in every put.
             Some(TypedValue::Collection(name)) => {
@@ -202,6 +223,12 @@ impl Stream {
                 object.value("type", name);
             }
             None => {}
+        }
+        if let Some(transition) = transition {
+            object.optional("created", transition.created);
+            if let Some(previous) = transition.previous {
+                object.object("previous", |object| Item::new(previous, true).write(object, true));
+            }
         }
     }
 
