@@ -19,6 +19,7 @@ mod export;
 mod founding;
 mod fuzz;
 mod help;
+mod history;
 mod http;
 mod install;
 mod invariants;

@@ -9,8 +9,8 @@
 mod collections;
 
 use super::collection_lines::Lines;
-use super::data::show_failure;
 use super::data::spool::Spool;
+use super::data::{parse_revision, show_failure};
 use super::progress::Progress;
 use super::{Global, exit, restore};
 use bytes::Bytes;
@@ -44,6 +44,9 @@ pub struct ExportArgs {
     /// Export only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
+    /// Export the strings as of this recent revision, without TTLs; see `synod history`
+    #[arg(long, value_name = "REV", value_parser = parse_revision, conflicts_with = "backup")]
+    at: Option<u64>,
     /// Read this backup instead of a cluster; - means standard input. TTLs are those left when it was taken
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
@@ -67,7 +70,7 @@ pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
         return from_backup(file, &prefix, keys.collect());
     }
     let mut progress = Progress::new(global);
-    let read = read(global, &prefix, &mut progress);
+    let read = read(global, &prefix, args.at, &mut progress);
     progress.end();
     match read? {
         Ok(export) => write(export, &prefix).map(|()| exit::DONE),
@@ -86,12 +89,12 @@ struct Export {
     changed: u64,
 }
 
-fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<Result<Export, End>> {
+fn read(global: &Global, prefix: &[u8], at: Option<u64>, progress: &mut Progress) -> io::Result<Result<Export, End>> {
     let mut client = global.client()?;
     let mut list = |content, render: fn(&Entry) -> Vec<u8>| {
         let (mut spool, mut keys) = (Spool::new(false), 0_u64);
         let range = Range { content, ..Range::of_prefix(prefix.to_vec()) };
-        let read = spool.read(&mut client, range, |entry| {
+        let read = spool.read(&mut client, range, at, |entry| {
             keys += 1;
             progress.show(|| format!("read {}", counted(keys, "key")));
             render(entry)
@@ -104,6 +107,7 @@ fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<R
         result => return Ok(result),
     }
     match list(RangeContent::Tagged, line_or_placeholder)? {
+        Ok(listing) if at.is_some() => Ok(Ok(listing)),
         Ok(listing) => fill_in_collections(global, listing, progress),
         failed => Ok(failed),
     }
@@ -158,9 +162,13 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
 fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
-    let (mut keys, mut is_complete) = (0_u64, false);
+    let (mut keys, mut left_out, mut is_complete) = (0_u64, 0_u64, false);
     print_with(|out| {
         export.spool.each(&mut |lines| {
+            if lines.first() == Some(&PLACEHOLDER) {
+                left_out += 1;
+                return Ok(());
+            }
             keys += 1;
             out.write_all(lines)
         })?;
@@ -168,7 +176,10 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
         is_complete = true;
         Ok(())
     })?;
-    if is_complete {
+    if is_complete && left_out > 0 {
+        print_error(&format!("left out {}: the history keeps no elements", counted(left_out, "collection")));
+    }
+    if is_complete && (keys > 0 || left_out == 0) {
         summarize(keys, prefix, &export.revision.to_string());
     }
     if is_complete && export.changed > 0 {

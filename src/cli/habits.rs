@@ -76,6 +76,8 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("put", "nx", "use `synod put KEY VALUE --if-absent`"),
     ("put", "keepttl,ignore-lease", "use `synod put KEY VALUE --keep-ttl`"),
     ("put", "cas,modify-index", "use `synod cas KEY --version N NEW`"),
+    ("get", "rev", "use `synod get KEY --at REV`"),
+    ("watch", "prev-kv", "use `synod watch KEY --prev`"),
     ("watch", "rev", "use `synod watch KEY --from REV`, which starts after REV"),
     ("watch", "type,key", "use `synod watch KEY`, or `synod watch --prefix PREFIX`"),
 ];

@@ -26,6 +26,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const BAD_DIRECTORY: i32 = 3;
 const NEWEST: u64 = PROTOCOL_VERSION_MAX as u64;
 
+/// The load of one test would starve the nodes of the other.
+static TURN: Mutex<()> = Mutex::new(());
+
 #[test]
 fn a_cluster_of_fb126ac_is_upgraded_under_load() {
     let (commit, protocol) = ("fb126ac", 1);
@@ -44,9 +47,32 @@ fn a_cluster_of_0aa015b_is_upgraded_under_load() {
     upgrade(Release { commit, protocol });
 }
 
+#[test]
+fn old_reads_pass_over_a_node_of_the_last_release() {
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let (release, present) = (Build::release(Release { commit: "0aa015b", protocol: 3 }), Build::present());
+    let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
+    let endpoints = cluster.endpoints();
+    let say = |arguments: &[&str]| succeed(&present.synod(&endpoints, arguments));
+    assert_eq!(say(&["put", "color", "red"]), "OK 1\n");
+    assert_refused(&present.synod(&endpoints, &["get", "color", "--at", "1"]), "older build");
+    restart(&mut cluster, 2, &present);
+    restart(&mut cluster, 3, &present);
+    say(&["put", "color", "blue"]);
+    assert_eq!(say(&["get", "color", "--at", "1"]), "red\n");
+    assert_eq!(say(&["history", "color", "--from", "1"]), "1\twas\tcolor\tred\n2\tput\tcolor\tblue\n");
+    cluster.rest(Duration::from_millis(200));
+    assert_no_unknown_bytes(&cluster);
+}
+
+/// No node was sent bytes that it does not know.
+fn assert_no_unknown_bytes(cluster: &TestCluster) {
+    let codes = ["bad_body", "unknown_type", "not_allowed", "bad_length"];
+    let has_code = |line: &&String| codes.iter().any(|code| line.contains(code));
+    assert_eq!(cluster.log().iter().find(has_code), None);
+}
+
 fn upgrade(from: Release) {
-    // The load of one test would starve the nodes of the other.
-    static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let (release, present) = (Build::release(from), Build::present());
     let directory = tempfile::tempdir().expect("the system has room for a directory");
@@ -94,10 +120,7 @@ fn upgrade(from: Release) {
         assert_eq!(succeed(&output), "value\n");
     }
 
-    // No node was sent bytes that it does not know.
-    let codes = ["bad_body", "unknown_type", "not_allowed", "bad_length"];
-    let has_code = |line: &&String| codes.iter().any(|code| line.contains(code));
-    assert_eq!(cluster.log().iter().find(has_code), None);
+    assert_no_unknown_bytes(&cluster);
 
     refuse_release(&mut cluster, &release, &present);
     assert_eq!(versions(&cluster), [NEWEST; 3]);

@@ -34,11 +34,11 @@ pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand, mo
     let read = match (&more.delimiter, range.limit) {
         (Some(delimiter), _) => {
             let folders = Folders::new(prefix.len(), Bytes::copy_from_slice(delimiter.as_bytes()));
-            read_level(client, Level::new(range, folders), &mut lines)?
+            read_level(client, Level::new(range, folders), more.at, &mut lines)?
         }
-        (None, 0) => lines.spool.read(client, range, |entry| lines.form.render(entry))?,
+        (None, 0) => lines.spool.read(client, range, more.at, |entry| lines.form.render(entry))?,
         // Changes may remove keys, and then others count. That needs the keys in memory, which the limit bounds.
-        (None, _) => read_some(client, range, &mut lines)?,
+        (None, _) => read_some(client, range, more.at, &mut lines)?,
     };
     let code = match read {
         Ok(revision) => {
@@ -65,14 +65,15 @@ fn prefix_of(list: &DataCommand) -> Bytes {
 }
 
 /// Counts keys.
-pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
+pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> io::Result<u8> {
     let prefix = prefix_of(&command);
     let range = match range_of(command) {
         Ok(range) => range,
         Err(error) => return refuse(&error),
     };
     let mut count = Count::new(range);
-    let counted = run_all(client, &mut count, Count::next_op, |count, served| Ok(count.receive(served)))?;
+    let counted =
+        run_all(client, &mut count, |count| Some(count.next_op()?.at(at)), |count, served| Ok(count.receive(served)))?;
     let (output, code) = match (counted, count.into_count()) {
         (Ok(()), Some((keys, revision))) => {
             if keys == 0 {
@@ -97,9 +98,10 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand) 
 type ReadResult = io::Result<Result<u64, synod_client::End>>;
 
 /// Reads a range with a limit.
-fn read_some(client: &mut Client, range: Range, lines: &mut Lines) -> ReadResult {
+fn read_some(client: &mut Client, range: Range, at: Option<u64>, lines: &mut Lines) -> ReadResult {
     let mut scan = SortedScan::new(range);
-    let read = run_all(client, &mut scan, SortedScan::next_op, |scan, served| Ok(scan.receive(served)))?;
+    let read =
+        run_all(client, &mut scan, |scan| Some(scan.next_op()?.at(at)), |scan, served| Ok(scan.receive(served)))?;
     let snapshot = match read {
         Ok(()) => scan.into_snapshot().expect("a task without a next operation is complete"),
         Err(end) => return Ok(Err(end)),
@@ -108,24 +110,29 @@ fn read_some(client: &mut Client, range: Range, lines: &mut Lines) -> ReadResult
     Ok(Ok(snapshot.revision))
 }
 
-fn read_level(client: &mut Client, mut level: Level, lines: &mut Lines) -> ReadResult {
+fn read_level(client: &mut Client, mut level: Level, at: Option<u64>, lines: &mut Lines) -> ReadResult {
     let Lines { form, spool, folders } = lines;
     let folders = folders.insert(Spool::new(false));
-    let read = run_all(client, &mut level, Level::next_op, |level, served| {
-        let received = level.receive(served);
-        for child in level.take_children() {
-            match (child, form.output) {
-                (Child::Key(entry), _) => spool.push(&entry.key, &form.render(&entry))?,
-                (Child::Folder(prefix), Output::Text) => spool.push(&prefix, &text::entry_line(&prefix, None))?,
-                (Child::Folder(prefix), Output::Json) => {
-                    let mut object = Map::new();
-                    render::put_bytes(&mut object, "prefix", &prefix);
-                    folders.push(&prefix, escape::json(Value::Object(object)).as_bytes())?;
+    let read = run_all(
+        client,
+        &mut level,
+        |level| Some(level.next_op()?.at(at)),
+        |level, served| {
+            let received = level.receive(served);
+            for child in level.take_children() {
+                match (child, form.output) {
+                    (Child::Key(entry), _) => spool.push(&entry.key, &form.render(&entry))?,
+                    (Child::Folder(prefix), Output::Text) => spool.push(&prefix, &text::entry_line(&prefix, None))?,
+                    (Child::Folder(prefix), Output::Json) => {
+                        let mut object = Map::new();
+                        render::put_bytes(&mut object, "prefix", &prefix);
+                        folders.push(&prefix, escape::json(Value::Object(object)).as_bytes())?;
+                    }
                 }
             }
-        }
-        Ok(received)
-    })?;
+            Ok(received)
+        },
+    )?;
     Ok(read.map(|()| level.revision().unwrap_or_default()))
 }
 

@@ -3,9 +3,11 @@
 //! * `files`: arguments that name files. `flags`: those that only the command line has. `text`: replies as text.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
+//! * `history`: past changes and values.
 
 mod files;
 mod flags;
+pub(super) mod history;
 mod lease;
 mod list;
 mod removal;
@@ -15,7 +17,7 @@ pub(super) mod stat;
 mod text;
 mod watch;
 
-pub(super) use flags::MoreFlags;
+pub(super) use flags::{MoreFlags, parse_revision};
 
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
@@ -79,20 +81,21 @@ fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand, 
         command.name_lease(|| random);
     }
     match command {
-        DataCommand::List { count: true, .. } => list::count(global, client, command),
+        DataCommand::List { count: true, .. } => list::count(global, client, command, more.at),
         DataCommand::List { .. } => list::run(global, client, command, more),
         DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
-        DataCommand::Watch { .. } => watch::run(global, client, command),
+        DataCommand::Watch { .. } => watch::run(global, client, command, more.prev),
         DataCommand::Lease { command: LeaseCommand::KeepAlive { id, once: false } } => lease::keep(global, client, &id),
         DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
             lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
         }
         command => {
             let hint = prefix_hint(&command).filter(|_| !global.literal);
-            let code = match command.into_request() {
-                Ok((op, form)) => run_request(global, client, op, &form)?,
-                Err(error) => return refuse(&error),
+            let code = match (command.into_request(), more.at) {
+                (Ok((op, form)), Some(revision)) => history::get(global, client, (op, &form), revision)?,
+                (Ok((op, form)), None) => run_request(global, client, op, &form)?,
+                (Err(error), _) => return refuse(&error),
             };
             hint.iter().filter(|_| code == exit::NO).for_each(|hint| print_error(hint));
             Ok(code)
@@ -237,9 +240,6 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
         print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
     }
     match failure.cause {
-        Cause::Compacted | Cause::ClusterReplaced => {
-            print_error("--initial prints the current keys first, and then every change")
-        }
         Cause::NoEndpoint => print_error("are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS"),
         Cause::Code(code @ Code::NotSupported) if Detail::of(code, &failure.detail) != Detail::UpgradeUnfinished => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");

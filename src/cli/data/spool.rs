@@ -32,7 +32,8 @@ impl Spool {
         Spool { is_reverse, file: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)), changed: BTreeMap::new() }
     }
 
-    /// Reads a range without a limit. `render` makes the text for a key. Returns the revision at which all is exact.
+    /// Reads a range without a limit, now or `at` a revision. `render` makes the text for a key.
+    /// Returns the revision at which all is exact.
     ///
     /// # Errors
     /// The operating system failed this process, or there is no room for a temporary file.
@@ -40,25 +41,31 @@ impl Spool {
         &mut self,
         client: &mut Client,
         range: Range,
+        at: Option<u64>,
         mut render: impl FnMut(&Entry) -> Vec<u8>,
     ) -> io::Result<Result<u64, End>> {
         let mut scan = Scan::new(range);
-        let read = run_all(client, &mut scan, Scan::next_op, |scan, served| {
-            match scan.receive(served) {
-                Ok(Update::Read(page)) => {
-                    let mut entries = page.entries.iter();
-                    entries.try_for_each(|entry| self.push(&entry.key, &render(entry)))?;
+        let read = run_all(
+            client,
+            &mut scan,
+            |scan| Some(scan.next_op()?.at(at)),
+            |scan, served| {
+                match scan.receive(served) {
+                    Ok(Update::Read(page)) => {
+                        let mut entries = page.entries.iter();
+                        entries.try_for_each(|entry| self.push(&entry.key, &render(entry)))?;
+                    }
+                    Ok(Update::Changed(page)) => {
+                        page.removed.into_iter().for_each(|key| self.change(key, None));
+                        let entries = page.entries.iter();
+                        entries.for_each(|entry| self.change(entry.key.clone(), Some(render(entry))));
+                    }
+                    Ok(Update::Restart) => *self = Spool::new(self.is_reverse),
+                    Err(failure) => return Ok(Err(failure)),
                 }
-                Ok(Update::Changed(page)) => {
-                    page.removed.into_iter().for_each(|key| self.change(key, None));
-                    let entries = page.entries.iter();
-                    entries.for_each(|entry| self.change(entry.key.clone(), Some(render(entry))));
-                }
-                Ok(Update::Restart) => *self = Spool::new(self.is_reverse),
-                Err(failure) => return Ok(Err(failure)),
-            }
-            Ok(Ok(()))
-        })?;
+                Ok(Ok(()))
+            },
+        )?;
         Ok(read.map(|()| scan.revision().unwrap_or_default()))
     }
 

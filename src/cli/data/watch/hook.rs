@@ -78,6 +78,8 @@ impl Hook<'_> {
         let (change, collection) = untagged(&burst.last);
         let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));
         set_variable(&mut command, "SYNOD_TYPE", type_name.map(str::as_bytes), "");
+        let previous = burst.previous_version.map(|version| version.to_string());
+        set_variable(&mut command, "SYNOD_PREVIOUS_VERSION", previous.as_deref().map(str::as_bytes), "");
         let stdin = describe(&change, &mut command)?;
 
         let signals = &mut *self.signals.borrow_mut();

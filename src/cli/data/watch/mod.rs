@@ -10,7 +10,7 @@ mod burst;
 mod hook;
 mod present;
 
-use super::{refuse, show_error, text};
+use super::{history, refuse, show_error, text};
 use crate::cli::{Global, Output, exit, inherit};
 use backlog::Backlog;
 use burst::Burst;
@@ -18,6 +18,7 @@ use hook::Hook;
 use present::Present;
 use std::io;
 use std::time::Duration;
+use synod_client::Cause;
 use synod_client::blocking::{Client, Error, Watch};
 use synod_command::request::watched;
 use synod_command::{DataCommand, ParseError, render};
@@ -42,7 +43,13 @@ enum Start {
 }
 
 /// What happens to each change.
-enum Sink<'a> {
+struct Sink<'a> {
+    action: Action<'a>,
+    /// `--prev`: each change is an encoded transition.
+    has_previous: bool,
+}
+
+enum Action<'a> {
     Print(Output),
     /// With a time: once for all changes that follow each other within it.
     Run(Hook<'a>, Option<Duration>),
@@ -52,7 +59,12 @@ enum Sink<'a> {
 ///
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
-pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand) -> io::Result<u8> {
+pub(super) fn run(
+    global: &Global,
+    client: &mut Client,
+    mut command: DataCommand,
+    has_previous: bool,
+) -> io::Result<u8> {
     let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
         return refuse(&ParseError::usage("this is no watch"));
     };
@@ -61,9 +73,9 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         Ok(quiet) => quiet,
         Err(error) => return refuse(&error),
     };
-    let sink = match Hook::new(words, global) {
-        None => Sink::Print(global.output),
-        Some(Ok(hook)) => Sink::Run(hook, quiet),
+    let action = match Hook::new(words, global) {
+        None => Action::Print(global.output),
+        Some(Ok(hook)) => Action::Run(hook, quiet),
         Some(Err((words, code))) => {
             print_error(&words);
             return Ok(code);
@@ -75,7 +87,8 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         Ok((range, None)) => (range, Start::Now),
         Err(error) => return refuse(&error),
     };
-    match begin(client, range.with_types(), start) {
+    let sink = Sink { action, has_previous };
+    match begin(client, if has_previous { range.with_previous() } else { range.with_types() }, start) {
         Ok(Ok((present, watch))) => {
             inherit::report(global); // a watch usually ends by a signal
             sink.follow(global, client, present, watch)
@@ -143,8 +156,8 @@ impl Sink<'_> {
                         return Ok(code);
                     }
                 }
-                Some(Err(error)) => return show_error(global, error),
-                None if matches!(self, Sink::Print(_)) && is_output_closed() => return Ok(exit::DONE),
+                Some(Err(error)) => return self.fail(global, error),
+                None if matches!(self.action, Action::Print(_)) && is_output_closed() => return Ok(exit::DONE),
                 None => {}
             }
         }
@@ -153,9 +166,9 @@ impl Sink<'_> {
 
     /// The time of `--debounce`.
     fn quiet(&self) -> Option<Duration> {
-        match self {
-            Sink::Print(_) => None,
-            Sink::Run(_, quiet) => *quiet,
+        match &self.action {
+            Action::Print(_) => None,
+            Action::Run(_, quiet) => *quiet,
         }
     }
 
@@ -178,12 +191,27 @@ impl Sink<'_> {
             let next_step = format!("--from {} continues with {what}", burst.first_revision - 1);
             return Ok(Some(self.end(code, &next_step)));
         }
-        ended.map(|error| show_error(global, error)).transpose()
+        ended.map(|error| self.fail(global, error)).transpose()
+    }
+
+    /// Says why the watch has ended, and what may work instead.
+    fn fail(&self, global: &Global, error: Error) -> io::Result<u8> {
+        let hint = match &error {
+            Error::NotDone(failure) if global.output == Output::Text => match failure.cause {
+                Cause::Compacted if self.has_previous => Some("a watch without --prev may work"),
+                Cause::Compacted | Cause::ClusterReplaced => {
+                    Some("--initial prints the current keys first, and then every change")
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        show_error(global, error).inspect(|_| hint.into_iter().for_each(print_error))
     }
 
     /// Says how to continue after a command that failed, and passes on the exit code.
     fn end(&self, code: u8, next_step: &str) -> u8 {
-        if matches!(self, Sink::Run(..)) && code != exit::INTERRUPTED {
+        if matches!(self.action, Action::Run(..)) && code != exit::INTERRUPTED {
             print_error(next_step);
         }
         code
@@ -192,10 +220,20 @@ impl Sink<'_> {
     /// Handles one change, or one burst. Returns an exit code if it was the last one.
     fn take(&self, burst: &Burst) -> io::Result<Option<u8>> {
         let change = &burst.last;
-        let line = match self {
-            Sink::Run(hook, _) => return Ok(hook.run(burst)),
-            Sink::Print(Output::Text) => text::change_line(change),
-            Sink::Print(Output::Json) => super::line(&render::typed_change_json(change)),
+        let line = match &self.action {
+            Action::Run(hook, _) if self.has_previous => {
+                let transition = history::transition(change)?;
+                let previous_version = transition.previous.map_or(0, |entry| entry.value.version);
+                return Ok(hook.run(&Burst {
+                    last: transition.change,
+                    previous_version: Some(previous_version),
+                    ..*burst
+                }));
+            }
+            Action::Run(hook, _) => return Ok(hook.run(burst)),
+            Action::Print(output) if self.has_previous => history::lines(change, *output)?,
+            Action::Print(Output::Text) => text::change_line(change),
+            Action::Print(Output::Json) => super::line(&render::typed_change_json(change)),
         };
         match print_all(&line) {
             Ok(()) => Ok(None),
