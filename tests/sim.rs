@@ -23,6 +23,8 @@ const EVENTS: &[&str] = &[
     "chains",
     "chains discarded",
     "keys expired",
+    "old reads",
+    "old reads compacted",
     "forwards a write in parts",
     "leases renewed",
     "leases revoked with keys",

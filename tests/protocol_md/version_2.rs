@@ -85,6 +85,7 @@ fn requests() -> Vec<(&'static str, u64, Request)> {
         ("request-settle", 22, write(4, Op::Settle)),
         ("request-keys", 23, read(RequestOp::Query(Query::Keys(vec![color(), bytes("size")])))),
         ("request-range", 24, read(RequestOp::Query(Query::Range(range())))),
+        ("request-at", 43, read(RequestOp::Query(Query::Keys(vec![color()]).at(14)))),
         ("request-changes", 25, read(changes)),
         ("request-finish-upgrade", 26, read(RequestOp::FinishUpgrade)),
         ("request-nodes", 27, read(RequestOp::Nodes)),

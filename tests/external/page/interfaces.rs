@@ -19,7 +19,7 @@ use synod::kv::{Action, Condition, Expect, Range, Ttl, Txn};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// For each row: the words that the result shows, or with `!` does not show; and the lines of [`state`] that go and come.
-const EXPECTED: [(&str, &str, &str); 23] = [
+const EXPECTED: [(&str, &str, &str); 27] = [
     ("read", "blue", ""),
     ("show versions", "REV CURRENT", ""),
     ("write", "", "-app/n=41 +app/n=7"),
@@ -36,6 +36,10 @@ const EXPECTED: [(&str, &str, &str); 23] = [
     ("count", "2", ""),
     ("watch", "blue", ""),
     ("watch from the current value", "blue", ""),
+    ("watch with previous values", "red blue", ""),
+    ("recent history", "red blue", ""),
+    ("read at a revision", "red !blue", ""),
+    ("list at a revision", "n !host", ""),
     ("grant a lease", "", "+lease:1h,0"),
     ("write with a lease", "", "-lease:2h,1 +lease:2h,2 +new=7,2h"),
     ("list leases", "web", ""),
@@ -108,14 +112,12 @@ fn marked(cell: &str, mark: char) -> Vec<&str> {
     cell.split(mark).skip(1).step_by(2).collect()
 }
 
-/// The output of a command. A watch does not end, so it is read up to its change.
-fn output(command: &mut Command, input: &str, is_watch: bool) -> String {
-    if !is_watch {
-        return command.run_with(input).ok().stdout;
-    }
+/// The output of a command. A watch does not end, so it is read up to the last word of its change.
+fn output(command: &mut Command, input: &str, last_word: Option<&str>) -> String {
+    let Some(last_word) = last_word else { return command.run_with(input).ok().stdout };
     let mut watch = Process(command.stdin(Stdio::piped()).start());
     watch.0.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    read_to("blue", watch.0.stdout.as_mut().unwrap())
+    read_to(last_word, watch.0.stdout.as_mut().unwrap())
 }
 
 fn curl(cluster: &TestCluster, parts: &[&str]) -> Command {
@@ -156,6 +158,13 @@ macro_rules! call {
             "scan" => text(&$client.scan(app)$($($wait)+)?.unwrap()),
             "list_level" => text(&$client.list_level("app/", "/")$($($wait)+)?.unwrap()),
             "count" => text(&$client.count(app)$($($wait)+)?.unwrap()),
+            "get_at" => text(&$client.get_at("color", $at.old)$($($wait)+)?.unwrap()),
+            "scan_at" => text(&$client.scan_at(app, $at.version)$($($wait)+)?.unwrap()),
+            "with_previous" => {
+                let mut watch = $client.watch(color.with_previous(), Some($at.old))$($($wait)+)?.unwrap();
+                let transition = watch.next()$($($wait)+)?.unwrap().unwrap().transition().unwrap();
+                text(&(transition.previous.unwrap().typed_value(), transition.change.typed_value()))
+            }
             "watch" => text(&$client.watch(color, Some($at.old))$($($wait)+)?.unwrap().next()$($($wait)+)?),
             "grant_lease" => text(&$client.grant_lease("", HOUR)$($($wait)+)?.unwrap()),
             "put_with_lease" => text(&$client.put_with_lease("new", "7", "web")$($($wait)+)?.unwrap()),
@@ -235,13 +244,15 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
             }
             let at = reset(&mut blocking);
             let (before, cell, words) = (state(&mut blocking), at.fill_in(row[column]), at.fill_in(words));
-            let (parts, is_watch) = (marked(&cell, '`'), name.starts_with("watch"));
+            let parts = marked(&cell, '`');
+            let last_word =
+                if cell.contains("&prev") { Some("red") } else { name.starts_with("watch").then_some("blue") };
             let mut shown = match interface {
                 "synod" => {
                     let mut synod = cluster.synod(["--timeout", "30s"].into_iter().chain(parts[0].split(' ')));
-                    output(&mut synod, &parts[1..].join("\n"), is_watch)
+                    output(&mut synod, &parts[1..].join("\n"), last_word)
                 }
-                "HTTP" => output(&mut curl(&cluster, &parts), "", is_watch),
+                "HTTP" => output(&mut curl(&cluster, &parts), "", last_word),
                 "blocking" => call!(blocking, parts[0], name, at),
                 "async" => runtime.block_on(async { call!(asynchronous, parts[0], name, at, .await) }),
                 _ => {
