@@ -107,6 +107,8 @@ pub enum Newer {
     None,
     /// The cluster does use it, and the operation must be done.
     Served,
+    /// The same without reads at old revisions, which older builds may not serve.
+    Current,
     /// Whatever comes of it.
     Any,
 }

@@ -55,7 +55,8 @@ impl Program for Lanes {
         }
         let newer = match patience {
             None => Newer::Any,
-            Some(_) if cluster.shared.checks.borrow().version() > 1 => Newer::Served,
+            Some(_) if cluster.shared.checks.borrow().version() > 3 => Newer::Served,
+            Some(_) if cluster.shared.checks.borrow().version() > 1 => Newer::Current,
             Some(_) => Newer::None,
         };
         let leases = match cluster.shared.checks.borrow().version() {

@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 73] = [
+pub const RULES: [(&str, &str); 74] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -278,6 +278,7 @@ pub const RULES: [(&str, &str); 73] = [
         "a client repeats an operation that was not done: if it runs after all, it runs twice",
     ),
     ("answers-fit-slot", "an answer shows the effect of every command in the log up to its slot, and of nothing else"),
+    ("old-read-is-exact", "a read at an old revision shows exactly the keys of that revision"),
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),

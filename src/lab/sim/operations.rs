@@ -40,11 +40,13 @@ impl Pages {
         self.revision = self.revision.max(revision);
     }
 
-    fn query(&mut self, rng: &mut Rng) -> Query {
+    fn query(&mut self, newer: Newer, rng: &mut Rng) -> Query {
+        let has_history = newer != Newer::Current;
+        self.next.take_if(|next| !has_history && matches!(next, Query::At { .. }));
         if let Some(next) = self.next.take().filter(|_| rng.u8(0..4) > 0) {
             return next;
         }
-        let at = (rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
+        let at = (has_history && rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
         match rng.u8(0..5) {
             0 => {
                 let mut keys: Vec<Bytes> = (0..rng.usize(0..6)).map(|_| any_key(rng)).collect();
@@ -65,8 +67,8 @@ pub(super) fn draw(id: OpId, at_least: Slot, newer: Newer, pages: &mut Pages, rn
         return RequestOp::FinishUpgrade;
     }
     match rng.u8(0..6) {
-        0 => RequestOp::Query(pages.query(rng)),
-        1 => RequestOp::QueryStale { query: pages.query(rng), at_least },
+        0 => RequestOp::Query(pages.query(newer, rng)),
+        1 => RequestOp::QueryStale { query: pages.query(newer, rng), at_least },
         _ => RequestOp::Write(Op::Txn(Box::new(txn(id, rng)))),
     }
 }

@@ -17,12 +17,12 @@ use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
-use synod_client::End;
 use synod_client::machine::Input as ClientInput;
+use synod_client::{Cause, End};
 use synod_engine::machine::PROGRESS_EVERY;
 use synod_proto::kv::typed::TypedValue;
 use synod_proto::kv::{KeyChanges, Range as KeyRange, RangeContent};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Most watching clients of a run.
 const WATCHERS_MAX: usize = 2;
@@ -184,6 +184,14 @@ impl Program for Watchers {
             End::Done(Served::Compacted { after }) => {
                 watcher.position.after = *after;
                 "watches compacted"
+            }
+            // Older builds know no previous values.
+            End::NotDone(failure)
+                if failure.cause == Cause::Code(Code::NotSupported)
+                    && watcher.position.range.content == RangeContent::Transitions =>
+            {
+                watcher.position.range.content = RangeContent::Tagged;
+                "watches refused"
             }
             _ => "watches refused",
         };
