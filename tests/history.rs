@@ -2,10 +2,10 @@
 
 use crate::support::redis::Redis;
 use crate::support::run::{Run, with_path};
-use crate::support::{PATIENCE, client, http_get, start_cluster};
+use crate::support::{PATIENCE, client, start_cluster};
 use synod::kv::Range;
 use synod::kv::command::VALUE_BYTES_MAX;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 #[test]
 fn the_recipe_of_the_manual_undoes_a_delete() {
@@ -32,18 +32,18 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
         ("list --at 4 --count", 0, "3\n"),
         ("list --at 4 --reverse --limit 2", 0, "app/set\napp/b\n"),
         ("list --at 4 --delimiter /", 0, "app/\n"),
-        ("history app/a --from 8", 2, ""),
+        ("history app/a --from 99", 2, ""),
         ("watch app/a --from 4 --prev -- sh -c 'synod get $SYNOD_KEY --at $SYNOD_PREVIOUS_VERSION; exit 9'", 9, "3\n"),
     ] {
         let ran = run(&format!("synod {words}"));
         assert_eq!((ran.code, &*ran.stdout), (Some(code), output), "{words}: {}", ran.text());
     }
-    run("synod list --at 8").reports(3, "revision 8 is in the future: the store is at revision 7");
+    run("synod list --at 99").reports(3, "revision 99 is in the future: the store is at revision 8");
 }
 
 #[test]
 fn the_history_holds_the_largest_value_and_is_rebuilt_within_its_limit() {
-    let mut cluster = start_cluster(1, &["--history-bytes", "17MiB", "--api-listen", API_ADDRESS]);
+    let mut cluster = start_cluster(1, &["--history-bytes", "17MiB"]);
     let mut client = client(&cluster.addresses(), PATIENCE);
     for bytes in [2 << 20, VALUE_BYTES_MAX, VALUE_BYTES_MAX] {
         client.put("k", vec![1; bytes]).expect("it is written");
@@ -57,10 +57,6 @@ fn the_history_holds_the_largest_value_and_is_rebuilt_within_its_limit() {
     cluster.wait_for_status(1, |status| status["oldest_revision"] == 2);
     for line in ["get k --at 1", "export --at 1", "history k --from 1", "watch k --prev --from 1"] {
         cluster.synod(line.split(' ')).run().reports(3, "after revision 2");
-    }
-    for target in ["/v1/keys/k?at=1", "/v1/keys?at=1", "/v1/watch?key=k&after=1&prev"] {
-        let (status, body) = http_get(cluster.api_address(1), target, "localhost");
-        assert!(status == 410 && body.contains(r#""oldest_revision":2"#), "{target}: {body}");
     }
     cluster.synod(["history", "other"]).run().reports(0, "0 changes after revision 2, up to 3");
 }

@@ -26,3 +26,14 @@ pub(super) fn old_reads(api: &mut Api<'_>) {
         assert_eq!(api.get(&format!("/v1/{target}")).error(), "400 bad_request");
     }
 }
+
+/// The node's history is smaller than one value.
+pub(super) fn compacted<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
+    api.put("/v1/keys/k", vec![0; 1 << 20]).ok();
+    let oldest = api.put("/v1/keys/k", "").ok()["revision"].as_u64().expect("a revision");
+    for target in ["keys/k?at", "keys?at", "watch?key=k&prev&after"] {
+        let response = connect().get(&format!("/v1/{target}={}", oldest - 1));
+        assert_eq!(response.error(), "410 compacted");
+        assert_eq!(response.json()["oldest_revision"], oldest);
+    }
+}

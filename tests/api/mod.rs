@@ -21,7 +21,7 @@ const FLAGS: [&str; 4] = ["--api-listen", API_ADDRESS, "--redis-listen", REDIS_A
 
 #[test]
 fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
-    let (cluster, document) = (start_cluster(1, &FLAGS), Document::new());
+    let (cluster, document) = (start_cluster(1, &[&FLAGS[..], &["--history-bytes", "1MiB"]].concat()), Document::new());
     let connect = || Api::connect(cluster.api_address(1), &document);
     let api = &mut connect();
     keys(api);
@@ -47,6 +47,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     assert_eq!(http_get(cluster.api_address(1), "/readyz", "localhost").0, 200);
     api.send("DELETE /v1/keys?all", &[], "").ok();
     assert_eq!(api.get("/v1/keys?count_only").ok()["count"], 0);
+    history::compacted(api, connect);
     assert_eq!(document.unseen(), [""; 0]);
 }
 
@@ -241,7 +242,7 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let list = json!([{ "change": "put", "key": "jobs", "value": "", "type": "list" }]);
     assert_eq!(jobs.changes(1), [(pushed, list)]);
     let mut history = connect();
-    history.get("/v1/watch?key=w/a&after=0&prev");
+    history.get(&format!("/v1/watch?key=w/a&after={}&prev", first - 1));
     let changes = history.changes(2);
     assert_eq!([&changes[0].1[0]["created"], &changes[1].1[0]["previous"]["version"]], [first; 2]);
     assert_eq!(api.get("/v1/watch?key=k&after=99999999").error(), "410 compacted");
