@@ -353,3 +353,17 @@ fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
     let string = |value: &'static str| TypedValue::String(value.into());
     assert!(values.eq([string("\x01\x01"), string(""), TypedValue::Collection("hash")]));
 }
+
+#[test]
+fn an_old_read_tries_every_node_and_reports_the_lowest_revision() {
+    let mut script = Script::watching();
+    script.step(Input::Unwatch { token: 1 });
+    script.submit(2, RequestOp::Query(synod_proto::kv::Query::Range(Range::default()).at(5)));
+    script.answer("a", compacted(90));
+    for (name, node, oldest) in [("b", 2, 80), ("c", 3, 85)] {
+        script.up(name, node);
+        script.wait(200);
+        script.answer(name, compacted(oldest));
+    }
+    assert_eq!(script.ends, [(2, End::Done(Served::Compacted { after: 80 }))]);
+}
