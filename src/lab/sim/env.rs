@@ -253,7 +253,7 @@ impl SimEnvironment {
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
         self.quotas.on_gather(self.local(), machine.state().version(), machine.replica().membership());
         if let Some(heap) = &mut self.heap {
-            heap.hold(machine.state().usage());
+            heap.hold(machine.state().usage(), machine.state().history_bytes() as u64);
         }
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));

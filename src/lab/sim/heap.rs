@@ -15,14 +15,17 @@ pub(super) struct Heap {
     /// The usage of the process's state, and the highest one so far.
     usage: u64,
     usage_peak: u64,
+    /// Old values. They take memory, but leave it to data that needs it.
+    history_bytes: u64,
 }
 
 impl Heap {
     pub(super) fn limited(limit_bytes: u64, until: Time) -> Heap {
-        Heap { limit_bytes, until, usage: 0, usage_peak: 0 }
+        Heap { limit_bytes, until, usage: 0, usage_peak: 0, history_bytes: 0 }
     }
 
-    pub(super) fn hold(&mut self, usage: u64) {
+    pub(super) fn hold(&mut self, usage: u64, history_bytes: u64) {
+        self.history_bytes = history_bytes;
         (self.usage, self.usage_peak) = (usage, usage.max(self.usage_peak));
     }
 
@@ -30,6 +33,6 @@ impl Heap {
     pub(super) fn measure(&self, now: Time) -> (Memory, u64) {
         let limit = if now < self.until { self.limit_bytes } else { PLENTY_BYTES };
         let used = self.usage_peak * 3 / 2;
-        (Memory { limit, used }, (self.usage + limit - limit / 8).saturating_sub(used))
+        (Memory { limit, used: used + self.history_bytes }, (self.usage + limit - limit / 8).saturating_sub(used))
     }
 }
