@@ -36,34 +36,6 @@ impl Key {
     }
 }
 
-/// A byte string that is about to be compared with many keys.
-pub(super) struct Sought<'a> {
-    pub(super) bytes: &'a [u8],
-    /// As [`words`]. If there are more bytes than a short key has, the length is one above that.
-    words: (u128, u64),
-}
-
-impl<'a> Sought<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Sought<'a> {
-        let (mut head, length) = ([0; SHORT_BYTES_MAX], bytes.len().min(SHORT_BYTES_MAX));
-        head[..length].copy_from_slice(&bytes[..length]);
-        let words = words(&head, bytes.len().min(SHORT_BYTES_MAX + 1) as u8);
-        Sought { bytes, words }
-    }
-
-    #[inline]
-    pub(super) fn is_below(&self, key: &Key) -> bool {
-        match &key.0 {
-            Repr::Short { length, bytes } => {
-                // Without branches, which a search could not predict.
-                let (head, tail) = words(bytes, *length);
-                (self.words.0 < head) | (self.words.0 == head) & (self.words.1 < tail)
-            }
-            Repr::Long(bytes) => *self.bytes < **bytes,
-        }
-    }
-}
-
 impl From<&[u8]> for Key {
     fn from(key: &[u8]) -> Key {
         Key::short(key).unwrap_or_else(|| Key(Repr::Long(key.into())))
@@ -144,7 +116,6 @@ mod tests {
             assert_eq!(&*Key::from(&a[..]), &a[..]);
             assert_eq!(hasher.hash_one(Key::from(&a[..])), hasher.hash_one(&a[..]));
             for b in &keys {
-                assert_eq!(Sought::new(a).is_below(&b[..].into()), a < b);
                 assert_eq!(Key::from(&a[..]).cmp(&Key::from(&b[..])), a.cmp(b), "{} {}", a.len(), b.len());
             }
         }

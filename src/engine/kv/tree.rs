@@ -7,6 +7,7 @@
 //! * `clones-are-independent`: A change of a tree changes none of its clones.
 //!
 //! * `leaf`: packed elements. `node`: branches, splitting and merging. `range`: iteration.
+//! * `prefix`, `separators`: searching within a node.
 //! * `garbage`: freeing in steps. `layer`, `layered`: changes that leave the nodes alone.
 
 mod garbage;
@@ -14,7 +15,9 @@ mod layer;
 mod layered;
 mod leaf;
 mod node;
+mod prefix;
 mod range;
+mod separators;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +26,6 @@ pub(super) use garbage::{PATH_BYTES, settle_allocator};
 pub(super) use layer::LAYER_BYTES;
 pub use range::Range;
 
-use super::key::Sought;
 use layer::Layer;
 use node::{Edges, Node};
 use std::fmt;
@@ -70,20 +72,20 @@ impl Tree {
         if self.layers.is_some() {
             return self.at(self.find(key).ok()?).map(|(_, value)| value);
         }
-        let leaf = self.root.as_ref()?.leaf_for(&Sought::new(key));
+        let leaf = self.root.as_ref()?.leaf_for(key);
         leaf.find(key).ok().map(|index| leaf.at(index).1)
     }
 
     /// Loads the memory that these searches will need into the processor's cache, for several at once. Changes nothing.
     pub(super) fn prefetch<'a>(searches: impl Iterator<Item = (&'a Tree, &'a [u8])>) {
         let large = searches.filter(|(tree, _)| tree.len >= PREFETCHED_LEN_MIN);
-        let mut searches = large.filter_map(|(tree, key)| Some((tree.root.as_ref()?, Sought::new(key)))).peekable();
+        let mut searches = large.filter_map(|(tree, key)| Some((tree.root.as_ref()?, key))).peekable();
         let mut paths = Vec::new();
         while searches.peek().is_some() {
             paths.reserve(PREFETCHED_PATHS);
             paths.extend(searches.by_ref().take(PREFETCHED_PATHS));
             // Keys in order, as those of a list, are mostly in one leaf.
-            let keys = || paths.iter().map(|(_, key)| key.bytes);
+            let keys = || paths.iter().map(|(_, key)| *key);
             if keys().is_sorted() || keys().rev().is_sorted() {
                 paths.clear();
             }
@@ -102,7 +104,7 @@ impl Tree {
     }
 
     fn find_through(&self, layers: &[Arc<Layer>], key: &[u8]) -> Result<usize, usize> {
-        let found = self.root.as_ref().map_or(Err(0), |root| root.find(&Sought::new(key)));
+        let found = self.root.as_ref().map_or(Err(0), |root| root.find(key));
         layers.iter().fold(found, |below, layer| layer.find(key, below))
     }
 
@@ -184,7 +186,7 @@ impl Tree {
         }
         let mut old_bytes = 0;
         let mut root = self.root.take().unwrap_or_default();
-        let (is_new, split) = Arc::make_mut(&mut root).insert(&Sought::new(key), value, Edges::BOTH, &mut |old| {
+        let (is_new, split) = Arc::make_mut(&mut root).insert(key, value, Edges::BOTH, &mut |old| {
             old_bytes = key.len() + old.len();
             replaced(old);
         });

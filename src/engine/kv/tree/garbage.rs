@@ -15,7 +15,7 @@ const UNSETTLED_NODES_MAX: usize = 128;
 const NODE_BYTES: usize = 2048;
 /// An element takes at least this many of them, because the number of elements in a leaf is limited too.
 const ELEMENT_BYTES: usize = 64;
-/// Freeing this many bytes of large elements counts as one node.
+/// Freeing this many bytes of large elements counts as one node. Each counts at least [`NODE_BYTES`].
 const LARGE_BYTES_PER_NODE: usize = 32 << 10;
 /// About the memory of a leaf and the branches above it, which a change of a clone copies.
 pub(in crate::kv) const PATH_BYTES: usize = 4 * NODE_BYTES;
@@ -58,11 +58,13 @@ impl Garbage {
             && let Some(node) = self.nodes.pop()
         {
             match Arc::into_inner(node) {
-                Some(Node::Branch(children)) => {
+                Some(Node::Branch(children, _)) => {
                     let children = children.into_iter().map(|child| child.node);
                     self.nodes.extend(children.filter(is_unshared));
                 }
-                Some(Node::Leaf(leaf)) => freed += leaf.large_bytes() / LARGE_BYTES_PER_NODE,
+                Some(Node::Leaf(leaf)) => {
+                    freed += leaf.large_sizes().map(|bytes| bytes.max(NODE_BYTES)).sum::<usize>() / LARGE_BYTES_PER_NODE
+                }
                 None => {}
             }
             freed += 1;

@@ -1,6 +1,7 @@
-//! A leaf of the tree. Small elements are packed into one buffer, so each costs four bytes and no allocation. A large
-//! one has an allocation of its own, which copies of the leaf share.
+//! A leaf of the tree. Only its slots are in order, so an insertion neither reads nor moves other elements. Small elements
+//! are packed into one buffer. A large one has an allocation of its own, which copies of the leaf share.
 
+use super::prefix::Prefix;
 use crate::kv::map::CACHE_LINE_BYTES;
 use std::hint::black_box;
 use std::ops::Range;
@@ -10,59 +11,46 @@ use std::sync::Arc;
 pub(super) const ELEMENTS_MAX: usize = 64;
 /// Maximum number of packed bytes of a leaf. This bounds the cost of copying it.
 const PACKED_BYTES_MAX: usize = 4096;
-/// Longest key and value, together, that are packed.
-const SMALL_BYTES_MAX: usize = 512;
+/// An element is large if its key and value have at least this many bytes together.
+const LARGE: u8 = u8::MAX;
 /// The buffer grows by this much beyond its need, or by two more such elements. Doubling it would waste a third of all memory.
 const GROWTH_BYTES: usize = 256;
+/// Removed elements take at most this fraction of each buffer.
+const SIZE_PER_GAP: usize = 4;
 
 /// Elements in the order of their keys.
 #[derive(Clone, Default)]
 pub(super) struct Leaf {
+    prefix: Prefix,
     slots: Vec<Slot>,
-    /// The key and the value of each small element, in order.
+    /// The key and the value of each small element, and the bytes that belong to removed ones.
     packed: Vec<u8>,
-    /// The large elements, in order.
-    large: Vec<Large>,
+    packed_gaps: u16,
+    /// The large elements, and the number of removed ones, which are `None`.
+    large: Vec<Option<Large>>,
+    large_gaps: u16,
 }
 
-/// Where an element is: the packed bytes and the large elements before it, and the length of its key if it is small. It
-/// ends where the next one starts. The three share a word, so one addition moves an element.
 #[derive(Clone, Copy)]
-struct Slot(u32);
-
-const PACKED_BITS: u32 = 13;
-const LARGE_BITS: u32 = 7;
-const _: () = assert!(
-    PACKED_BYTES_MAX + SMALL_BYTES_MAX < 1 << PACKED_BITS
-        && ELEMENTS_MAX + 1 < 1 << LARGE_BITS
-        && SMALL_BYTES_MAX < 1 << (u32::BITS - PACKED_BITS - LARGE_BITS),
-    "the fields of a slot fit, also in a leaf that is too full"
-);
+struct Slot {
+    head: u32,
+    /// An offset in `packed`, or an index in `large`.
+    start: u16,
+    key_bytes: u8,
+    /// Bytes of key and value, or [`LARGE`].
+    bytes: u8,
+}
 
 impl Slot {
-    fn new((packed, large): (usize, usize), key_bytes: usize) -> Slot {
-        Slot((packed | large << PACKED_BITS | key_bytes << (PACKED_BITS + LARGE_BITS)) as u32)
+    /// `None`: the element is large.
+    fn packed(self) -> Option<Range<usize>> {
+        let start = usize::from(self.start);
+        (self.bytes != LARGE).then_some(start..start + usize::from(self.bytes))
     }
 
-    fn start(self) -> (usize, usize) {
-        let word = self.0 as usize;
-        (word % (1 << PACKED_BITS), (word >> PACKED_BITS) % (1 << LARGE_BITS))
+    fn packed_bytes(&self) -> usize {
+        self.packed().map_or(0, |range| range.len())
     }
-
-    fn key_bytes(self) -> usize {
-        self.0 as usize >> (PACKED_BITS + LARGE_BITS)
-    }
-}
-
-/// Moves elements towards the end by numbers of packed bytes and large elements. Without checks, the loop is vectorized.
-fn move_up(slots: &mut [Slot], by: (usize, usize)) {
-    let by = Slot::new(by, 0);
-    slots.iter_mut().for_each(|slot| slot.0 = slot.0.wrapping_add(by.0));
-}
-
-fn move_down(slots: &mut [Slot], by: (usize, usize)) {
-    let by = Slot::new(by, 0);
-    slots.iter_mut().for_each(|slot| slot.0 = slot.0.wrapping_sub(by.0));
 }
 
 #[derive(Clone)]
@@ -71,99 +59,74 @@ struct Large {
     key_bytes: usize,
 }
 
+fn start_after<T>(buffer: &[T]) -> u16 {
+    u16::try_from(buffer.len()).expect("a leaf is split or compacted long before")
+}
+
 impl Leaf {
     pub(super) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    pub(super) fn large_bytes(&self) -> usize {
-        self.large.iter().map(|large| large.key_and_value.len()).sum()
+    /// The size of each large element.
+    pub(super) fn large_sizes(&self) -> impl Iterator<Item = usize> {
+        self.large.iter().flatten().map(|large| large.key_and_value.len())
     }
 
-    /// The numbers of packed bytes and of large elements before the element `index`, which may be the end.
-    fn start(&self, index: usize) -> (usize, usize) {
-        match self.slots.get(index) {
-            Some(slot) => slot.start(),
-            None => (self.packed.len(), self.large.len()),
-        }
-    }
-
-    pub(super) fn at(&self, index: usize) -> (&[u8], &[u8]) {
-        let (slot, (packed_end, large_end)) = (self.slots[index], self.start(index + 1));
-        let (packed_start, large_start) = slot.start();
-        if large_end > large_start {
-            let large = &self.large[large_end - 1];
-            large.key_and_value.split_at(large.key_bytes)
-        } else {
-            self.packed[packed_start..packed_end].split_at(slot.key_bytes())
-        }
+    fn packed_bytes(&self) -> usize {
+        self.packed.len() - usize::from(self.packed_gaps)
     }
 
     #[inline]
-    pub(super) fn key_at(&self, index: usize) -> &[u8] {
-        match self.slots[index] {
-            slot if slot.key_bytes() > 0 => &self.packed[slot.start().0..][..slot.key_bytes()],
-            _ => self.at(index).0,
+    pub(super) fn at(&self, index: usize) -> (&[u8], &[u8]) {
+        let slot = self.slots[index];
+        match slot.packed() {
+            Some(range) => self.packed[range].split_at(slot.key_bytes.into()),
+            None => {
+                let large = self.large[usize::from(slot.start)].as_ref().expect("no slot refers to a gap");
+                large.key_and_value.split_at(large.key_bytes)
+            }
         }
     }
 
-    /// Reads all that a search may need. Each of its steps would wait for memory. These reads do not depend on each
-    /// other, so they wait together.
+    /// Reads the slots, and the end of the buffer. Each step of a search would wait for memory. These reads do not depend
+    /// on each other, so they wait together.
     pub(super) fn touch(&self) -> u32 {
-        let stride = CACHE_LINE_BYTES.max(self.packed.len() / self.len().max(1));
-        let (mut sum, mut offset) = (0, 0);
-        while let Some(byte) = self.packed.get(offset) {
-            (sum, offset) = (sum ^ u32::from(*byte), offset + stride);
-        }
-        self.slots.chunks(CACHE_LINE_BYTES / size_of::<Slot>()).fold(sum, |sum, line| sum ^ line[0].0)
+        let end = self.packed.last().map_or(0, |byte| u32::from(*byte));
+        self.slots.iter().step_by(CACHE_LINE_BYTES / size_of::<Slot>()).fold(end, |sum, slot| sum ^ slot.head)
     }
 
     /// The index of `key`, or as the error the index that it would get.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         black_box(self.touch());
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.key_at(middle).cmp(key) {
-                std::cmp::Ordering::Less => low = middle + 1,
-                std::cmp::Ordering::Equal => return Ok(middle),
-                std::cmp::Ordering::Greater => high = middle,
-            }
-        }
-        Err(low)
+        self.prefix.search(key, &self.slots, |slot| slot.head, |index| self.at(index).0)
     }
 
     /// The leaf may be too full afterwards.
     pub(super) fn insert(&mut self, index: usize, key: &[u8], value: &[u8]) {
-        let (packed, large) = self.start(index);
-        let bytes = key.len() + value.len();
-        let (added, key_bytes) = if bytes <= SMALL_BYTES_MAX {
-            let old_len = self.packed.len();
+        let (head, bytes) = (self.prefix.head(key), key.len() + value.len());
+        let slot = if bytes < usize::from(LARGE) {
+            let (start, old_len) = (start_after(&self.packed), self.packed.len());
             if self.packed.capacity() < old_len + bytes {
                 self.packed.reserve_exact(bytes + old_len.min(GROWTH_BYTES.max(2 * bytes)));
             }
             self.packed.extend_from_slice(key);
             self.packed.extend_from_slice(value);
-            if packed < old_len {
-                self.packed.copy_within(packed..old_len, packed + bytes);
-                self.packed[packed..][..key.len()].copy_from_slice(key);
-                self.packed[packed + key.len()..][..value.len()].copy_from_slice(value);
-            }
-            ((bytes, 0), key.len())
+            Slot { head, start, key_bytes: key.len() as u8, bytes: bytes as u8 }
         } else {
-            let element = Large { key_and_value: [key, value].concat().into(), key_bytes: key.len() };
-            self.large.insert(large, element);
-            ((0, 1), 0)
+            let start = start_after(&self.large);
+            reserve_one(&mut self.large);
+            self.large.push(Some(Large { key_and_value: [key, value].concat().into(), key_bytes: key.len() }));
+            Slot { head, start, key_bytes: 0, bytes: LARGE }
         };
-        move_up(&mut self.slots[index..], added);
-        self.slots.insert(index, Slot::new((packed, large), key_bytes));
+        reserve_one(&mut self.slots);
+        self.slots.insert(index, slot);
     }
 
     /// Sets the value of the element `index`, whose key is `key`. The leaf may be too full afterwards.
     pub(super) fn replace(&mut self, index: usize, key: &[u8], value: &[u8]) {
-        let (start, end) = (self.start(index), self.start(index + 1));
-        if start.1 == end.1 && end.0 - start.0 == key.len() + value.len() {
-            self.packed[start.0 + key.len()..end.0].copy_from_slice(value);
+        if let Some(range) = self.slots[index].packed().filter(|range| range.len() == key.len() + value.len()) {
+            self.packed[range][key.len()..].copy_from_slice(value);
         } else {
             self.remove(index..index + 1);
             self.insert(index, key, value);
@@ -171,64 +134,107 @@ impl Leaf {
     }
 
     pub(super) fn remove(&mut self, indexes: Range<usize>) {
-        let (start, end) = (self.start(indexes.start), self.start(indexes.end));
-        self.packed.drain(start.0..end.0);
-        self.large.drain(start.1..end.1);
-        move_down(&mut self.slots[indexes.end..], (end.0 - start.0, end.1 - start.1));
-        self.slots.drain(indexes);
-        if self.packed.capacity() > 2 * (self.packed.len() + GROWTH_BYTES) {
-            self.shrink();
+        for slot in self.slots.drain(indexes) {
+            if slot.bytes == LARGE {
+                self.large[usize::from(slot.start)] = None;
+                self.large_gaps += 1;
+            } else {
+                self.packed_gaps += u16::from(slot.bytes);
+            }
+        }
+        let is_sparse = |gaps: u16, size: usize| usize::from(gaps) * SIZE_PER_GAP > size;
+        if is_sparse(self.packed_gaps, self.packed.len()) || is_sparse(self.large_gaps, self.large.len()) {
+            *self = self.take(0..self.len());
         }
     }
 
     pub(super) fn is_too_full(&self) -> bool {
-        self.len() > ELEMENTS_MAX || self.packed.len() > PACKED_BYTES_MAX
+        self.len() > ELEMENTS_MAX || self.packed_bytes() > PACKED_BYTES_MAX
     }
 
     pub(super) fn is_half_empty(&self) -> bool {
-        self.len() <= ELEMENTS_MAX / 2 && self.packed.len() <= PACKED_BYTES_MAX / 2
+        self.len() <= ELEMENTS_MAX / 2 && self.packed_bytes() <= PACKED_BYTES_MAX / 2
     }
 
     /// An index that divides a leaf that is too full into two that are not.
     pub(super) fn middle(&self) -> usize {
-        if self.packed.len() <= PACKED_BYTES_MAX {
+        if self.packed_bytes() <= PACKED_BYTES_MAX {
             return self.len() / 2;
         }
-        let half = self.packed.len() / 2;
-        self.slots.partition_point(|slot| slot.start().0 < half)
+        let mut bytes = 0;
+        let is_in_first_half = |slot: &&Slot| {
+            bytes += slot.packed_bytes();
+            bytes <= self.packed_bytes() / 2
+        };
+        self.slots.iter().take_while(is_in_first_half).count()
     }
 
     /// Moves the elements from `index` on to a new leaf.
     pub(super) fn split_off(&mut self, index: usize) -> Leaf {
-        let (packed, large) = self.start(index);
-        let mut right = Leaf {
-            slots: self.slots.split_off(index),
-            packed: self.packed.split_off(packed),
-            large: self.large.split_off(large),
-        };
-        move_down(&mut right.slots, (packed, large));
-        self.shrink();
+        let mut right = self.take(index..self.len());
+        *self = self.take(0..index);
+        for leaf in [self, &mut right] {
+            // One key says nothing about those that will follow it.
+            if leaf.len() > 1 {
+                leaf.fit_prefix();
+            }
+        }
         right
     }
 
     /// Whether both fit into one leaf with space to spare, so that the next insertion does not split it again.
     pub(super) fn can_merge(&self, right: &Leaf) -> bool {
         self.len() + right.len() <= ELEMENTS_MAX * 3 / 4
-            && self.packed.len() + right.packed.len() <= PACKED_BYTES_MAX * 3 / 4
+            && self.packed_bytes() + right.packed_bytes() <= PACKED_BYTES_MAX * 3 / 4
     }
 
-    pub(super) fn append(&mut self, right: &Leaf) {
-        let (seam, start) = (self.len(), self.start(self.len()));
-        self.slots.extend_from_slice(&right.slots);
-        move_up(&mut self.slots[seam..], start);
-        self.packed.reserve_exact(right.packed.len());
-        self.packed.extend_from_slice(&right.packed);
-        self.large.extend_from_slice(&right.large);
+    pub(super) fn append(&mut self, mut right: Leaf) {
+        let prefix = Prefix::between(self.at(0).0, right.at(right.len() - 1).0);
+        self.set_prefix(prefix);
+        right.set_prefix(prefix);
+        right.move_to(0..right.len(), self);
     }
 
-    fn shrink(&mut self) {
-        self.slots.shrink_to_fit();
-        self.packed.shrink_to_fit();
-        self.large.shrink_to_fit();
+    fn fit_prefix(&mut self) {
+        self.set_prefix(Prefix::between(self.at(0).0, self.at(self.len() - 1).0));
+    }
+
+    fn set_prefix(&mut self, prefix: Prefix) {
+        if std::mem::replace(&mut self.prefix, prefix) != prefix {
+            for index in 0..self.len() {
+                self.slots[index].head = prefix.head(self.at(index).0);
+            }
+        }
+    }
+
+    /// [`Leaf::move_to`] a new leaf, which has no gaps.
+    fn take(&mut self, indexes: Range<usize>) -> Leaf {
+        let mut leaf = Leaf { prefix: self.prefix, ..Leaf::default() };
+        self.move_to(indexes, &mut leaf);
+        leaf
+    }
+
+    /// Appends elements to a leaf with the same prefix. Their slots here must not be used again.
+    fn move_to(&mut self, indexes: Range<usize>, to: &mut Leaf) {
+        let slots = &self.slots[indexes];
+        to.slots.reserve_exact(slots.len());
+        to.packed.reserve_exact(slots.iter().map(Slot::packed_bytes).sum());
+        to.large.reserve_exact(slots.iter().filter(|slot| slot.bytes == LARGE).count());
+        for slot in slots {
+            if let Some(range) = slot.packed() {
+                to.slots.push(Slot { start: start_after(&to.packed), ..*slot });
+                to.packed.extend_from_slice(&self.packed[range]);
+            } else {
+                to.slots.push(Slot { start: start_after(&to.large), ..*slot });
+                to.large.push(self.large[usize::from(slot.start)].take());
+            }
+        }
+    }
+}
+
+/// Grows a list in steps that take a half-full leaf to its split in two.
+fn reserve_one<T>(list: &mut Vec<T>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len().clamp(2, ELEMENTS_MAX / 4 + 1));
     }
 }

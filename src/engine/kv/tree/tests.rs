@@ -18,7 +18,7 @@ fn shape(node: &Node) -> (usize, usize, usize) {
             assert!(leaf.len() > 0 && !leaf.is_too_full());
             (leaf.len(), 1, 1)
         }
-        Node::Branch(children) => {
+        Node::Branch(children, _) => {
             assert!((1..=CHILDREN_MAX).contains(&children.len()));
             let shapes: Vec<_> = children.iter().map(|child| shape(&child.node)).collect();
             for (child, (len, _, levels)) in children.iter().zip(&shapes) {
@@ -65,6 +65,8 @@ fn key(rng: &mut Rng) -> Vec<u8> {
     if rng.u8(..20) == 0 {
         key.resize(600, 0);
     }
+    // Neighbours share prefixes below, at and above the length that a node keeps.
+    key.splice(..0, vec![3; [0, 0, 9, 25, 40][rng.usize(..5)]]);
     key
 }
 
