@@ -2,6 +2,7 @@
 //!
 //! Not here: the search (`kv::old_read`), and the wait for a read index before it (`read_queue`).
 
+use super::attempt::Connection;
 use super::reply::{Requester, refuse, wrong_type};
 use crate::kv::query::PAGE_BYTES;
 use crate::kv::{Done, Filled, OldRead, Query, State};
@@ -58,7 +59,7 @@ impl OldReads {
             None if revision > current => {
                 (Code::BadRequest, format!("revision {revision} is in the future: the store is at revision {current}"))
             }
-            _ if self.len() == READS_MAX => (Code::Busy, format!("{READS_MAX} reads at old revisions are in progress")),
+            _ if !self.admits(requester) => (Code::Busy, "too many reads at old revisions are in progress".into()),
             _ => {
                 let read = OldRead::new(revision, query.clone());
                 self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
@@ -66,6 +67,13 @@ impl OldReads {
             }
         };
         Err(refuse(code, words))
+    }
+
+    /// A connection gets no more places than remain free, so that it cannot lock the others out.
+    fn admits(&self, requester: Requester) -> bool {
+        let connection = Connection::of(requester, None);
+        let own = self.waiting.iter().filter(|waiting| Connection::of(waiting.requester, None) == connection);
+        own.count() < READS_MAX - self.len()
     }
 
     /// Continues the first read, and returns it once it has its page.

@@ -54,6 +54,13 @@ fn long_searches_span_turns_and_only_a_bounded_number_wait() {
     let puts = Txn::default().then((0..1_000).map(|key| Action::put(key.to_string(), "")));
     let (mut cluster, node) = after_writes(32, &Op::Txn(Box::new(puts)));
     let answers = ask(&mut cluster, node, &[0; 200], true);
-    assert_eq!(answers[..64], ["at 0"; 64]);
+    assert_eq!(answers[..32], ["at 0"; 32]);
     assert!(answers.contains(&"busy".into()));
+
+    let read = RequestOp::QueryStale { query: Query::Range(Range::of_key("k")).at(0), at_least: Slot::ZERO };
+    for _ in 0..200 {
+        cluster.request(node, read.clone());
+    }
+    cluster.connection += 1;
+    assert_eq!(ask(&mut cluster, node, &[0; 8], true), ["at 0"; 8], "one connection leaves places for others");
 }
