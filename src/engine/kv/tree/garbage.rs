@@ -63,7 +63,8 @@ impl Garbage {
                     self.nodes.extend(children.filter(is_unshared));
                 }
                 Some(Node::Leaf(leaf)) => {
-                    freed += leaf.large_sizes().map(|bytes| bytes.max(NODE_BYTES)).sum::<usize>() / LARGE_BYTES_PER_NODE
+                    freed +=
+                        leaf.unshared_sizes().map(|bytes| bytes.max(NODE_BYTES)).sum::<usize>() / LARGE_BYTES_PER_NODE
                 }
                 None => {}
             }

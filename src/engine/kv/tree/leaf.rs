@@ -68,9 +68,10 @@ impl Leaf {
         self.slots.len()
     }
 
-    /// The size of each large element.
-    pub(super) fn large_sizes(&self) -> impl Iterator<Item = usize> {
-        self.large.iter().flatten().map(|large| large.key_and_value.len())
+    /// The size of each large element that no copy of this leaf shares.
+    pub(super) fn unshared_sizes(&self) -> impl Iterator<Item = usize> {
+        let elements = self.large.iter().flatten().map(|large| &large.key_and_value);
+        elements.filter(|element| Arc::strong_count(element) == 1).map(|element| element.len())
     }
 
     fn packed_bytes(&self) -> usize {

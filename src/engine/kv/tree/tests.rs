@@ -49,6 +49,7 @@ fn compare(tree: &Tree, model: &Model, rng: &mut Rng) {
         let (a, b, rank) = (key(rng), key(rng), rng.usize(..elements.len() + 2));
         assert_eq!(tree.get(&a), model.get(&a).map(|value| &value[..]));
         assert_eq!(tree.find(&a), elements.binary_search_by_key(&&a[..], |of| of.0));
+        assert_eq!(tree.contains(&a), model.contains_key(&a));
         assert_eq!(tree.at(rank), elements.get(rank).copied());
         assert_eq!(tree.iter().nth_back(rank), elements.iter().copied().nth_back(rank));
         let count = |has: &dyn Fn(&[u8]) -> bool| elements.iter().filter(|of| has(of.0)).count();
@@ -136,6 +137,35 @@ fn removing_most_elements_merges_the_leaves() {
 }
 
 #[test]
+fn a_deep_tree_keeps_its_keys_while_its_branches_merge() {
+    let rng = &mut Rng::with_seed(1);
+    let mut model: Model = (0..20_000).map(|n| (format!("key:{n:09}").into_bytes(), vec![0; 240])).collect();
+    let mut tree: Tree = model.iter().collect();
+    assert_eq!(shape(tree.root.as_ref().unwrap()).2, 4);
+    while !tree.is_empty() {
+        let count = 1 + tree.len() / 50;
+        for _ in 0..40 {
+            tree.cut(rng.usize(..=tree.len()), count, |key, _| assert!(model.remove(key).is_some()));
+        }
+        compare(&tree, &model, rng);
+    }
+}
+
+#[test]
+fn a_leaf_reuses_the_space_of_replaced_elements() {
+    for lengths in [[252, 253], [253, 254], [254, 254]] {
+        let mut tree = Tree::from_iter([("a", "first"), ("z", "last")]);
+        // More than the offsets in a leaf can count.
+        for step in 0..70_000 {
+            let value = &[step as u8; 254][..lengths[step % 2]];
+            tree.insert(b"k", value);
+            assert_eq!(tree.at(1), Some((&b"k"[..], value)));
+        }
+        assert_eq!([tree.get(b"a"), tree.get(b"z")], [Some(&b"first"[..]), Some(b"last")]);
+    }
+}
+
+#[test]
 fn garbage_is_freed_in_steps_except_for_what_a_clone_shares() {
     let tree: Tree = (0..6400u32).map(|n| (n.to_be_bytes(), [])).collect();
     let steps = |tree| {
@@ -155,6 +185,12 @@ fn large_elements_count_towards_a_step() {
     let mut garbage = Garbage::default();
     let tree: Tree = (0..130u32).map(|n| (n.to_be_bytes(), vec![0; 100_000])).collect();
     assert!(leaves(&tree) < STEP_NODES);
+    let mut copy = tree.clone();
+    for rank in [129, 64, 0] {
+        copy.cut(rank, 1, |_, _| {});
+    }
+    garbage.push(copy);
+    assert!(!garbage.step(), "shared elements are not freed");
     garbage.push(tree);
     assert!(garbage.step());
 }
