@@ -122,7 +122,7 @@ fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
         http_clients: Some(0),
         ..Options::new(seed)
     };
-    let seed = (282..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
+    let seed = (308..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
     eprintln!("the search for a void entry should begin at seed {}", seed.expect("no entry was void"));
 }
 
