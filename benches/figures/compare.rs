@@ -45,7 +45,7 @@ const SLOW_LEADER_GRACE: Duration = Duration::from_secs(6);
 /// The targets of a row, by its name.
 fn targets(row: &str) -> Vec<Target> {
     let (etcd, redis) = match row {
-        "0 ms syncs, w64" => (7.0, 0.8),
+        "0 ms syncs, w64" => (8.0, 0.8),
         "0 ms syncs, r64" => (10.0, 0.9),
         "2 ms syncs, w64" => (4.0, 1.1),
         "2 ms syncs, r1+w8" => (10.0, 10.0),
