@@ -82,11 +82,15 @@ impl Layer {
     /// The rank of `key`, given the result of the search below.
     pub(super) fn find(&self, key: &[u8], below: Result<usize, usize>) -> Result<usize, usize> {
         let (Ok(rank) | Err(rank)) = below;
-        let is_before = |piece: &Piece| piece.below == rank && piece.own.is_some_and(|own| self.element(own).0 < key);
-        // Ranks are compared without branches, and mostly decide alone.
-        let mut next = self.pieces.partition_point(|piece| piece.below < rank);
-        if self.pieces.get(next).is_some_and(is_before) {
-            next += self.pieces[next..].partition_point(is_before);
+        let has_lower_key = |piece: &Piece| piece.own.is_some_and(|own| self.element(own).0 < key);
+        let is_before = |piece: &Piece| piece.below < rank || piece.below == rank && has_lower_key(piece);
+        // Ranks are compared without branches, and mostly decide alone. Otherwise the key is often appended to others.
+        let mut next = match self.pieces.last() {
+            Some(last) if last.below > rank => self.pieces.partition_point(|piece| piece.below <= rank),
+            _ => self.pieces.len(),
+        };
+        if self.pieces[..next].last().is_some_and(|last| !is_before(last)) {
+            next = self.pieces[..next].partition_point(is_before);
         }
         let index = match self.pieces.get(next).filter(|piece| piece.below == rank).map(|piece| piece.own) {
             Some(Some(own)) if self.element(own).0 == key => return Ok(self.starts[next]),
