@@ -20,6 +20,8 @@ use synod_paxos::{LogTime, Slot};
 const CUT_IN_PLACE_MAX: usize = 8;
 /// Maximum elements that an undo restores one by one. They all go into one layer, where each costs more than the last.
 const JOURNALED_MAX: usize = 512;
+/// Maximum layers of a collection that only the running unit has changed. Searching more costs more than copying nodes.
+const UNIT_LAYERS_MAX: usize = 8;
 /// Keys for which [`Overlay::resting`] keeps memory between programs.
 const KEPT_KEYS: usize = 64;
 
@@ -90,7 +92,8 @@ impl<'a> UnitKeys<'a> {
     pub(super) fn relief(&self, key: &[u8]) -> Option<Relief> {
         let pending = self.overlay.get(key)?;
         let Value::Collection { elements, .. } = pending.draft.as_ref()?.value() else { return None };
-        let is_full = elements.layer_count() >= self.overlay.layers_max() && elements.needs_layer(self.slot);
+        let layers_max = self.overlay.layers_max().min(pending.slot.map_or(UNIT_LAYERS_MAX, |_| usize::MAX));
+        let is_full = elements.layer_count() >= layers_max && elements.needs_layer(self.slot);
         is_full.then(|| pending.slot.map_or_else(|| Relief::Flatten(elements.layered_changes()), Relief::Wait))
     }
 
