@@ -3,7 +3,7 @@
 //! A record is one state of a key, which lasted from its version until the revision that ended it. Creating a key ends
 //! no state, and needs no record. Records are ordered by that revision and then by key, which is the order of all changes.
 //!
-//! They are appended to one buffer that stays in the processor's cache, and are allocated and dropped in whole chunks.
+//! They are allocated and dropped in whole chunks.
 //!
 //! Not here: reading them (`old_read`).
 
@@ -152,12 +152,14 @@ impl History {
     #[cold]
     fn trim(&mut self) {
         if self.is_open_full() {
-            let Chunk { heads, text, shared, bytes } = &mut self.open;
-            let (shared, bytes) = (std::mem::take(shared), std::mem::take(bytes) + size_of::<Chunk>());
-            self.sealed.push_back(Chunk { heads: heads.clone(), text: text.clone(), shared, bytes });
-            self.sealed_bytes += bytes;
-            heads.clear();
-            text.clear();
+            // The next records are probably like these.
+            let (heads, text) = (Vec::with_capacity(self.open.heads.len()), Vec::with_capacity(self.open.text.len()));
+            let mut full = std::mem::replace(&mut self.open, Chunk { heads, text, ..Chunk::default() });
+            full.heads.shrink_to_fit();
+            full.text.shrink_to_fit();
+            full.bytes += size_of::<Chunk>();
+            self.sealed_bytes += full.bytes;
+            self.sealed.push_back(full);
         }
         while self.bytes() > self.budget_bytes {
             let oldest = self.sealed.pop_front().expect("the open chunk alone is within the budget");

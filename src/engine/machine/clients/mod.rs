@@ -277,8 +277,9 @@ impl Clients {
                     attempt: Attempt::First,
                     has_waited: false,
                 };
-                if let Some(write) = self.runner.slow.take_repeat(write) {
-                    self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?;
+                match self.runner.slow.place_of(&write) {
+                    Some(place) => place.fill(write),
+                    None => self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?,
                 }
             }
             // Replied to before.
@@ -607,6 +608,7 @@ fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
 ///
 /// # Panics
 /// If the request is no write.
+#[inline]
 fn command(request: Request) -> Command {
     let writer = request.writer();
     let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = request.op else {

@@ -114,8 +114,9 @@ struct Place {
     number: u64,
 }
 
+/// A program in its place.
 #[derive(Debug)]
-struct Waiting {
+pub(super) struct Waiting {
     job: Job,
     place: Place,
     /// By the service clock.
@@ -256,22 +257,13 @@ impl SlowQueue {
         Ok(())
     }
 
-    /// `slow-write-keeps-its-place`: puts a repeat in its place. Returns any other write.
+    /// `slow-write-keeps-its-place`: the place that was kept for `write`, if that is a repeat.
     #[inline]
-    pub(super) fn take_repeat(&mut self, write: QueuedWrite) -> Option<QueuedWrite> {
-        let Some(place) = self.vacant.remove(&write.connection()) else {
-            return Some(write);
-        };
+    pub(super) fn place_of(&mut self, write: &QueuedWrite) -> Option<&mut Waiting> {
+        let place = self.vacant.remove(&write.connection())?;
         let lane = &mut self.full.waiting[Kind::Write as usize];
         let found = lane.find(&place.path, place.number, |waiting| waiting.place.number);
-        let Some(waiting) = found.filter(|old| matches!(&old.job, Job::Write(old) if old.program() == write.program()))
-        else {
-            return Some(write);
-        };
-        let deadline = write.deadline;
-        let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
-        *waiting = Waiting::new(job, place, deadline, self.service_time);
-        None
+        found.filter(|old| matches!(&old.job, Job::Write(old) if old.program() == write.program()))
     }
 
     fn is_full_rested(&self) -> bool {
@@ -414,6 +406,13 @@ impl Waiting {
     fn new(job: Job, place: Place, deadline: Time, service_time: Time) -> Waiting {
         let leaves_at = deadline - DEADLINE_MARGIN.min(deadline.since(service_time) / 2);
         Waiting { job, place, leaves_at, is_vacant: false }
+    }
+
+    /// Puts the repeat of a write in its vacant place.
+    pub(super) fn fill(&mut self, write: QueuedWrite) {
+        let (deadline, service_time) = (write.deadline, write.service_since);
+        let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
+        *self = Waiting::new(job, self.place, deadline, service_time);
     }
 }
 

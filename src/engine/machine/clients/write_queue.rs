@@ -70,6 +70,7 @@ impl WriteQueue {
         self.queue.front().map_or(Duration::ZERO, |first| service_time.since(first.service_since))
     }
 
+    #[inline]
     pub(super) fn push(&mut self, write: QueuedWrite) {
         self.bytes += write.bytes;
         self.programs += usize::from(write.program().is_some());

@@ -11,7 +11,7 @@ use super::reply::{Requester, check_valid_until, not_done, refuse, refused, repl
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Command, Op, OpenLength, OpenValues, State};
+use crate::kv::{Answer, Applied, Command, Done, Op, OpenLength, OpenValues, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::machine::quota::Growth;
@@ -28,6 +28,9 @@ const CHANGE_WAITERS_MAX: usize = 1_000;
 
 /// A batch ends before the transaction that would make it rebuild more bytes of values, but one always fits.
 const REBUILT_BYTES_MAX: usize = 32 << 20;
+
+/// A batch may take only a few of the queued writes, so it reserves memory for at most this many.
+const WAITERS_RESERVED_MAX: usize = 256;
 
 const LARGE_VALUE_LOST: &str = "the condition failed on a value above 1 MiB, which was not kept: read the key";
 
@@ -125,6 +128,7 @@ impl Writes {
     ///
     /// # Errors
     /// How long the queue has waited, if that is longer than `wait_max` and this turn cannot propose all of it.
+    #[inline]
     pub(super) fn push(
         &mut self,
         write: QueuedWrite,
@@ -180,7 +184,7 @@ impl Writes {
         let mut forming = Forming {
             next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
-            waiters: Vec::new(),
+            waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
             bytes: 0,
             rebuilt_bytes: 0,
             open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
@@ -321,22 +325,19 @@ impl Writes {
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
             let Some(requester) = waiter.requester else { continue };
-            let outcome = match (applied, batch.large_replies.remove(&index)) {
-                // If another copy ran, in an earlier slot, this reply is not the true one.
-                (Applied::Done(done), Some(reply))
-                    if done.answer == Answer::ReplyLost && done.slot == state.applied() =>
-                {
-                    self.large_replies.begin(requester, done, reply, waiter.deadline)
+            let outcome = match applied {
+                Applied::Done(done @ Done { answer: Answer::ReplyLost, .. }) => {
+                    // If another copy ran, in an earlier slot, this reply is not the true one.
+                    match batch.large_replies.remove(&index).filter(|_| done.slot == state.applied()) {
+                        Some(reply) => self.large_replies.begin(requester, done, reply, waiter.deadline),
+                        None => self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline),
+                    }
                 }
-                (Applied::Done(done), _) if done.answer == Answer::ReplyLost => {
-                    self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline)
-                }
-                (Applied::Done(mut done), _) => match state.restore_large_values(&commands[index].op, &mut done.answer)
-                {
+                Applied::Done(mut done) => match state.restore_large_values(&commands[index].op, &mut done.answer) {
                     true => Outcome::Done(Served::Done(done)),
                     false => refuse(Code::TooLarge, LARGE_VALUE_LOST.into()),
                 },
-                (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),
+                Applied::Refused(refusal) => refused(refusal, &commands[index], state),
             };
             reply(requester, outcome, agreement, directives);
         }
