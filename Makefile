@@ -231,7 +231,7 @@ $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package
 	python3 -m venv $(REDIS_CLIENTS)/python
 	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/clients/requirements.txt
 	cp tests/clients/package.json $(REDIS_CLIENTS)
-	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock
+	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
 
 sim: build-lab
