@@ -10,7 +10,8 @@
 //! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
 //!   script from a short one but running it, so this is what a new connection waits for.
 //! * `slow-units-are-rationed`: Full attempts take at most a quarter of a node's time while anything else asks for service,
-//!   and so do second attempts that are undone.
+//!   and so do second attempts that are undone. A rest can outlast a request's timeout. So it ends early for a lone program
+//!   whose connection is not known to be slow, once nothing has asked for service for half a second.
 //! * `slow-write-keeps-its-place`: A write may be queued for only a second (`uncertain-write-is-decided`). It is then refused,
 //!   but its place for a full attempt is kept for its repeat. A place without a repeat never runs.
 //!
@@ -42,6 +43,8 @@ const SHARED_STEPS: u64 = 5 * FAST_STEPS;
 const SHARE_STEPS_MIN: u64 = 5_000;
 /// A rest lasts this many times as long as the attempt before it.
 const REST_FACTOR: u32 = 3;
+/// A node that nothing has asked for service for this long is idle.
+const IDLE_AFTER: Duration = Duration::from_millis(500);
 /// A program leaves this long before its deadline, so that its client learns in time that nothing was done.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 /// How long the node of a refused program waits before it repeats it, milliseconds.
@@ -79,6 +82,8 @@ pub(super) struct SlowQueue {
     pub(super) is_full_taken: bool,
     /// The connection of the last full attempt, as long as nothing else has asked for service since.
     alone: Option<Connection>,
+    /// When the node will be idle, if the only program here may then make its full attempt.
+    idle_at: Option<Time>,
     /// What the last unit of a connection was, unless it was tiny. When the first map is full it replaces the second.
     speeds: [BTreeMap<Connection, Speed>; 2],
     /// When this turn began, in real time and by the service clock.
@@ -178,6 +183,7 @@ impl SlowQueue {
             places: 0,
             is_full_taken: false,
             alone: None,
+            idle_at: None,
             speeds: Default::default(),
             now: Time::ZERO,
             service_time: Time::ZERO,
@@ -223,6 +229,7 @@ impl SlowQueue {
     /// Something asks for service: a connection, or with `None` a peer.
     pub(super) fn on_demand(&mut self, connection: Option<Connection>) {
         self.alone.take_if(|alone| Some(*alone) != connection);
+        self.idle_at = self.idle_at.map(|_| self.now + IDLE_AFTER);
     }
 
     /// Adds a program whose attempt was undone. `attempt` is its next one.
@@ -244,12 +251,12 @@ impl SlowQueue {
             }
         };
         self.write_bytes += job.write_bytes();
+        let speed = self.speed_of(job.connection());
+        let may_end_rest = attempt == Attempt::Full && self.len() == 0 && speed != Speed::Slow;
+        self.idle_at = may_end_rest.then(|| self.now + IDLE_AFTER);
         let (lane, class) = match attempt {
             Attempt::Full => (&mut self.full, Speed::Slow),
-            Attempt::First | Attempt::Second => {
-                let speed = self.speed_of(job.connection());
-                (&mut self.second, speed)
-            }
+            Attempt::First | Attempt::Second => (&mut self.second, speed),
         };
         self.places += 1;
         let place = Place { path: [class as u64, origin.user, origin.script], number: self.places };
@@ -266,8 +273,12 @@ impl SlowQueue {
         found.filter(|old| matches!(&old.job, Job::Write(old) if old.program() == write.program()))
     }
 
+    fn full_rest_end(&self) -> Time {
+        self.idle_at.map_or(self.full.not_before, |idle_at| idle_at.min(self.full.not_before))
+    }
+
     fn is_full_rested(&self) -> bool {
-        let is_rest_over = self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1;
+        let is_rest_over = self.now >= self.full_rest_end() || self.alone.is_some() && self.len() == 1;
         !self.is_full_taken && self.full.unmeasured.is_none() && is_rest_over
     }
 
@@ -350,8 +361,8 @@ impl SlowQueue {
 
     /// When a rest ends for which programs wait.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let end = |lane: &Lane| Some(lane.not_before).filter(|end| *end > self.now && lane.len() > 0);
-        earliest([end(&self.second), end(&self.full)])
+        let awaited = |lane: &Lane, end: Time| (end > self.now && lane.len() > 0).then_some(end);
+        earliest([awaited(&self.second, self.second.not_before), awaited(&self.full, self.full_rest_end())])
     }
 
     /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
@@ -395,6 +406,7 @@ impl SlowQueue {
     /// The job of a place that has left its lane, unless it was refused already.
     fn release(&mut self, Waiting { job, place, is_vacant, .. }: Waiting) -> Option<Job> {
         self.write_bytes -= job.write_bytes();
+        self.idle_at = None;
         if self.vacant.get(&job.connection()) == Some(&place) {
             self.vacant.remove(&job.connection());
         }

@@ -201,6 +201,26 @@ fn a_slow_connection_gets_no_pause_until_something_else_asks_for_service() {
 }
 
 #[test]
+fn only_an_idle_node_ends_a_rest_early_and_only_for_a_connection_that_was_not_slow() {
+    let get = Ask::Read(RequestOp::Get { key: "k".into() });
+    for (connection, gets, units) in [(2, 1, 2), (2, 4, 1), (1, 1, 1)] {
+        for ask in [write, read] {
+            let mut flood = Flood::start(0, true, |_| unreachable!());
+            flood.assert_serves(1, &ask("loop k 80000"), 900);
+            flood.assert_serves(3, &get, 10);
+            let request = send(&mut flood.cluster, connection, flood.at, &ask("loop k 5000"));
+            for _ in 0..gets {
+                flood.run(300);
+                flood.assert_serves(3, &get, 10);
+            }
+            flood.run(1_200);
+            assert_eq!(flood.cluster.machine(flood.leader).clients.slow_units(), units, "{connection}, {gets}");
+            assert_eq!(answer(&flood.cluster, request).is_ok(), units == 2);
+        }
+    }
+}
+
+#[test]
 fn native_writes_go_before_programs_for_which_the_turn_has_no_time() {
     let (mut cluster, leader) = started();
     for connection in 0..4 {
