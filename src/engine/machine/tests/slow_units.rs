@@ -345,9 +345,9 @@ fn a_write_is_refused_within_a_second_however_late_its_deadline_and_only_its_rep
         ask(&mut cluster, 1, 40_000); // a rest of 1.2 s follows
         cluster.run(450 * MS);
         let first = ask(&mut cluster, 2, 20_000);
-        cluster.run(500 * MS);
+        cluster.run(450 * MS); // too short for the node to be idle
         let second = ask(&mut cluster, 3, 20_000);
-        cluster.run(500 * MS);
+        cluster.run(550 * MS);
         assert_eq!(answer(&cluster, first), Err(Code::Busy));
         let next = if is_repeated { ask(&mut cluster, 2, 20_000) } else { second };
         cluster.run(500 * MS);
