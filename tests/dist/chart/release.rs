@@ -111,8 +111,11 @@ impl Release<'_> {
         self.wait_for_pods(3, 3, 2);
     }
 
-    /// Replaces the volumes of these pods with empty ones.
+    /// Replaces the volumes of these pods with empty ones, all at once.
     pub(super) fn lose_volumes(&mut self, ordinals: &[u8]) {
+        // The pods are deleted one by one. A successor that started early would recover from those that still run.
+        let successors: Vec<String> = ordinals.iter().map(|n| format!("synod-{n}")).collect();
+        self.kubelet.pending.extend(successors.iter().cloned());
         // `kubectl delete` can wait forever for an object that is created again at once.
         let objects = ordinals.iter().map(|n| format!(" pvc/data-synod-{n} pod/synod-{n}"));
         let (plane, before) = (self.plane, self.ids(ordinals));
@@ -121,6 +124,7 @@ impl Release<'_> {
             let pods = plane.get("api/v1", "pods").to_string();
             before.iter().all(|id| !pods.contains(id))
         });
+        self.kubelet.pending.retain(|name| !successors.contains(name));
     }
 
     /// Checks that all three nodes wait for a cluster, and that no Job is left to found one.
