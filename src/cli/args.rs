@@ -190,7 +190,7 @@ pub(super) fn overview(is_shown: impl Fn(&str) -> bool) -> String {
 fn groups(definition: &clap::Command, is_shown: impl Fn(&str) -> bool) -> String {
     let about = |name: &str| {
         let command = definition.find_subcommand(name);
-        let about = command.and_then(clap::Command::get_about).map(ToString::to_string);
+        let about = command.and_then(clap::Command::get_about).map(|text| text.ansi().to_string());
         let about = about.unwrap_or_default();
         let end = about.find([':', ';', '(']).unwrap_or(about.len());
         about[..end].trim_end().to_owned()

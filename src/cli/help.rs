@@ -4,17 +4,19 @@
 
 use clap::builder::{Resettable, StyledStr};
 use clap::{Arg, Command};
+use std::sync::LazyLock;
 
-const TOPICS: &str = include_str!("help.txt");
+/// The name and global flags of each command, and its examples.
+static TOPICS: LazyLock<Vec<(&str, &str)>> =
+    LazyLock::new(|| include_str!("help.txt").split("\n\n").filter_map(|topic| topic.split_once('\n')).collect());
 /// The flags that `cluster` stands for in a heading of `help.txt`.
 const CLUSTER_FLAGS: [&str; 6] = ["endpoints", "timeout", "cluster-id", "tls-ca", "tls-cert", "tls-key"];
 const GLOBAL_HEADING: &str = "Global options";
 
 /// The global flags and the examples of a command such as `synod lease grant`.
 fn topic(path: &str) -> (&'static str, &'static str) {
-    let mut topics = TOPICS.split("\n\n");
-    let topic = topics.find_map(|topic| topic.strip_prefix(path)?.strip_prefix(':')?.split_once('\n'));
-    topic.unwrap_or_default()
+    let flags = |heading: &'static str| heading.strip_prefix(path)?.strip_prefix(':');
+    TOPICS.iter().find_map(|(heading, examples)| Some((flags(heading)?, *examples))).unwrap_or_default()
 }
 
 /// The indented examples of a command.
@@ -32,9 +34,10 @@ pub(super) fn with_global_flags(root: Command) -> Command {
 /// clap passes a global flag only to commands that do not have it yet.
 fn add_flags(command: Command, parent: &str, flags: &[Arg]) -> Command {
     let path = format!("{parent} {}", command.get_name());
+    let words = Vec::from_iter(topic(&path).0.split(' '));
     let applies = |flag: &Arg| {
         let long = flag.get_long().unwrap_or_default();
-        topic(&path).0.split(' ').any(|word| word == long || word == "cluster" && CLUSTER_FLAGS.contains(&long))
+        words.contains(&long) || words.contains(&"cluster") && CLUSTER_FLAGS.contains(&long)
     };
     let own = flags.iter().map(|flag| flag.clone().hide(!applies(flag)));
     command.args(own).mut_subcommands(|command| add_flags(command, &path, flags))
@@ -50,7 +53,7 @@ pub(super) fn for_terminal(root: Command, overview: &str) -> Command {
 
 fn lay_out(command: Command, path: &str) -> Command {
     // With a long description, or described values, clap would spend three lines on each flag.
-    let details = command.get_long_about().map(ToString::to_string);
+    let details = command.get_long_about().map(|text| text.ansi().to_string());
     let details = details.as_deref().and_then(|text| text.split_once("\n\n"));
     let details = details.map_or(Resettable::Reset, |(_, rest)| StyledStr::from(rest.to_owned()).into());
     let template = template(&command, path, "\n{before-help}{all-args}");
