@@ -7,7 +7,8 @@ use super::error::ParseError;
 use super::lexer::{Lexer, Origin, Token};
 use super::quote::quote;
 use super::verb::Verb;
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -66,6 +67,11 @@ struct Line {
     command: DataCommand,
 }
 
+thread_local! {
+    /// Building the definition takes several times as long as parsing a line with it.
+    static DEFINITION: RefCell<clap::Command> = RefCell::new(Line::command());
+}
+
 impl DataCommand {
     /// Parses words as a command. Its arguments are checked by [`DataCommand::into_request`].
     pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
@@ -73,7 +79,8 @@ impl DataCommand {
         if Verb::parse(verb.as_bytes()).is_none() {
             return Err(ParseError::UnknownCommand { verb: verb.to_string_lossy().into_owned() });
         }
-        let command = Line::try_parse_from(words)?.command;
+        let mut matches = DEFINITION.with_borrow_mut(|definition| definition.try_get_matches_from_mut(words))?;
+        let command = Line::from_arg_matches_mut(&mut matches)?.command;
         command.check_flags(words)?;
         Ok(command)
     }
@@ -106,12 +113,22 @@ mod tests {
 
     #[test]
     fn verbs_have_the_names_of_the_commands() {
-        let line = <Line as clap::CommandFactory>::command();
+        let line = Line::command();
         let commands = line.get_subcommands();
         let names = commands.flat_map(|command| [command.get_name()].into_iter().chain(command.get_all_aliases()));
         assert_eq!(names.collect::<Vec<_>>(), Verb::names().collect::<Vec<_>>());
         for verb in Verb::all() {
             assert_eq!(verb.help().0.split(' ').next(), Some(verb.name()));
+        }
+    }
+
+    #[test]
+    fn the_result_of_a_line_does_not_depend_on_earlier_lines() {
+        let lines = ["put k v --prev", "put k", "put k v", "lease", "lease grant 1s", "lease grnt", "cas k v", "get k"];
+        for line in lines.iter().chain(lines.iter().rev()) {
+            let words = split_line(line.as_bytes()).unwrap();
+            let first = Line::try_parse_from(&words).map(|line| line.command).map_err(ParseError::from);
+            assert_eq!(format!("{:?}", DataCommand::parse(&words)), format!("{first:?}"), "{line}");
         }
     }
 
