@@ -33,8 +33,7 @@ impl Machine {
     /// has applied everything before its ballot can say that the version is not in force.
     pub(super) fn version_refusal(&self, request: &Request) -> Option<Outcome> {
         let needs = request.version();
-        let is_in_force = self.state.version() >= needs || request.op.write().is_none();
-        if is_in_force || !self.replica.role().keeps_clients() {
+        if request.op.write().is_none() || !self.replica.role().keeps_clients() {
             return None;
         }
         if !self.is_sure_of_version()
