@@ -1,5 +1,6 @@
 //! A fixed handful of simulated clusters under all faults, and a few that nobody ran before. `make sim` runs more.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::rules::Rules;
 use synod_lab::sim::lessons::{LESSONS, Lesson, page};
@@ -64,15 +65,22 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
 ];
 
-/// `make soak SEEDS=2000` runs more of them, and checks that they reach every fault and event.
+/// Two seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and
+/// event.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
     let seeds = soak.as_ref().map_or(5, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
+    let mut digests = BTreeMap::new();
     for seed in (1..=seeds).chain(fresh..fresh + 2) {
-        total += &run(&Options::new(seed)).counts;
+        let report = run(&Options::new(seed));
+        total += &report.counts;
+        assert_eq!(*digests.entry(report.digest).or_insert(seed), seed, "two seeds are one run");
+    }
+    for seed in [seeds, fresh] {
+        assert_eq!(digests.get(&run(&Options::new(seed)).digest), Some(&seed), "one seed is two runs");
     }
     if soak.is_none() {
         return;
@@ -172,15 +180,6 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
         missing(&total).is_empty()
     });
     assert!(is_covered, "these never happened: {:?}", missing(&total));
-}
-
-#[test]
-fn one_seed_is_one_run() {
-    for seed in [3, 7281] {
-        let (first, second) = (run(&Options::new(seed)), run(&Options::new(seed)));
-        assert_eq!(first.digest, second.digest, "seed {seed}");
-        assert_ne!(first.digest, run(&Options::new(seed + 1)).digest, "seed {seed}");
-    }
 }
 
 #[test]
