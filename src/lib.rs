@@ -51,7 +51,8 @@
 //! | `synod-gateway` | client connections and authorization |
 //! | `synod-node` | the event loop, with sockets and signals |
 //! | `synod-workload` | scripts, load, histories and their checker |
-//! | `synod-lab` | simulator, playground, local clusters |
+//! | `synod-sim` | the simulator |
+//! | `synod-lab` | stage, playground, local clusters |
 //!
 //! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
 //! `docs/internals/architecture.md` follows a request through all layers.

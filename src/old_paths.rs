@@ -22,10 +22,11 @@ pub(crate) mod modules {
     pub use synod_command::{self as command, text};
     pub use synod_engine::{salvage, storage, version};
     pub use synod_gateway::access;
-    pub use synod_lab::{cluster, playground, sim, stage};
+    pub use synod_lab::{cluster, playground, stage};
     pub use synod_node::{certs, console, environment};
     pub use synod_platform::process;
     pub use synod_proto::units;
+    pub use synod_sim as sim;
 
     pub mod machine {
         pub use synod_engine::machine::{Directive as Effect, *};

@@ -17,7 +17,7 @@ use synod::paxos::{Incarnation, LogTime, NodeId, Slot, Start};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{Base, NodeHello};
 use synod::wire::{Frame, Hello, HelloKind, Outcome, Reply, RequestOp, Served};
-use synod_lab::sim::lessons::LESSONS;
+use synod_sim::lessons::LESSONS;
 
 /// Node 1 of a cluster whose other nodes may not be running. Dropping it kills the process.
 struct Node {

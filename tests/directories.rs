@@ -11,7 +11,7 @@ use synod_engine::storage::sim::SimDisk;
 use synod_engine::storage::snapshot::snapshot_of;
 use synod_engine::storage::{Files, backup};
 use synod_gateway::Port;
-use synod_lab::sim::Scenario;
+use synod_sim::Scenario;
 
 /// Enough for all nodes to connect, to recover and to elect a leader.
 const SETTLES: Duration = Duration::from_secs(2);

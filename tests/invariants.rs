@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use synod::rules::Rules;
-use synod_lab::sim::lessons::LESSONS;
-use synod_lab::sim::narrate;
+use synod_sim::lessons::LESSONS;
+use synod_sim::narrate;
 
 /// One row of the register.
 struct Row {
@@ -86,7 +86,7 @@ fn names_in_code() -> BTreeMap<String, PathBuf> {
         "src/engine",
         "src/gateway",
         "src/node",
-        "src/lab/sim",
+        "src/sim",
     ]) {
         for line in read(&path).lines() {
             names.extend(names_in(line).into_iter().map(|name| (name.to_string(), path.clone())));

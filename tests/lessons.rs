@@ -3,7 +3,7 @@
 use synod_lab::playground::catalog::script_of;
 use synod_lab::playground::lesson::Played;
 use synod_lab::playground::script::Script;
-use synod_lab::sim::lessons::LESSONS;
+use synod_sim::lessons::LESSONS;
 
 #[test]
 fn every_lesson_fails_at_its_last_step_and_only_with_its_rule_broken() {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 use synod::paxos::NodeId;
-use synod_lab::sim::Scenario;
-use synod_lab::sim::scenario::Served;
+use synod_sim::Scenario;
+use synod_sim::scenario::Served;
 
 const LEADER_WITHIN: Duration = Duration::from_secs(2);
 const HEALED_WITHIN: Duration = Duration::from_secs(10);

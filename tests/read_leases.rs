@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 use synod::rules::Rules;
-use synod_lab::sim::scenario::Served;
-use synod_lab::sim::{self, Fault, FaultSet, Options, Scenario, Transcript};
+use synod_sim::scenario::Served;
+use synod_sim::{self as sim, Fault, FaultSet, Options, Scenario, Transcript};
 
 const LEASE: Duration = Duration::from_millis(300);
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use synod_lab::sim::report::Counts;
-use synod_lab::sim::{self, Options};
+use synod_sim::report::Counts;
+use synod_sim::{self as sim, Options};
 
 /// What the seeds must reach.
 const EVENTS: [&str; 5] = [

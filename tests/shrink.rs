@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
-use synod_lab::sim::plan::Plan;
-use synod_lab::sim::prng::Prng;
-use synod_lab::sim::shrink::{Budget, shrink_by};
-use synod_lab::sim::{Options, Report, Transcript, Violation, attempt};
+use synod_sim::plan::Plan;
+use synod_sim::prng::Prng;
+use synod_sim::shrink::{Budget, shrink_by};
+use synod_sim::{Options, Report, Transcript, Violation, attempt};
 
 const BUDGET: Budget = Budget { runs: 600, events: 8_000_000, nodes_min: 1 };
 

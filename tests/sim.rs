@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::rules::Rules;
-use synod_lab::sim::lessons::{LESSONS, Lesson, page};
-use synod_lab::sim::report::Counts;
-use synod_lab::sim::shrink::{Budget, shrink};
-use synod_lab::sim::{self, Fault, FaultSet, Options, Report, Transcript};
+use synod_sim::lessons::{LESSONS, Lesson, page};
+use synod_sim::report::Counts;
+use synod_sim::shrink::{Budget, shrink};
+use synod_sim::{self as sim, Fault, FaultSet, Options, Report, Transcript};
 
 fn run(options: &Options) -> Report {
     let seed = options.seed;

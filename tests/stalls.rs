@@ -5,8 +5,8 @@ use synod::kv::Range;
 use synod::paxos::NodeId;
 use synod::wire::{Frame, Hello, Request, RequestOp, frame};
 use synod_gateway::Port;
-use synod_lab::sim::Scenario;
-use synod_lab::sim::scenario::{Served, Socket};
+use synod_sim::Scenario;
+use synod_sim::scenario::{Served, Socket};
 
 const SEEDS: std::ops::Range<u64> = 0..4;
 const SECOND: Duration = Duration::from_secs(1);

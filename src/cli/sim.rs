@@ -14,14 +14,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use synod_lab::sim::narrate::RULES;
-use synod_lab::sim::options::{OpId, Options, parse_list};
-use synod_lab::sim::report::Counts;
-use synod_lab::sim::shrink::{Budget, SmallestRun, shrink};
-use synod_lab::sim::{self, Fault, FaultSet, Report, Transcript, Violation};
 use synod_node::console::{counted, print_error};
 use synod_paxos::rules::{Rules, UnknownRule};
 use synod_proto::units::parse_positive_duration;
+use synod_sim::narrate::RULES;
+use synod_sim::options::{OpId, Options, parse_list};
+use synod_sim::report::Counts;
+use synod_sim::shrink::{Budget, SmallestRun, shrink};
+use synod_sim::{self as sim, Fault, FaultSet, Report, Transcript, Violation};
 
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]

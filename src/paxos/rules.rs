@@ -1,6 +1,6 @@
 //! Switches that break one rule of the protocol each, for lessons and tests.
 //!
-//! Each rule of Paxos is there for a reason. The simulator (`synod_lab::sim`) and test scripts run the code of a node with
+//! Each rule of Paxos is there for a reason. The simulator (`synod_sim`) and test scripts run the code of a node with
 //! one rule broken, and show the consequences (`synod lesson`). A rule has the name of its invariant in
 //! `docs/internals/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that
 //! a node runs. To find them, search for the name of the field.
@@ -9,7 +9,7 @@
 //!
 //! A node keeps all rules: `node::run` sets [`Rules::KEPT`], and no flag, message or record can change it or the basics.
 //!
-//! Not here: the worlds that show a broken rule (`synod_lab::sim::lessons`), and rules that could only be broken by
+//! Not here: the worlds that show a broken rule (`synod_sim::lessons`), and rules that could only be broken by
 //! additional code.
 
 use std::fmt;

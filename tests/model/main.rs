@@ -14,7 +14,7 @@
 //!
 //! `make model` visits larger worlds, and prints the path to each broken rule. `MODEL=WORDS` visits only the worlds with
 //! these words in their names. Not here: bytes, files, clients, reads,
-//! timeouts, and more than three nodes (the simulator, `synod_lab::sim`).
+//! timeouts, and more than three nodes (the simulator, `synod_sim`).
 
 mod checks;
 mod coverage;

@@ -1,9 +1,9 @@
 //! A trace as a Mermaid sequence diagram.
 //!
-//! Not here: what is shown ([`super::scene`]), and Mermaid's syntax ([`synod_lab::mermaid`]).
+//! Not here: what is shown ([`super::scene`]), and Mermaid's syntax ([`synod_sim::diagram`]).
 
 use super::scene::{CLIENTS, Kind, Scene};
-use synod_lab::mermaid::Diagram;
+use synod_sim::diagram::Diagram;
 
 /// The text of the diagram.
 pub(super) fn diagram(scene: &Scene) -> String {

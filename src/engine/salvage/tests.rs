@@ -1,4 +1,4 @@
-//! Directories whose records each test writes itself. The simulator tests whole clusters (`synod_lab::sim::salvage`).
+//! Directories whose records each test writes itself. The simulator tests whole clusters (`synod_sim::salvage`).
 
 use super::*;
 use crate::kv::testing::put_of;

@@ -7,9 +7,9 @@
 
 use super::script::Script;
 use super::story;
-use crate::sim::lessons::{LESSONS, Lesson};
 use serde_json::{Value, json};
 use synod_gateway::trace::words;
+use synod_sim::lessons::{LESSONS, Lesson};
 
 macro_rules! scripts {
     ($($name:literal),*) => {

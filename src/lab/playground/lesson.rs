@@ -1,13 +1,13 @@
 //! A lesson as text, for `synod lesson`: its script is played with the rule broken, and once more with the rule kept.
 //!
-//! Not here: the scripts ([`catalog`]), and the simulator's search for each broken rule ([`crate::sim::lessons`]).
+//! Not here: the scripts ([`catalog`]), and the simulator's search for each broken rule ([`synod_sim::lessons`]).
 
 use super::catalog;
 use super::script::{Run, Script, ScriptError};
-use crate::mermaid::Diagram;
-use crate::sim::lessons::{LESSONS, Lesson};
 use crate::stage::journal::{Fate, Journal, MessageRecord, NoteRecord, Tone};
 use std::collections::BTreeSet;
+use synod_sim::diagram::Diagram;
+use synod_sim::lessons::{LESSONS, Lesson};
 
 /// A step with more heartbeats than this only lets time pass, and the diagram leaves them out.
 const HEARTBEATS_MAX: usize = 4;

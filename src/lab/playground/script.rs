@@ -147,7 +147,7 @@ impl Script {
         for step in &self.steps {
             // With a rule switched off, a node may contradict itself, and then it stops as a real one would.
             let played = catch_unwind(AssertUnwindSafe(|| stage.play(&step.commands))).unwrap_or_else(|panic| {
-                let assertion = crate::sim::text_of(panic.as_ref());
+                let assertion = synod_sim::text_of(panic.as_ref());
                 Err(format!("a node stops at a failed assertion: {assertion}"))
             });
             let output = played.map_err(|cause| ScriptError::at(step.line, cause))?;

@@ -3,11 +3,11 @@
 use super::why::listed;
 use super::words::value_of;
 use super::{Node, Stage};
-use crate::text::of_value;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::Op;
 use synod_paxos::{Ballot, Entry, NodeId, Replica, Role, Slot};
 use synod_proto::wire::Record;
+use synod_sim::text::of_value;
 
 /// Number of slots on a card.
 const SLOTS_SHOWN: u64 = 3;

@@ -2,12 +2,12 @@
 
 use super::journal::Tone;
 use super::{Stage, StageResult, facts};
-use crate::text::{of_reply, of_request};
 use synod_command::{TxnLines, parse_line};
 use synod_engine::kv::{Answer, Done, Op};
 use synod_engine::machine::{Input, RequestId};
 use synod_paxos::{LogTime, NodeId, Slot};
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, Served};
+use synod_sim::text::{of_reply, of_request};
 
 /// The client's connection.
 const CLIENT: u64 = 1;

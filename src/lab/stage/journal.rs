@@ -8,12 +8,12 @@
 use super::network::SentMessage;
 use super::words::value_of;
 use super::{Stage, why};
-use crate::text::{of_reply, of_request};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{self, Directive as Effect, Input};
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Slot};
 use synod_proto::wire::{Outcome, Record, Reply, Request};
+use synod_sim::text::{of_reply, of_request};
 
 /// Maximum number of events.
 const EVENTS_MAX: usize = 10_000;

@@ -62,7 +62,7 @@ impl Stage {
         self.charge(SNAPSHOT_STEPS);
         self.journal_event(id, "gets a backup of another cluster", Tone::Bad);
         self.erase(id);
-        crate::sim::restore_foreign_backup(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
+        synod_sim::restore_foreign_backup(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
     }
 
     /// The state that a start loads from the newest snapshot.

@@ -4,7 +4,6 @@
 //! Not here: operations and replies (`text`).
 
 use super::{Node, Stage};
-use crate::text::{of_op, of_reply, of_request};
 use std::fmt;
 use synod_engine::input::TurnInput;
 use synod_engine::kv::{EntryContent, Part, Stamp};
@@ -12,6 +11,7 @@ use synod_engine::machine::{Input, Note};
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Slot};
 use synod_proto::wire::{Record, body};
+use synod_sim::text::{of_op, of_reply, of_request};
 
 /// A line of output.
 pub(super) enum Line {

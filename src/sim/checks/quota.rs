@@ -1,0 +1,174 @@
+//! `data-fits-quota`: no chosen entry makes the data grow beyond the quota that its leader had to apply. Only locks, and what
+//! Redis allows at `maxmemory`, may use the reserve above it.
+//! `quota-fits-memory`: no node applies or reports a quota that its real memory cannot hold.
+
+use super::programs::Programs;
+use super::{CheckResult, Violation, fail};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_engine::kv::State;
+use synod_engine::machine::{Quota, is_quota_lowered};
+use synod_paxos::time::Time;
+use synod_paxos::{Entry, Membership, NodeId, Slot};
+use synod_proto::kv::{Action, Command, Op};
+
+/// A lowered quota must count for this long after its report. It lapses a little later.
+const LOWERED_COUNTS_FOR: Duration = Duration::from_secs(9);
+/// A lowered quota is rounded to within this many bytes, so it is never 0.
+const LOWERED_BYTES_MIN: u64 = 0xff;
+
+/// The quotas that one process was started with or was sent.
+#[derive(Debug)]
+pub(crate) struct KnownQuotas {
+    own: Quota,
+    /// The highest usage that its real memory can hold, by the last measurement.
+    usage_max: u64,
+    /// With the local time of the report.
+    reported: BTreeMap<NodeId, (u64, Time)>,
+    /// The members when the process last read its input.
+    members: Membership,
+    /// The version of the protocol in force when the process last read its input.
+    version: u16,
+    /// The limit before that: the process may propose before it has looked at all of the new input.
+    limit_before: u64,
+}
+
+/// The limits under which entries were first proposed.
+#[derive(Debug, Default)]
+pub(super) struct QuotaCheck {
+    /// By slot and checksum.
+    limits: BTreeMap<(Slot, u32), u64>,
+}
+
+impl KnownQuotas {
+    pub(crate) fn new(own: Quota) -> KnownQuotas {
+        KnownQuotas {
+            own,
+            usage_max: u64::MAX,
+            reported: BTreeMap::new(),
+            members: Membership::founding([NodeId(1)]),
+            version: 1,
+            limit_before: u64::MAX,
+        }
+    }
+
+    /// The process begins to read input.
+    pub(crate) fn on_gather(&mut self, now: Time, version: u16, members: &Membership) {
+        if self.members != *members {
+            self.members = members.clone();
+            self.reported.retain(|node, _| members.is_member(*node));
+        }
+        self.reported.retain(|_, (bytes, at)| !is_quota_lowered(*bytes) || now.since(*at) < LOWERED_COUNTS_FOR);
+        self.version = version;
+        self.limit_before = self.lowest();
+    }
+
+    pub(crate) fn on_report(&mut self, now: Time, from: NodeId, quota_bytes: u64) {
+        if self.members.is_member(from) {
+            self.reported.insert(from, (quota_bytes, now));
+        }
+    }
+
+    /// While the process fetches a snapshot, it may keep to an earlier measurement.
+    pub(crate) fn on_measurement(&mut self, usage_max: u64, is_fetching: bool) {
+        let least = if is_fetching { self.usage_max } else { LOWERED_BYTES_MIN };
+        self.usage_max = usage_max.max(least);
+    }
+
+    /// The process reports its own quota.
+    pub(crate) fn check_report(&self, node: NodeId, quota_bytes: u64) -> CheckResult {
+        let most = self.usage_max;
+        if quota_bytes <= most {
+            return Ok(());
+        }
+        let text = format!("{node} reports a quota of {quota_bytes} B, but its memory holds only {most} B");
+        fail("quota-fits-memory", text)
+    }
+
+    /// The most data that an entry may leave which the process proposes now, bytes.
+    pub(crate) fn limit(&self) -> u64 {
+        self.lowest().max(self.limit_before)
+    }
+
+    fn lowest(&self) -> u64 {
+        match self.version {
+            3.. => {
+                let of_voters = self.reported.iter().filter(|(node, _)| self.members.contains(**node));
+                of_voters.map(|(_, (bytes, _))| *bytes).fold(self.own.bytes.min(self.usage_max), u64::min)
+            }
+            _ if self.own.is_explicit => self.own.bytes,
+            _ => u64::MAX,
+        }
+    }
+}
+
+impl QuotaCheck {
+    /// A leader proposes an entry. If phase 1 has found it, the limit of its first leader stays.
+    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
+        self.limits.entry((slot, entry.crc)).or_insert(limit);
+    }
+
+    /// The chosen entry of `slot` has changed [`data_bytes`] from `before` to `after`.
+    pub(super) fn check(&self, slot: Slot, entry: &Entry, excess: Excess, (before, after): (u64, u64)) -> CheckResult {
+        let limit = self.limits.get(&(slot, entry.crc)).copied().unwrap_or(u64::MAX);
+        let reserve = (limit / 16).max(64 << 10) / 2 * excess.reserve_halves;
+        if after <= before.max(limit.saturating_add(reserve)).saturating_add(excess.bytes) {
+            return Ok(());
+        }
+        let text = format!(
+            "slot {slot} raises the data from {before} B to {after} B, above the quota of {limit} B and {reserve} B of the reserve"
+        );
+        fail("data-fits-quota", text)
+    }
+}
+
+/// How far the commands of one entry may exceed the quota.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Excess {
+    reserve_halves: u64,
+    /// Beyond any limit: the marks of kept locks.
+    bytes: u64,
+}
+
+impl Excess {
+    /// Also checks what a leader must never propose. `programs` must not have checked these commands yet.
+    pub(super) fn of(slot: Slot, commands: &[Command], programs: &Programs) -> Result<Excess, Violation> {
+        let mut excess = Excess::default();
+        for command in commands {
+            let halves = match &command.op {
+                Op::Txn(txn) if !txn.may_write() => {
+                    let text = format!("slot {slot} holds a transaction that only reads, and keeps its reply");
+                    return Err(Violation { rule: "replies-fit-their-room", text });
+                }
+                Op::Txn(txn) if txn.actions().all(|action| is_of_lock(action.key())) => {
+                    let is_mark = |value: &&Bytes| value.ends_with(b",done");
+                    excess.bytes += 5 * txn.actions().filter_map(Action::value).filter(is_mark).count() as u64;
+                    2
+                }
+                Op::Effects(_) => programs.commands_of(command).map(reserve_halves).max().unwrap_or(0),
+                _ => 0,
+            };
+            excess.reserve_halves = excess.reserve_halves.max(halves);
+        }
+        Ok(excess)
+    }
+}
+
+fn is_of_lock(name: &[u8]) -> bool {
+    name.starts_with(b"lock/") || name.starts_with(b"lock-queue/")
+}
+
+/// Of the simulated Redis commands, only these may add data at a full quota.
+fn reserve_halves(words: &[Bytes]) -> u64 {
+    match (&words[0].to_ascii_uppercase()[..], &words[1..]) {
+        (b"RENAME", [from, to]) if to.len() > from.len() => 2,
+        (b"EVAL" | b"EVALSHA", _) => 1,
+        _ => 0,
+    }
+}
+
+/// The usage without kept replies, which have a room of their own.
+pub(super) fn data_bytes(state: &State) -> u64 {
+    state.bytes() + 160 * (state.keys() + state.leases()) as u64 + state.collection_overhead_bytes()
+}
