@@ -1,18 +1,22 @@
 //! A real etcd, `kube-apiserver` and `kube-controller-manager`, on the loopback of one host.
 
 use crate::hosts::Host;
+use crate::http::Server;
 use crate::process::Process;
-use crate::tools::{REPOSITORY, attempt, programs, run, wait_until, write};
+use crate::tools::{REPOSITORY, programs, run, wait_until, write};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs};
 use tempfile::TempDir;
 
 /// Its pods must meet the "restricted" Pod Security Standard.
 pub(crate) const NAMESPACE: &str = "store";
 const SERVER: &str = "https://127.0.0.1:6443";
+/// Where `kubectl proxy` serves the API without TLS.
+const PROXY: &str = "127.0.0.1:8001";
 const TOKEN: &str = "token-of-this-test";
 const MANAGER_TOKEN: &str = "token-of-the-controller-manager";
 const SERVERS: [&str; 3] = [
@@ -67,6 +71,9 @@ impl ControlPlane {
 
         plane.spawn(SERVERS[0]);
         plane.spawn(SERVERS[1]);
+        let certificate = plane.directory().join("apiserver/apiserver.crt");
+        wait_until("the API server has a certificate", || certificate.metadata().is_ok_and(|file| file.len() > 0));
+        plane.spawn("kubectl proxy");
         plane.wait_for("/readyz");
         plane.spawn(SERVERS[2]);
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
@@ -110,19 +117,11 @@ impl ControlPlane {
         command
     }
 
-    /// The HTTP status, or 0, and the response. `kubectl` would take too long for the kubelet's many requests.
+    /// The HTTP status, or 0, and the response.
     pub(crate) fn request(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let mut curl = self.host.command("curl");
-        curl.args(["-s", "--noproxy", "*", "-m", "60", "-w", "\n%{http_code}", "-X", method]);
-        curl.arg("--cacert").arg(self.directory().join("apiserver/apiserver.crt"));
-        curl.args(["-H", &format!("Authorization: Bearer {TOKEN}"), &format!("{SERVER}{path}")]);
-        if !body.is_null() {
-            let format = if method == "PATCH" { "merge-patch+json" } else { "json" };
-            curl.args(["-H", &format!("Content-Type: application/{format}"), "-d", &body.to_string()]);
-        }
-        let (_, output) = attempt(&mut curl);
-        let (response, status) = output.rsplit_once('\n').unwrap();
-        (status.parse().unwrap_or(0), serde_json::from_str(response).unwrap_or_default())
+        let proxy = Server { from: &self.host, address: PROXY.parse().unwrap(), timeout: Duration::from_secs(60) };
+        let (status, response) = proxy.request(method, path, body);
+        (status, serde_json::from_str(&response).unwrap_or_default())
     }
 
     /// A request that must succeed.

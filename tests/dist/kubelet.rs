@@ -5,8 +5,9 @@
 use crate::container::{Container, Names, Spec, volume};
 use crate::control_plane::{ControlPlane, NAMESPACE};
 use crate::hosts::{Host, Network};
+use crate::http::Server;
 use crate::image::Image;
-use crate::tools::{attempt, items, strings, text, wait_until, write};
+use crate::tools::{items, strings, text, wait_until, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 /// The one image that can be pulled, with any tag.
 pub(crate) const IMAGE: &str = "localhost/synod";
@@ -269,9 +270,9 @@ impl Pod {
             let request = &probe["httpGet"];
             let port = items(&container["ports"]).find(|port| port["name"] == request["port"]);
             let port = &port.unwrap()["containerPort"];
-            let url = format!("http://{}:{port}{}", self.host.ip(), text(&request["path"]));
-            let timeout = probe["timeoutSeconds"].to_string();
-            attempt(kubelet.command("curl").args(["-sf", "--noproxy", "*", "-m", &timeout, &url])).0 == 0
+            let address = format!("{}:{port}", self.host.ip()).parse().unwrap();
+            let timeout = Duration::from_secs(probe["timeoutSeconds"].as_u64().unwrap());
+            Server { from: kubelet, address, timeout }.request("GET", text(&request["path"]), &Value::Null).0 == 200
         };
         self.has_started = self.has_started || passes("startupProbe");
         if !self.has_started {

@@ -15,6 +15,7 @@ mod engine;
 #[allow(dead_code, unreachable_pub, reason = "other tests use the rest")]
 #[path = "../support/hosts.rs"]
 mod hosts;
+mod http;
 mod image;
 mod kubelet;
 mod machine;

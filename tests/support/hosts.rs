@@ -6,8 +6,12 @@
 
 use super::process::Process;
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
+use std::thread;
+use std::time::Duration;
 
 /// A network namespace. The process that holds it ends with its standard input, so also when the test is killed.
 struct Namespace(Process);
@@ -83,6 +87,19 @@ impl Host {
     /// A command that runs `program` on this host. The child's pid is that of the program.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         self.namespace.command(program)
+    }
+
+    /// A connection from this host. The thread that opens it enters the namespace, and the socket stays there.
+    pub fn connect(&self, address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+        let namespace = File::open(format!("/proc/{}/ns/net", self.namespace.pid())).expect("its holder runs");
+        let connect = move || {
+            #[cfg(target_os = "linux")]
+            rustix::thread::move_into_link_name_space(std::os::fd::AsFd::as_fd(&namespace), None)
+                .expect("the right to enter it");
+            drop(namespace);
+            TcpStream::connect_timeout(&address, timeout)
+        };
+        thread::spawn(connect).join().expect("the thread enters the namespace")
     }
 
     /// Drops all packets to `other`, whose connections to this host then time out, as behind a firewall.
