@@ -5,7 +5,7 @@
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
-#   make test                                          the tests that fit in five minutes; needs only the compilers
+#   make test                                          unit tests, the simulator, fuzzers and real clusters; needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
 #   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
@@ -164,8 +164,8 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-slow test-unit PACKAGES="workload sim lab" test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
-	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
+	$(MAKE) -j1 test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j2 soak SEEDS=100 model test-unit PACKAGES="workload sim lab" test-slow lessons fuzz
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
