@@ -164,8 +164,8 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
-	$(MAKE) -j2 soak SEEDS=100 model test-unit PACKAGES="workload sim lab" test-slow lessons fuzz
+	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
