@@ -65,7 +65,7 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
 ];
 
-/// Two seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and
+/// The new seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and
 /// event.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
@@ -79,14 +79,14 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         total += &report.counts;
         assert_eq!(*digests.entry(report.digest).or_insert(seed), seed, "two seeds are one run");
     }
-    for seed in [seeds, fresh] {
+    for seed in [fresh, fresh + 1] {
         assert_eq!(digests.get(&run(&Options::new(seed)).digest), Some(&seed), "one seed is two runs");
     }
     if soak.is_none() {
         return;
     }
     // Some faults and events are rare.
-    for seed in seeds + 1..=seeds + 72 {
+    for seed in seeds + 1..=seeds + 200 {
         if missing(&total).is_empty() {
             break;
         }
