@@ -43,7 +43,7 @@
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
-##   make check-package                                 package every crate, and build the packages
+##   make check-package                                 package every crate, and type-check the packages
 ##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin
 ##
 ## Benchmarks, on an optimized build
@@ -263,11 +263,9 @@ lint:
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
-# Needs Rust 1.90. The directory is new each time, since Cargo would reuse crates that it packaged under the same version.
+# Needs Rust 1.90.
 check-package:
-	built=$$(mktemp -d) && trap 'rm -rf "$$built"' EXIT && \
-		CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
-		$(CARGO) package --locked --workspace --allow-dirty --target-dir "$$built"
+	CARGO="$(CARGO)" tests/check-package
 
 # Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
 check-macos:
