@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
+use crate::support::redis::resp;
 use crate::support::run::Run;
 use crate::support::{PATIENCE, RawClient, TestCluster, client, connect, hello, read_some, start_cluster};
 use bytes::Bytes;
@@ -40,10 +41,6 @@ fn text(bytes: usize) -> String {
     let mut text: String = (0..bytes.div_ceil(1_000)).map(|number| format!("{number:x>1000}")).collect();
     text.truncate(bytes);
     text
-}
-
-fn resp(words: &[&str]) -> String {
-    words.iter().fold(format!("*{}\r\n", words.len()), |request, word| request + &bulk(word))
 }
 
 fn bulk(word: &str) -> String {

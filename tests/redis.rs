@@ -7,7 +7,7 @@
 mod applications;
 mod programs;
 
-use crate::support::redis::REDIS_FLAGS;
+use crate::support::redis::{REDIS_FLAGS, resp};
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -193,10 +193,10 @@ fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(1));
     let value = "v".repeat(256);
-    let set = |number: usize| format!("*3\r\n$3\r\nSET\r\n$4\r\nk{:03}\r\n$256\r\n{value}\r\n", number % 999);
+    let set = |number: usize| resp(&["SET", &format!("k{}", number % 999), &value]);
     let requests: Vec<String> = (0..COMMANDS).map(set).collect();
     assert!(client.exchange(&requests.concat()) == b"+OK\r\n".repeat(COMMANDS));
-    let replies = client.exchange(&"GET k007\r\n".repeat(COMMANDS));
+    let replies = client.exchange(&"GET k7\r\n".repeat(COMMANDS));
     assert!(replies == format!("$256\r\n{value}\r\n").repeat(COMMANDS).as_bytes());
 }
 

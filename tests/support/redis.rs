@@ -47,8 +47,7 @@ impl Redis {
     }
 
     pub fn call(&mut self, words: &[&str]) -> String {
-        let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        self.0.get_mut().write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes()).expect("the connection is open");
+        self.0.get_mut().write_all(resp(words).as_bytes()).expect("the connection is open");
         self.reply()
     }
 
@@ -66,4 +65,10 @@ impl Redis {
         }
         line.trim_end().into()
     }
+}
+
+/// The words as an array of bulk strings, which is how client libraries send a command.
+pub fn resp(words: &[&str]) -> String {
+    let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{bulks}", words.len())
 }
