@@ -22,7 +22,7 @@ use synod_engine::storage::restore::{self, Restore, RestoreError};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, OpenError, backup};
 use synod_node::console::{counted, print_error, print_note, report};
-use synod_proto::kv::TIMELINE_VERSION;
+use synod_proto::versions::Capability;
 
 /// An exit code and a message.
 pub(super) type Refusal = (u8, String);
@@ -181,7 +181,7 @@ pub(super) fn refusal(error: OpenError) -> Refusal {
 fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<String> {
     let start = backup.revision + REVISION_GAP;
     let cause = match min_revision {
-        _ if backup.version >= TIMELINE_VERSION => return None,
+        _ if Capability::Timeline.is_in(backup.version) => return None,
         Some(min_revision) if min_revision >= start => return None,
         Some(min_revision) => format!("--min-revision {min_revision} changes nothing"),
         None => format!("this backup has protocol version {}", backup.version),

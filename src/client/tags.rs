@@ -7,10 +7,8 @@
 use bytes::Bytes;
 use synod_proto::kv::typed::tagged;
 use synod_proto::kv::{Answer, KeyChange, Query, Range, RangeContent};
+use synod_proto::versions::Capability;
 use synod_proto::wire::{RequestOp, Served};
-
-/// The protocol version that has tagged values.
-const VERSION_WITH_TAGS: u16 = 3;
 
 /// How an operation that asks for tagged values gets them.
 #[derive(Debug, Default)]
@@ -30,7 +28,7 @@ impl Tags {
 
     /// Sets what the next attempt asks of an endpoint that speaks this version.
     pub(crate) fn prepare(&mut self, op: &mut RequestOp, endpoint: usize, version: u16) {
-        self.is_plain = self.lacking.take() == Some(endpoint) || version < VERSION_WITH_TAGS;
+        self.is_plain = self.lacking.take() == Some(endpoint) || !Capability::Collections.is_in(version);
         if let Some(range) = range_of(op) {
             range.content = match self.is_plain {
                 true => RangeContent::Values,

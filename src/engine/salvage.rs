@@ -22,7 +22,7 @@ mod tests;
 
 pub use error::{SalvageError, describe_gaps};
 
-use crate::kv::{EntryContent, State, TIMELINE_VERSION};
+use crate::kv::{EntryContent, State};
 use crate::machine::{catch_panic, completed_batch, decode_entry};
 use crate::storage::read_only::fingerprint;
 use crate::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name};
@@ -32,8 +32,9 @@ use directory::{Claim, Directory};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use synod_paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::body;
-use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, VERSION_WITH_CHAINS};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Maximum number of missing slots that [`AfterGap::Keep`] fills. No node votes this far ahead of its log.
 const GAP_SLOTS_MAX: u64 = 1 << 24;
@@ -329,12 +330,13 @@ fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageErro
     let entry = batch.as_ref().unwrap_or(entry);
     let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
     // The entry that raised the version may be missing or skipped, and an older snapshot format cannot hold the new data.
-    state.raise_version(match content {
-        EntryContent::Part(_) => VERSION_WITH_CHAINS,
-        _ if stamp.ballot != Ballot::ZERO => TIMELINE_VERSION,
-        EntryContent::Commands { unix_ms: Some(_), .. } => 2,
-        _ => 1,
-    });
+    let needs = match content {
+        EntryContent::Part(_) => Capability::Chains,
+        _ if stamp.ballot != Ballot::ZERO => Capability::Timeline,
+        EntryContent::Commands { unix_ms: Some(_), .. } => Capability::DatedEntries,
+        _ => Capability::Basics,
+    };
+    state.raise_version(needs.version());
     state.share(&entry.body);
     catch_panic(slot, || state.apply_entry(slot, stamp, &content, &mut Vec::new())).map_err(SalvageError::Panic)
 }

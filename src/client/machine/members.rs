@@ -3,7 +3,7 @@
 use super::{ClientMachine, Effect};
 use crate::discovery::MemberList;
 use synod_paxos::time::Time;
-use synod_proto::wire::hello::VERSION_WITH_CONFIG;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Frame, Outcome, Request, RequestOp, Served};
 
 impl ClientMachine {
@@ -30,7 +30,7 @@ impl ClientMachine {
     /// Whether this client asks `endpoint` for members. Those of older builds never change.
     fn can_ask(&self, endpoint: usize) -> bool {
         let is_wanted = self.options.follow_leader && self.closing.is_none();
-        is_wanted && self.links.is_up(endpoint) && self.links.version_of(endpoint) >= VERSION_WITH_CONFIG
+        is_wanted && self.links.is_up(endpoint) && Capability::Members.is_in(self.links.version_of(endpoint))
     }
 
     pub(super) fn ask_for_members(&mut self, now: Time, endpoint: usize, effects: &mut Vec<Effect>) {

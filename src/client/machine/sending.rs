@@ -7,6 +7,7 @@ use crate::outcome::{Cause, End, Failure};
 use crate::writes::{WriteName, Writes};
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Frame, Request, Served};
 
 /// Whether an operation can be sent to a connected endpoint.
@@ -138,7 +139,7 @@ pub(super) fn prepare(
         writes.end(&name, None);
     }
     if operation.name.is_none() {
-        operation.name = if needs > 1 || clock.version() > 1 {
+        operation.name = if Capability::WritesWithoutSession.is_in(needs.max(clock.version())) {
             writes.name(clock.valid_until(now, operation.deadline))
         } else if writes.session().is_some() {
             writes.name_in_session()

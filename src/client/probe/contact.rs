@@ -15,15 +15,11 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::NodeId;
+use synod_proto::versions::Capability;
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::nodes::NodeList;
 use synod_proto::wire::{Frame, Outcome, Request, RequestOp, Served};
-
-/// Nodes that support this protocol version answer `nodes`.
-const VERSION_WITH_NODES: u16 = 2;
-/// Nodes that support this protocol version open debug sessions on the client port, and relay commands.
-const VERSION_WITH_DEBUG_SESSIONS: u16 = 3;
 
 /// Why a node could not be asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +139,7 @@ impl Contact {
     }
 
     pub(super) fn has_debug_sessions(&self) -> bool {
-        self.version_max >= VERSION_WITH_DEBUG_SESSIONS
+        Capability::DebugSessions.is_in(self.version_max)
     }
 
     /// The members according to the HELLO, and the number of their configuration if it has one.
@@ -166,7 +162,7 @@ impl Contact {
 
     /// `None`: the node is too old, refuses this client, or did not answer.
     pub(super) fn node_list(&mut self) -> Option<NodeList> {
-        match (self.version_max >= VERSION_WITH_NODES).then(|| self.request(RequestOp::Nodes))? {
+        match Capability::NodeList.is_in(self.version_max).then(|| self.request(RequestOp::Nodes))? {
             Ok(Served::Nodes(list)) => Some(list),
             _ => None,
         }

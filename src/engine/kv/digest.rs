@@ -9,7 +9,6 @@
 //! kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change updates it, and it does not depend on the order
 //! of reading.
 
-use super::TIMELINE_VERSION;
 use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
@@ -18,6 +17,7 @@ use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, S
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};
+use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::{self, Field};
 
 /// 2^64 divided by the golden ratio, made odd: the usual multiplier of Fibonacci hashing.
@@ -485,10 +485,10 @@ pub(super) fn content_of(sum: u64, summary: &Summary) -> u64 {
     digest.word(sum);
     digest.word(summary.revision);
     digest.word(summary.log_time.0);
-    if summary.version > 1 {
+    if Capability::Upgrades.is_in(summary.version) {
         digest.word(summary.version.into());
     }
-    if summary.version >= TIMELINE_VERSION {
+    if Capability::Timeline.is_in(summary.version) {
         let timeline = &summary.timeline;
         digest.ballot(timeline.ballot);
         digest.word(timeline.unix_ms);

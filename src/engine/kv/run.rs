@@ -20,8 +20,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::EffectError;
+use synod_proto::versions::Capability;
 use synod_proto::wire::effect::EffectWriter;
-use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
 const UNIT_COST: u64 = 50;
@@ -169,7 +169,7 @@ impl<'a> Run<'a> {
     pub fn new(state: &'a State, overlay: Overlay, terms: Terms<'a>) -> Run<'a> {
         let (absent_by, clock) = match terms.access {
             Access::Write(_) => (terms.now, None),
-            Access::Read { clock } if state.has_timeline() => (state.log_time(), clock),
+            Access::Read { clock } if state.has(Capability::Timeline) => (state.log_time(), clock),
             Access::Read { .. } => (LogTime(0), None),
         };
         Run {
@@ -431,10 +431,10 @@ impl View for Run<'_> {
             return Err(Stop::ReadOnly);
         }
         effect.check().map_err(Stop::Invalid)?;
-        if effect.is_large() && !self.keys.state.takes_large_values() {
+        if effect.is_large() && !self.keys.state.has(Capability::LargeValues) {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
         }
-        if matches!(effect, Effect::ShardPublish { .. }) && self.keys.state.version() < VERSION_WITH_CHAINS {
+        if matches!(effect, Effect::ShardPublish { .. }) && !self.keys.state.has(Capability::Redis72) {
             return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
         }
         if let Effect::Copy { from, .. } = effect {

@@ -16,7 +16,6 @@
 
 mod snapshots;
 
-use super::TIMELINE_VERSION;
 use super::actions::Clock;
 use super::chain::Chain;
 use super::changes::Recorded;
@@ -41,6 +40,7 @@ use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{Configurations, Entry, EntryKind};
+use synod_proto::versions::Capability;
 use synod_proto::wire::{DecodeError, body};
 
 /// Commands whose sessions and keys are prefetched at once. With values of some hundred bytes, this number fits the
@@ -222,7 +222,7 @@ impl State {
             log_time: self.log_time,
             stamp: stamp.time,
             unix_ms,
-            takes_large_values: self.takes_large_values(),
+            takes_large_values: self.has(Capability::LargeValues),
         };
         let mut index = 0;
         for together in commands.chunks(PREFETCHED_COMMANDS) {
@@ -247,7 +247,7 @@ impl State {
 
     /// Puts a version in force. Only a salvage, if that entry is lost, and the playground do so without an entry.
     pub(crate) fn raise_version(&mut self, version: u16) {
-        if !self.has_timeline() && version >= TIMELINE_VERSION {
+        if !self.has(Capability::Timeline) && Capability::Timeline.is_in(version) {
             self.timeline.begin(self.log_time, self.store.last_expiry());
         }
         self.version = self.version.max(version);
@@ -296,14 +296,10 @@ impl State {
         }
     }
 
-    /// Whether version 3 of the protocol is in force.
-    pub(crate) fn has_timeline(&self) -> bool {
-        self.version >= TIMELINE_VERSION
-    }
-
-    /// Whether the version in force allows values above 1 MiB.
-    pub(crate) fn takes_large_values(&self) -> bool {
-        self.version() >= synod_proto::wire::hello::VERSION_WITH_CHAINS
+    /// Whether the version in force has a capability.
+    #[inline]
+    pub(crate) fn has(&self, capability: Capability) -> bool {
+        capability.is_in(self.version)
     }
 
     /// The current and the pending configuration.
@@ -318,7 +314,7 @@ impl State {
 
     /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
     pub(crate) fn has_expiry_backlog(&self) -> bool {
-        self.has_timeline() && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
+        self.has(Capability::Timeline) && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
     }
 
     /// The number of keys that are due at `now`, or `limit` if there are more.
@@ -328,7 +324,7 @@ impl State {
 
     /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
     pub(super) fn hides(&self, stored: &Stored) -> bool {
-        self.store.is_due(stored, self.log_time) && self.has_timeline()
+        self.store.is_due(stored, self.log_time) && self.has(Capability::Timeline)
     }
 
     /// When a key of this state expires, by itself or with its lease; `None`: never.
@@ -594,7 +590,7 @@ impl State {
         }
         // With a stamp below log time, the program may have used a key that has expired since.
         let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
-        let is_valid = self.has_timeline() && (is_expected || !self.rules.effects_need_their_base);
+        let is_valid = self.has(Capability::Timeline) && (is_expected || !self.rules.effects_need_their_base);
         let mut done = Done {
             slot: at.slot,
             revision: 0,
@@ -609,7 +605,7 @@ impl State {
             not_run => {
                 let applied = not_run.map_or_else(|(applied, _)| applied, |_| Applied::Refused(Refusal::Busy));
                 // Later programs of this leader have seen these effects.
-                if self.has_timeline() && !effects.encoded.as_ref().is_empty() {
+                if self.has(Capability::Timeline) && !effects.encoded.as_ref().is_empty() {
                     self.timeline.floor = at.slot;
                 }
                 return applied;
@@ -635,7 +631,7 @@ impl State {
         if self.has_expiry_backlog() {
             self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
-        let has_timeline = self.has_timeline();
+        let has_timeline = self.has(Capability::Timeline);
         let client = match admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules) {
             Ok(client) => client,
             Err(not_run) => return not_run,

@@ -8,11 +8,8 @@ use super::memory::{Memory, unmarked};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use synod_paxos::NodeId;
-use synod_proto::wire::hello::VERSION_WITH_CHAINS;
+use synod_proto::versions::Capability;
 
-/// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
-/// refuses nothing that worked.
-const VERSION_WITH_QUOTA: u16 = 3;
 /// Beside the unused quota, a unit may take this fraction of the quota, so that a full store can be emptied in large steps.
 /// The default quota and a lowered one both leave that much memory in reserve.
 const QUOTA_PER_UNIT_RESERVE: u64 = 8;
@@ -29,7 +26,8 @@ impl Machine {
             usage: self.state.usage(),
             own: self.settings.quota.bytes,
             lowest: reported.fold(own, Ord::min),
-            is_enforced: self.state.version() >= VERSION_WITH_QUOTA,
+            // Until then, a node with a new build refuses nothing that worked.
+            is_enforced: self.state.has(Capability::SharedQuota),
         }
     }
 
@@ -51,7 +49,7 @@ impl Machine {
         let free = quota.saturating_sub(self.state.usage()).saturating_add(quota / QUOTA_PER_UNIT_RESERVE);
         let limits = &mut self.clients.runner.limits;
         limits.free = (free.max(UNIT_MEMORY_MIN), node);
-        limits.has_chains = self.state.version() >= VERSION_WITH_CHAINS;
+        limits.has_chains = self.state.has(Capability::Chains);
     }
 
     /// The last measurement of this node's memory.

@@ -10,8 +10,8 @@ use super::machine::Machine;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::body::{self, BODY_BYTES_MAX};
-use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 
 /// A part has this fraction of the largest entry, 1 MiB, so that no heartbeat waits for long behind one.
 const PARTS_PER_ENTRY: usize = 3;
@@ -25,7 +25,7 @@ impl Machine {
     /// of this slot.
     pub(super) fn propose_batch(&mut self, now: Time, ballot: Ballot, batch: &mut ProposedBatch) -> Slot {
         let bytes = batch.entry.body.len();
-        if bytes <= self.entry_bytes || self.state.version() < VERSION_WITH_CHAINS {
+        if bytes <= self.entry_bytes || !self.state.has(Capability::Chains) {
             assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
             return self.propose_entry(now, batch.entry.clone());
         }

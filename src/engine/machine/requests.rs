@@ -109,9 +109,9 @@ impl Machine {
     /// Whether a request is valid, this node serves it, and the cluster's protocol version has it.
     fn check_request(&self, request: &Request) -> Result<(), Outcome> {
         self.availability().check_request(request)?;
-        match request.version() > self.state.version() {
-            true => self.version_refusal(request).map_or(Ok(()), Err),
-            false => Ok(()),
+        match self.state.has(request.needs()) {
+            true => Ok(()),
+            false => self.version_refusal(request).map_or(Ok(()), Err),
         }
     }
 

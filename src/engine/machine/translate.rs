@@ -4,7 +4,7 @@ use super::identity::Identity;
 use super::io::{Directive, Note};
 use crate::kv::{EntryContent, Stamp, State};
 use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
-use synod_proto::wire::hello::{VERSION_WITH_CHAINS, VERSION_WITH_CONFIG};
+use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Record, body, frame};
 
@@ -89,9 +89,9 @@ pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> R
 pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
     let is_known = match entry.kind {
         EntryKind::Batch | EntryKind::Noop => true,
-        EntryKind::Version => version_max > 1,
-        EntryKind::Config => version_max >= VERSION_WITH_CONFIG,
-        EntryKind::Part => version_max >= VERSION_WITH_CHAINS,
+        EntryKind::Version => Capability::Upgrades.is_in(version_max),
+        EntryKind::Config => Capability::Members.is_in(version_max),
+        EntryKind::Part => Capability::Chains.is_in(version_max),
         EntryKind::Unknown(_) => false,
     };
     if !is_known {

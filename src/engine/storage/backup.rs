@@ -18,12 +18,13 @@
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, publish, temporary_name};
+use crate::kv::REVISION_GAP;
 use crate::kv::digest::Digest;
 use crate::kv::item::Summary;
 use crate::kv::snapshot::Checker;
-use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crc32fast::Hasher;
 use std::io::IoSlice;
+use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::COUNT_MAX;
 
 /// The restored file is synced after each piece of this size.
@@ -84,7 +85,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
 /// The position of the new cluster in the log (`restore-raises-revision`). `None`: the revision would be too high. The
 /// digest depends on the revision, so that nodes that were restored to different revisions found no cluster.
 fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
-    let (revision, timeline) = match backup.version >= TIMELINE_VERSION {
+    let (revision, timeline) = match Capability::Timeline.is_in(backup.version) {
         true => (backup.revision, backup.timeline.restored()),
         false => (backup.revision + REVISION_GAP, backup.timeline),
     };

@@ -23,8 +23,8 @@ use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
+use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, LONG_FRAME_BYTES_MAX};
-use synod_proto::wire::hello::VERSION_WITH_CHAINS;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -50,8 +50,8 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
     }
     client.buffers.keep_input();
     Box::new(BinarySession {
-        is_version_1: hello.version_max == 1,
-        version_3: (hello.version_max < VERSION_WITH_CHAINS).then(Version3::default),
+        is_version_1: !Capability::Users.is_in(hello.version_max),
+        version_3: (!Capability::LargeValues.is_in(hello.version_max)).then(Version3::default),
         backlog: VecDeque::new(),
         backlog_bytes: 0,
         has_transfer: false,

@@ -31,10 +31,12 @@ pub mod subscribers;
 mod trackers;
 mod waiters;
 
+use synod_proto::versions::Capability;
+
 pub use synod_redis::lua::Clocks;
 pub use synod_redis::{error, glob, number};
 
 /// Whether a cluster of this protocol version runs programs.
 pub fn has_programs(version: u16) -> bool {
-    version >= 3
+    Capability::Programs.is_in(version)
 }

@@ -4,6 +4,7 @@ use super::effect::Effects;
 use super::elements::{ElementPage, Load};
 use super::query::Page;
 use super::txn::{Action, Test, Txn, TxnAnswer};
+use crate::versions::Capability;
 use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::Ballot;
@@ -11,7 +12,7 @@ use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
 
 /// The first version of the protocol whose entries carry a ballot and dates.
-pub const TIMELINE_VERSION: u16 = 3;
+pub const TIMELINE_VERSION: u16 = Capability::Timeline.version();
 /// Longest key, bytes. The shortest is one byte.
 pub const KEY_BYTES_MAX: usize = 1024;
 /// Longest value, bytes. The empty value is a value.

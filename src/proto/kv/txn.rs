@@ -6,6 +6,7 @@
 //! Not here: what an action does to the map (`synod_engine::kv::actions`).
 
 use super::command::{VALUE_BYTES_MAX, Versioned};
+use crate::versions::Capability;
 use bytes::Bytes;
 use std::fmt;
 
@@ -302,8 +303,18 @@ impl<B> Txn<B> {
 
     /// The lowest version of the protocol that has all of its conditions and actions.
     pub fn version(&self) -> u16 {
+        self.needs().version()
+    }
+
+    pub(crate) fn needs(&self) -> Capability {
         let compares = |condition: &Condition<B>| matches!(condition.test, Test::Number { .. });
-        if self.leases().next().is_some() || self.conditions.iter().any(compares) { 3 } else { 2 }
+        if self.conditions.iter().any(compares) {
+            Capability::NumericConditions
+        } else if self.leases().next().is_some() {
+            Capability::Leases
+        } else {
+            Capability::Transactions
+        }
     }
 }
 

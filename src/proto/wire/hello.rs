@@ -3,6 +3,7 @@
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::error::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
+use crate::versions::Capability;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};
 
@@ -17,12 +18,10 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 pub const PROTOCOL_VERSION_MIN: u16 = 1;
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MAX: u16 = 4;
-/// From this version on, HELLO may have further fields at the end.
-const VERSION_WITH_MORE: u16 = 2;
 /// From this version on, the members can change.
-pub const VERSION_WITH_CONFIG: u16 = 3;
+pub const VERSION_WITH_CONFIG: u16 = Capability::Members.version();
 /// From this version on, a change may exceed one entry.
-pub const VERSION_WITH_CHAINS: u16 = 4;
+pub const VERSION_WITH_CHAINS: u16 = Capability::Chains.version();
 /// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
 pub const FEATURE_RECOVERY: u64 = 1;
 /// Feature bit: the node can fetch a snapshot. Others are offered none.
@@ -260,7 +259,7 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     match &hello.kind {
         HelloKind::Client { secret } => {
             out.u8(KIND_CLIENT);
-            if let Some(secret) = secret.as_ref().filter(|_| hello.version_max >= VERSION_WITH_MORE) {
+            if let Some(secret) = secret.as_ref().filter(|_| Capability::Users.is_in(hello.version_max)) {
                 out.text8(secret.text());
             }
         }
@@ -288,7 +287,7 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
         KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
-    if version_max >= VERSION_WITH_MORE {
+    if Capability::LongHello.is_in(version_max) {
         from.slice(from.left(), "later fields")?;
     }
     Ok(Hello { version_min, version_max, features, kind, cluster_name, cluster_id })
@@ -296,7 +295,7 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
 
 /// The secret of a client's user. A client without one ends its HELLO here, or sends an empty text.
 fn take_secret(version_max: u16, from: &mut Reader<'_>) -> Result<Option<Secret>, DecodeError> {
-    if version_max < VERSION_WITH_MORE || from.left() == 0 {
+    if !Capability::LongHello.is_in(version_max) || from.left() == 0 {
         return Ok(None);
     }
     match from.str8(SECRET_BYTES, "secret")? {
@@ -323,13 +322,13 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     if of.features & FEATURE_READ_LEASES != 0 {
         out.u32(hello.lease_ms);
     }
-    if of.version_max >= VERSION_WITH_MORE {
+    if Capability::LongHello.is_in(of.version_max) {
         out.u16(hello.version);
         hello.log_time.put(out);
         out.text8(&hello.redis.store);
         out.text8(&hello.redis.sentinel);
     }
-    if of.version_max >= VERSION_WITH_CONFIG {
+    if Capability::Members.is_in(of.version_max) {
         out.flag(hello.config.is_some());
         hello.config.iter().for_each(|config| config.put(out));
         hello.receiver.unwrap_or_default().put(out);
@@ -341,7 +340,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
     if node == NodeId(0) {
         return Err(DecodeError::OutOfRange { field: "node", value: 0 });
     }
-    let has_more = version_max >= VERSION_WITH_MORE;
+    let has_more = Capability::LongHello.is_in(version_max);
     Ok(NodeHello {
         node,
         incarnation: Incarnation::take(from, "incarnation")?,
@@ -369,11 +368,11 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
             },
             false => RedisAddresses::default(),
         },
-        config: match version_max >= VERSION_WITH_CONFIG && from.flag("has configuration")? {
+        config: match Capability::Members.is_in(version_max) && from.flag("has configuration")? {
             true => Some(Announcement::take(from, "configuration")?),
             false => None,
         },
-        receiver: match version_max >= VERSION_WITH_CONFIG {
+        receiver: match Capability::Members.is_in(version_max) {
             true => Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0),
             false => None,
         },

@@ -5,7 +5,7 @@
 //!
 //! * Types: [`message`] (contents of frames), [`hello`] (handshake), [`request`] (requests and replies of clients),
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
-//!   them), [`secret`] (of a user).
+//!   them), [`secret`] (of a user), `needs` (the version that a request needs).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
 //!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
@@ -32,6 +32,7 @@ mod large;
 mod limits;
 pub mod members;
 pub mod message;
+mod needs;
 pub mod nodes;
 mod progress;
 pub mod record;

@@ -303,41 +303,6 @@ impl RequestOp {
         matches!(self, RequestOp::GetStale { .. } | RequestOp::QueryStale { .. })
     }
 
-    /// The lowest version of the protocol that has this operation.
-    #[inline]
-    pub fn version(&self) -> u16 {
-        match self {
-            RequestOp::WritePart(_) => 4,
-            _ if self.is_old_read() => 4,
-            RequestOp::Watch { range, .. } if range.content == RangeContent::Transitions => 4,
-            _ if self.is_large() => 4,
-            _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
-            RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
-            RequestOp::Query(Query::Leases(_)) | RequestOp::QueryStale { query: Query::Leases(_), .. } => 3,
-            RequestOp::Query(Query::Range(range) | Query::Changes { range, .. })
-            | RequestOp::QueryStale { query: Query::Range(range) | Query::Changes { range, .. }, .. }
-            | RequestOp::Watch { range, .. }
-                if range.content == RangeContent::Tagged =>
-            {
-                3
-            }
-            RequestOp::Write(Op::Settle) => 2,
-            RequestOp::Write(_) | RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => 1,
-            RequestOp::WriteOnce { .. }
-            | RequestOp::Query(_)
-            | RequestOp::QueryStale { .. }
-            | RequestOp::FinishUpgrade
-            | RequestOp::Nodes
-            | RequestOp::Watch { .. }
-            | RequestOp::Unwatch { .. } => 2,
-            RequestOp::Members(_)
-            | RequestOp::Init(_)
-            | RequestOp::Elements { .. }
-            | RequestOp::ReadProgram(_)
-            | RequestOp::ReplyPart { .. } => 3,
-        }
-    }
-
     /// Whether it may have an effect, so that its outcome is unknown if the reply is lost.
     pub fn has_effect(&self) -> bool {
         match self {
@@ -369,12 +334,6 @@ impl Request {
     #[inline]
     pub fn is_keyed(&self) -> bool {
         self.low == 0 && matches!(self.op, RequestOp::WriteOnce { .. })
-    }
-
-    /// The lowest version of the protocol that has this request.
-    #[inline]
-    pub fn version(&self) -> u16 {
-        if self.is_keyed() { 3 } else { self.op.version() }
     }
 
     /// Checks the request by itself: sizes, and whether the op has the session and number that it needs. Clients check
@@ -591,14 +550,6 @@ fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Action;
-
-    /// A client decides by the version whether a node knows the write, before it gives the write a number.
-    #[test]
-    fn a_lease_needs_version_3_before_its_write_has_a_number() {
-        let version = |action| RequestOp::Write(Op::Txn(Box::new(Txn::of(action)))).version();
-        assert_eq!([Action::get("k"), Action::keep_alive("l")].map(version), [2, 3]);
-    }
 
     #[test]
     fn an_invalid_request_is_refused_before_it_is_proposed() {

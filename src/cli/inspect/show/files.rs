@@ -11,7 +11,7 @@ use synod_engine::storage::segment::SegmentHeader;
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::unit::UnitHeader;
 use synod_paxos::Start;
-use synod_proto::kv::TIMELINE_VERSION;
+use synod_proto::versions::Capability;
 use synod_proto::wire::Record;
 
 pub(super) fn identity(of: &Identity) -> Value {
@@ -62,7 +62,7 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
         "config": header.config,
         "members": ids(&header.members),
     });
-    if summary.version >= TIMELINE_VERSION {
+    if Capability::Timeline.is_in(summary.version) {
         let timeline = &summary.timeline;
         shown["ballot"] = timeline.ballot.to_string().into();
         shown["unix_ms"] = timeline.unix_ms.into();

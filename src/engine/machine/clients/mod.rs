@@ -53,7 +53,9 @@ use std::time::Duration;
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
-use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS, VERSION_WITH_CHAINS};
+use synod_proto::versions::Capability;
+use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
+use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use uploads::Uploads;
 use write_queue::{QueuedWrite, request_bytes};
@@ -330,15 +332,18 @@ impl Clients {
         }
         // The leader would close the connection, and all requests on it would be lost.
         let version = agreement.identity.links.version_of(to).unwrap_or(1);
-        if version < request.version() {
-            let words = format!("the leader, {to}, runs an older build, which does not know this request");
+        if !request.needs().is_in(version) {
+            let words = format!(
+                "the leader, {to}, runs an older build, which does not know this request: upgrade all nodes, and run \
+                 `{UPGRADE_DETAIL}`"
+            );
             return Err(not_supported(explain_large(&request, words)));
         }
         if request.op.write().is_none() && request.op.is_large() {
             return Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()));
         }
         let times = (self.runner.service_time(now), deadline);
-        let (relay, request) = self.relays.add((id, to), times, request, version >= VERSION_WITH_CHAINS);
+        let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
         directives.push(Directive::Forward { id, to, relay, request, heartbeat });
         Ok(())

@@ -32,6 +32,7 @@ use std::time::Duration;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, SUSPEND_ERROR, Time};
 use synod_paxos::{Ballot, LogTime, Message, NodeId, Outbox, Replica, Role, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::body;
 use synod_proto::wire::bytes::COUNT_MAX;
 use wall_clocks::{Dates, Reading, WallClocks};
@@ -171,7 +172,7 @@ impl Timekeeper {
     /// that was never chosen can return later, so it must not be far ahead.
     fn run_limit(&self, state: &State) -> Duration {
         let is_open = |term: &Term| term.is_past_barrier && term.last_stamped.0 > state.applied();
-        match state.has_timeline() && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
+        match state.has(Capability::Timeline) && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
             true => Duration::MAX,
             false => IDLE_ENTRY_EVERY + self.election_timeout,
         }
@@ -242,7 +243,7 @@ impl Timekeeper {
     /// Whether this node leads, and may serve reads and stamp writes (`barrier-before-service`).
     pub(super) fn is_serving(&self, state: &State) -> bool {
         let term = self.term.as_ref();
-        term.is_some_and(|term| term.is_serving && term.has_timeline == state.has_timeline())
+        term.is_some_and(|term| term.is_serving && term.has_timeline == state.has(Capability::Timeline))
     }
 
     /// The stamps for the next write; `None` if this node may not stamp one now.
@@ -295,7 +296,7 @@ impl Timekeeper {
 
     /// The time by which a read at this leader treats keys as due; `None` before version 3 of the protocol.
     pub(super) fn read_clock(&self, state: &State) -> Option<LogTime> {
-        (self.term.is_some() && state.has_timeline()).then(|| self.reading(state))
+        (self.term.is_some() && state.has(Capability::Timeline)).then(|| self.reading(state))
     }
 
     /// When an idle leader stamps its next no-op. Its heartbeats wake it up for that.
@@ -320,13 +321,13 @@ impl Timekeeper {
         if self.is_serving(state) {
             return None;
         }
-        if (self.term.as_ref()).is_none_or(|term| term.has_timeline != state.has_timeline()) {
+        if (self.term.as_ref()).is_none_or(|term| term.has_timeline != state.has(Capability::Timeline)) {
             self.propose_barrier(now, ballot, replica, state, out);
         }
         let term = self.term.as_ref().filter(|term| term.barrier <= state.applied())?;
         let mut note = None;
         if !term.is_past_barrier {
-            if state.has_timeline() {
+            if state.has(Capability::Timeline) {
                 let dates = self.dates()?;
                 note = self.count_downtime(dates, replica, state);
                 // A single wrong clock may have set the state's date, so it counts only up to the slack.
@@ -335,7 +336,7 @@ impl Timekeeper {
             }
             self.term.as_mut()?.is_past_barrier = true;
             // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
-            let lacks_date = state.has_timeline() && state.timeline().unix_ms == 0 && state.has_ttls();
+            let lacks_date = state.has(Capability::Timeline) && state.timeline().unix_ms == 0 && state.has_ttls();
             if state.timeline().is_restored || lacks_date {
                 self.propose_noop(now, false, replica, state, out);
             }
@@ -345,7 +346,7 @@ impl Timekeeper {
     }
 
     fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
-        let has_timeline = state.has_timeline();
+        let has_timeline = state.has(Capability::Timeline);
         let stamp = Stamp { ballot: if has_timeline { ballot } else { Ballot::ZERO }, ..Stamp::default() };
         let slot = match self.has_barriers {
             true => replica.propose(now, body::stamped_noop(stamp, 0), out).expect("this node leads"),
@@ -442,8 +443,8 @@ impl Timekeeper {
     /// The stamps in the format of the version in force. `None`: no majority has reported its wall clocks recently.
     fn stamps(&self, state: &State) -> Option<Stamps> {
         let time = self.reading(state).max(state.log_time());
-        if !state.has_timeline() {
-            return Some((time.into(), (state.version() > 1).then_some(self.turn().unix_ms)));
+        if !state.has(Capability::Timeline) {
+            return Some((time.into(), state.has(Capability::DatedEntries).then_some(self.turn().unix_ms)));
         }
         let dates = self.dates()?;
         let stamp = Stamp {

@@ -11,8 +11,8 @@ use crate::machine::memory::is_quota_lowered;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId};
+use synod_proto::versions::Capability;
 use synod_proto::wire::Progress;
-use synod_proto::wire::hello::VERSION_WITH_CONFIG;
 
 /// The problem of a node that does not report.
 const NOT_CONNECTED: &str = "is not connected";
@@ -45,7 +45,8 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let is_older = self.machine.identity.links.version_of(node).is_some_and(|known| known < VERSION_WITH_CONFIG);
+        let is_older =
+            self.machine.identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
         let report = self.report(node).ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
             Some(weakness) => weakness.problem(),
             None if is_older => "runs an older build".into(),

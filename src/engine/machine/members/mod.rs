@@ -25,7 +25,7 @@ use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::time::Time;
 use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
-use synod_proto::wire::hello::VERSION_WITH_CONFIG;
+use synod_proto::versions::Capability;
 use synod_proto::wire::members::{MemberView, NewMember};
 use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
@@ -90,7 +90,7 @@ impl Machine {
     pub(super) fn answers_members(&self, request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
         let leader_version = agreement.reachable_leader().and_then(|leader| self.identity.links.version_of(leader));
         agreement.role.keeps_clients()
-            || request.op == MembersOp::List && leader_version.is_none_or(|version| version < VERSION_WITH_CONFIG)
+            || request.op == MembersOp::List && leader_version.is_none_or(|version| !Capability::Members.is_in(version))
     }
 
     /// Answers a request at once, or when its entry is applied, or when leadership is handed over.
@@ -125,11 +125,12 @@ impl Machine {
         if !self.is_settled() || self.awaits_first_version() {
             return Err(not_done(Code::Busy));
         }
-        if self.state.version() < VERSION_WITH_CONFIG {
+        if !self.state.has(Capability::Members) {
+            let needs = Capability::Members.version();
             let detail = match self.upgrade_obstacle() {
-                None => format!("this needs protocol version {VERSION_WITH_CONFIG}: run `{UPGRADE_DETAIL}`"),
+                None => format!("this needs protocol version {needs}: run `{UPGRADE_DETAIL}`"),
                 Some(obstacle) => format!(
-                    "this needs protocol version {VERSION_WITH_CONFIG} ({obstacle}): start all members with this build, a lost \
+                    "this needs protocol version {needs} ({obstacle}): start all members with this build, a lost \
                      one under its id with an empty data directory, and run `{UPGRADE_DETAIL}`"
                 ),
             };
@@ -223,7 +224,7 @@ impl Machine {
     /// A leader completes the change in progress, stores addresses, and hands over to a preferred voter, once the nodes
     /// are ready for it.
     pub(super) fn pursue_targets(&mut self, now: Time) {
-        if !self.is_settled() || self.state.version() < VERSION_WITH_CONFIG {
+        if !self.is_settled() || !self.state.has(Capability::Members) {
             return;
         }
         if let Some(next) = self.next_members(now) {

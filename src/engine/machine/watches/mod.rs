@@ -33,6 +33,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::history::{TRANSITION_HEAD_BYTES, encode_transition};
 use synod_proto::kv::typed::tagged;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
 pub use progress::PROGRESS_EVERY;
@@ -452,6 +453,8 @@ impl Watch {
             return Next::Compacted { after };
         };
         let (mut found, mut bytes) = (Vec::new(), 0);
+        let revision_bytes_max =
+            if state.has(Capability::LargeValues) { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX };
         // The revision that is being read, the changes found before it, and its bytes.
         let (mut revision, mut whole, mut revision_bytes) = (position, 0, 0);
         for change in changes {
@@ -467,7 +470,7 @@ impl Watch {
             }
             let change_bytes = change_bytes(change, self.range.content, state);
             (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
-            if revision_bytes > if state.takes_large_values() { LARGE_REVISION_BYTES_MAX } else { REVISION_BYTES_MAX } {
+            if revision_bytes > revision_bytes_max {
                 if whole == 0 {
                     return Next::Compacted { after: revision };
                 }

@@ -11,8 +11,6 @@ use synod_paxos::time::Time;
 use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Op, Page, Query, Range, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
 
-/// The protocol version that has leases, collections and tagged ranges.
-pub(super) const VERSION_WITH_TYPES: u16 = 3;
 /// A call with any number of operations gives up after this time, which is shorter than the timeouts of proxies.
 pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 

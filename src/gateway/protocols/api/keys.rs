@@ -1,7 +1,7 @@
 //! GET, PUT and DELETE of one key. A key's `ETag` is its version.
 
 use super::arguments::{Arguments, decimal};
-use super::call::{Call, Facts, Freshness, Progress, VERSION_WITH_TYPES, action_of, page_of};
+use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
 use super::json::Object;
 use super::response::{ApiError, Response};
 use super::txn::Expiry;
@@ -11,6 +11,7 @@ use synod_proto::kv::{
     Action, ActionAnswer, Answer, Condition, Done, LeaseQuery, Op, Query, Range, RangeContent, Test, Ttl, Txn,
     TypedValue,
 };
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp};
 
 /// A key as responses show it.
@@ -143,7 +144,7 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
 
 impl Call for Get {
     fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        self.has_leases = facts.version >= VERSION_WITH_TYPES;
+        self.has_leases = Capability::Leases.is_in(facts.version);
         Ok(Progress::read(Query::Keys(vec![self.key.clone()]).at(self.at), self.freshness))
     }
 

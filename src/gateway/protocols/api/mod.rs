@@ -65,6 +65,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
 use synod_proto::kv::{KeyChange, LeaseQuery, Query, Range, RangeContent};
+use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use watch::Stream;
@@ -513,7 +514,10 @@ impl ApiSession {
 /// behind: the leader decides whether the cluster supports it.
 fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>) -> ClusterView {
     let view = ClusterView::of(node.machine, context.now);
-    ClusterView { version: name.map_or(view.version, |_| view.version.max(2)), ..view }
+    ClusterView {
+        version: name.map_or(view.version, |_| view.version.max(Capability::WritesWithoutSession.version())),
+        ..view
+    }
 }
 
 /// The memory to reserve for the reply to an operation. Most reads are far smaller than the largest page.

@@ -10,6 +10,7 @@ use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace;
 use crate::redis::run::{self, RedisCommand};
+use synod_proto::versions::Capability;
 
 const NEEDS_VERSION_4: Error =
     error::fixed("ERR this command needs protocol version 4: upgrade all nodes, then run synod finish-upgrade");
@@ -27,7 +28,7 @@ impl Session {
     /// The error, if a request cannot run before `synod finish-upgrade`.
     pub(super) fn upgrade_refusal(&self, item: &Item, context: &Context<'_>) -> Option<Error> {
         let needs_programs = match item {
-            Item::Data(command) if is_of_version_4(command) && context.node.version() < 4 => {
+            Item::Data(command) if is_of_version_4(command) && !Capability::Redis72.is_in(context.node.version()) => {
                 return Some(NEEDS_VERSION_4);
             }
             _ if context.node.has_programs() => false,

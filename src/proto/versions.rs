@@ -1,0 +1,80 @@
+//! The version of the protocol that each feature and size needs.
+//!
+//! This is the only place that gives version numbers a meaning. Other code names a [`Capability`], and asks whether a version
+//! has it: the version in force for what goes into the log, and that of a peer or client for what is sent to it.
+//!
+//! Not here: what a request needs ([`Request::needs`](crate::wire::Request::needs)), and the feature bits of HELLO, which
+//! describe a single node.
+
+macro_rules! capabilities {
+    ($($version:literal $name:ident $words:literal,)*) => {
+        /// Something that a version of the protocol has added. Later ones compare as greater, so `max` combines needs.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Capability {
+            $(#[doc = concat!("Version ", $version, ": ", $words, ".")] $name,)*
+        }
+
+        impl Capability {
+            /// The first version that has it.
+            #[inline]
+            pub const fn version(self) -> u16 {
+                match self {
+                    $(Capability::$name => $version,)*
+                }
+            }
+
+            /// Its name in messages.
+            pub const fn words(self) -> &'static str {
+                match self {
+                    $(Capability::$name => $words,)*
+                }
+            }
+        }
+
+        const _: () = {
+            let (versions, mut index) = ([$($version),*], 1);
+            while index < versions.len() {
+                assert!(versions[index - 1] <= versions[index], "the order of the table is that of the versions");
+                index += 1;
+            }
+        };
+    };
+}
+
+capabilities! {
+    1 Basics "get, put, del and cas in a session",
+
+    2 Users "secrets, and the codes `forbidden` and `wrong_type`",
+    2 LongHello "further fields in HELLO",
+    2 NodeList "the list of nodes",
+    2 Upgrades "changes of the version",
+    2 DatedEntries "dates in entries",
+    2 WritesWithoutSession "writes without a session",
+    2 Queries "reads of several keys",
+    2 Watches "watches",
+    2 Transactions "transactions and TTLs",
+
+    3 Timeline "ballots and log time across restores",
+    3 SharedQuota "quotas that hold for all members",
+    3 DebugSessions "debug commands on the client port",
+    3 Members "changes of members",
+    3 Leases "leases",
+    3 NumericConditions "numeric conditions",
+    3 Collections "collections and the types of values",
+    3 Programs "Redis commands that run at the leader",
+    3 IdempotencyKeys "idempotency keys",
+
+    4 History "recent history",
+    4 Redis72 "HyperLogLog, sharded Pub/Sub and the additions of Redis 7.2",
+    4 Chains "changes that exceed one entry",
+    4 LongForwards "writes that nodes forward in parts",
+    4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
+}
+
+impl Capability {
+    /// Whether `version` has it.
+    #[inline]
+    pub const fn is_in(self, version: u16) -> bool {
+        version >= self.version()
+    }
+}

@@ -1,0 +1,104 @@
+//! What a request needs of the protocol.
+//!
+//! `request-needs-all-its-parts`: A request needs the latest capability among those of its form, its operation and its size.
+//! None of them hides another. A node proposes a write only if the version in force has that, and sends a request only to a
+//! node that has it.
+
+use super::request::{Request, RequestOp};
+use crate::kv::{Op, Query, Range, RangeContent};
+use crate::versions::Capability;
+
+impl Request {
+    /// The latest capability that this request uses.
+    #[inline]
+    pub fn needs(&self) -> Capability {
+        let form = if self.is_keyed() { Capability::IdempotencyKeys } else { Capability::Basics };
+        form.max(self.op.needs())
+    }
+
+    /// The lowest version of the protocol that has this request.
+    #[inline]
+    pub fn version(&self) -> u16 {
+        self.needs().version()
+    }
+}
+
+impl RequestOp {
+    /// The lowest version of the protocol that has this operation.
+    #[inline]
+    pub fn version(&self) -> u16 {
+        self.needs().version()
+    }
+
+    #[inline]
+    fn needs(&self) -> Capability {
+        let size = if self.is_large() { Capability::LargeValues } else { Capability::Basics };
+        size.max(match self {
+            RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => Capability::Basics,
+            RequestOp::Write(op) => of_write(op),
+            RequestOp::WriteOnce { op, .. } => of_write(op).max(Capability::WritesWithoutSession),
+            RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => of_query(query),
+            RequestOp::Watch { range, .. } => of_range(range).max(Capability::Watches),
+            RequestOp::Unwatch { .. } => Capability::Watches,
+            RequestOp::FinishUpgrade => Capability::Upgrades,
+            RequestOp::Nodes => Capability::NodeList,
+            RequestOp::Members(_) | RequestOp::Init(_) => Capability::Members,
+            RequestOp::Elements { .. } => Capability::Collections,
+            RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } => Capability::Programs,
+            RequestOp::WritePart(_) => Capability::LongForwards,
+        })
+    }
+}
+
+#[inline]
+fn of_write(op: &Op) -> Capability {
+    match op {
+        Op::Open | Op::Close | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => Capability::Basics,
+        Op::Settle => Capability::WritesWithoutSession,
+        Op::Txn(txn) => txn.needs(),
+        Op::Load(_) => Capability::Collections,
+        Op::Program(_) | Op::Effects(_) => Capability::Programs,
+    }
+}
+
+fn of_query(query: &Query) -> Capability {
+    match query {
+        Query::Keys(_) => Capability::Queries,
+        Query::Range(range) | Query::Changes { range, .. } => of_range(range),
+        Query::Leases(_) => Capability::Leases,
+        Query::At { query, .. } => of_query(query).max(Capability::History),
+    }
+}
+
+fn of_range(range: &Range) -> Capability {
+    match range.content {
+        RangeContent::Values | RangeContent::Keys | RangeContent::Count => Capability::Queries,
+        RangeContent::Tagged => Capability::Collections,
+        RangeContent::Transitions => Capability::History,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::command::SMALL_VALUE_BYTES_MAX;
+    use crate::kv::{Action, Txn};
+    use synod_paxos::LogTime;
+
+    /// A client decides by the version whether a node knows the write, before it gives the write a number.
+    #[test]
+    fn a_lease_needs_version_3_before_its_write_has_a_number() {
+        let version = |action| RequestOp::Write(Op::Txn(Box::new(Txn::of(action)))).version();
+        assert_eq!([Action::get("k"), Action::keep_alive("l")].map(version), [2, 3]);
+    }
+
+    #[test]
+    fn an_idempotency_key_does_not_hide_a_large_value() {
+        let version = |low, bytes| {
+            let op = Op::Put { key: "k".into(), value: vec![0; bytes].into(), if_absent: false, want_previous: false };
+            Request { low, ..Request::without_session(RequestOp::WriteOnce { valid_until: LogTime(1), op }) }.version()
+        };
+        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX)), [2, 3]);
+        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX + 1)), [4, 4]);
+    }
+}
