@@ -81,14 +81,16 @@ fn keys(api: &mut Api<'_>) {
 fn conditions(api: &mut Api<'_>) {
     let tag = api.get("/v1/keys/color").headers["etag"].clone();
     let (matches, differs) = (format!("If-Match: {tag}"), format!("If-None-Match: W/{tag}"));
+    let weak = format!("If-Match: W/{tag}");
     let (matches, differs) = (matches.as_str(), differs.as_str());
     for (line, header, value, status) in [
         ("GET /v1/keys/color", differs, "", 304),
         ("GET /v1/keys/color", matches, "", 200),
-        ("GET /v1/keys/color", &format!("If-Match: W/{tag}"), "", 412),
-        ("PUT /v1/keys/color", &format!("If-Match: W/{tag}"), "green", 412),
+        ("GET /v1/keys/color", &weak, "", 200),
+        ("PUT /v1/keys/color", "If-Match: W/\"999999\"", "green", 412),
         ("PUT /v1/keys/color", "If-None-Match: *", "green", 412),
-        ("PUT /v1/keys/color", matches, "red", 200),
+        ("PUT /v1/keys/color", &weak, "red", 200),
+        ("PUT /v1/keys/color", &weak, "green", 412),
         ("PUT /v1/keys/color", matches, "green", 412),
         ("DELETE /v1/keys/color", matches, "", 412),
         ("GET /v1/keys/color", matches, "", 412),

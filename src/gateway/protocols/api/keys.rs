@@ -59,8 +59,9 @@ enum Tags {
 
 impl Tags {
     /// Quotes are optional, because shells remove them. A proxy that compresses a response makes its tag weak, or
-    /// changes it. A tag that is no version matches nothing, and so does a weak one unless `takes_weak` (RFC 9110, 13.1).
-    fn parse(name: &str, header: Option<&str>, takes_weak: bool) -> Result<Option<Tags>, ApiError> {
+    /// changes it. A weak tag still names exactly one version, so it matches, although RFC 9110 compares `If-Match`
+    /// strongly. A tag that is no version matches nothing.
+    fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
         let versions = |mut rest: &str| {
             let mut versions = Vec::new();
             while !rest.is_empty() {
@@ -70,8 +71,7 @@ impl Tags {
                     None => next.split_once(',').unwrap_or((next, "")),
                 };
                 let version = decimal(tag.trim_end().as_bytes()).filter(|version| *version <= 1 << 62);
-                let version = version.or(next.starts_with('"').then_some(NO_VERSION))?;
-                versions.push(if takes_weak || !rest.starts_with("W/") { version } else { NO_VERSION });
+                versions.push(version.or(next.starts_with('"').then_some(NO_VERSION))?);
                 rest = after.trim_start_matches([',', ' ', '\t']);
             }
             Some(versions).filter(|versions| !versions.is_empty())
@@ -86,8 +86,8 @@ impl Tags {
 
     fn of(arguments: &Arguments<'_>) -> Result<[Option<Tags>; 2], ApiError> {
         Ok([
-            Tags::parse("If-Match", arguments.headers.if_match, false)?,
-            Tags::parse("If-None-Match", arguments.headers.if_none_match, true)?,
+            Tags::parse("If-Match", arguments.headers.if_match)?,
+            Tags::parse("If-None-Match", arguments.headers.if_none_match)?,
         ])
     }
 
