@@ -9,8 +9,8 @@ use bytes::Bytes;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use synod::kv::command::VALUE_BYTES_MAX;
-use synod::kv::{Answer, Done, Expect, Query, Range, SessionRef};
-use synod::wire::{Code, Hello, Outcome, RequestOp, Served};
+use synod::kv::{Expect, Query, Range, SessionRef};
+use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp, Served};
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// More than a frame between nodes or an entry can hold.
@@ -93,6 +93,8 @@ fn the_longest_value_is_written_watched_listed_and_kept_in_a_snapshot() {
     cluster.wait_for("the follower has caught up", |cluster| {
         cluster.nodes.status(follower).is_some_and(|status| status["revision"] == revision)
     });
+    // The port opens only once the node is ready.
+    cluster.wait_for("its Redis port is open", |cluster| TcpStream::connect(cluster.redis_address(follower)).is_ok());
     let mut redis = connect(cluster.nodes.redis_address(follower));
     expect(&mut redis, "GET k1\r\n", &bulk(std::str::from_utf8(&value).unwrap()));
     client.cas("k1", Expect::Value(value), "replaced").unwrap();
@@ -138,7 +140,37 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     let refusal = ask(RequestOp::Get { key: "http".into() });
     assert!(matches!(&refusal, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
     let listed = ask(RequestOp::Query(Query::Range(Range::of_prefix("http"))));
-    assert!(matches!(listed, Outcome::Done(Served::Done(Done { answer: Answer::Page(page), .. })) if page.count == 1));
+    assert!(matches!(&listed, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("\"http\"")));
+}
+
+#[test]
+fn the_watch_of_an_old_client_ends_at_a_large_value_and_resumes_after_it() {
+    let cluster = start_cluster(1, &FLAGS);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    for value in ["before".into(), text(2 << 20), "after".into()] {
+        client.put("k", value).unwrap();
+    }
+    let mut old = RawClient::greeting(&cluster.addresses()[0], Hello { version_max: 3, ..hello() });
+    // The values of a watch, up to its end or the last value.
+    let mut watch = |id, after| {
+        old.send(id, &Frame::Request(Request::without_session(RequestOp::Watch { range: Range::default(), after })));
+        let mut values: Vec<Bytes> = Vec::new();
+        while values.last().is_none_or(|last| last != "after") {
+            let Some((of, Frame::Reply(reply))) = old.receive() else { panic!("no reply") };
+            assert_eq!(of, id, "an ended watch is silent");
+            match reply.outcome {
+                Outcome::Done(Served::Changes(list)) => values.extend(list.changes.into_iter().flat_map(|it| it.value)),
+                Outcome::NotDone { code: Code::TooLarge, detail, .. } => return (values, Some(detail)),
+                other => panic!("{other:?}"),
+            }
+        }
+        (values, None)
+    };
+    let (values, end) = watch(1, 0);
+    assert_eq!(values, ["before"]);
+    assert!(end.as_ref().is_some_and(|detail| detail.ends_with("resume the watch after revision 2")), "{end:?}");
+    assert_eq!(watch(2, 2), (vec!["after".into()], None));
+    assert_eq!(cluster.status(1).unwrap()["watches"], 1);
 }
 
 #[test]

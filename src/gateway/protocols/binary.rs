@@ -3,7 +3,7 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
-use super::version_3::Version3;
+use super::version_3::{Delivery, Version3};
 use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
@@ -156,7 +156,17 @@ impl Session for BinarySession {
     }
 
     fn on_changes(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
-        self.version_3.iter_mut().for_each(|client| client.on_reply(request, &mut reply.outcome));
+        match self.version_3.as_mut().map(|client| client.on_changes(request, &mut reply.outcome)) {
+            None | Some(Delivery::Send) => {}
+            Some(Delivery::SendAndUnwatch) => {
+                context.admit(
+                    request,
+                    Request::without_session(RequestOp::Unwatch { request_id: request }),
+                    Cost::SMALL,
+                );
+            }
+            Some(Delivery::Drop) => return,
+        }
         match reply.outcome {
             // A refusal counts towards the limits of the client, which may send any number of such watches.
             Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),

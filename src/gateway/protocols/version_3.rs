@@ -1,163 +1,200 @@
 //! Replies to clients before version 4, which know no large value and close the connection at a long frame.
 //!
-//! A read that names the key is refused. Elsewhere a note stands in for the value, so that lists and watches go on.
+//! `old-clients-get-truth-or-error`: An answer that would hold a large value is refused whole, so nothing stands in for the
+//! value and no key is left out. Only a read, or a write that changed nothing, has such an answer. A transaction may have
+//! changed other keys, so only its `get` fails. A watch reports everything before the value's revision, and then ends.
 
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
 use synod_proto::kv::elements::{SMALL_ELEMENTS_BYTES_MAX, elements_bytes};
-use synod_proto::kv::{ActionAnswer, ActionError, Answer, KeyChange, Query};
+use synod_proto::kv::{ActionAnswer, ActionError, Answer, KeyChange, KeyChanges, Query, RangeContent};
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 
 /// Longest list of changes that version 3 could report.
 const CHANGES_BYTES_MAX: usize = 7 << 19;
-/// A longer list keeps only values up to this size. Its last revision has at most 1,024 of them.
-const SHORT_VALUE_BYTES_MAX: usize = 1 << 10;
+/// A refusal shows this much of a key.
+const KEY_BYTES_SHOWN: usize = 128;
 
-/// The requests of one such client.
+/// The watches and range queries of one such client that are in flight, by their ids.
 #[derive(Debug, Default)]
-pub(super) struct Version3 {
-    /// Those in flight that name their keys, and are answered with a page.
-    key_queries: BTreeSet<u64>,
+pub(super) struct Version3(BTreeMap<u64, Open>);
+
+#[derive(Debug)]
+enum Open {
+    /// Each value of its answers begins with a tag of this many bytes.
+    Reading { tag_bytes: usize },
+    /// A watch that the machine was told to end. This refusal replaces its confirmation.
+    Ending(Outcome),
+}
+
+/// What becomes of a reply to a watch.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Send,
+    /// Send it, and pass an *unwatch* to the machine under the watch's own id.
+    SendAndUnwatch,
+    /// The watch has ended before it.
+    Drop,
 }
 
 impl Version3 {
     pub(super) fn on_request(&mut self, id: u64, op: &RequestOp) {
-        if let RequestOp::Query(Query::Keys(_)) | RequestOp::QueryStale { query: Query::Keys(_), .. } = op {
-            self.key_queries.insert(id);
-        }
-    }
-
-    /// Removes what the client cannot take from the outcome of request `id`.
-    pub(super) fn on_reply(&mut self, id: u64, outcome: &mut Outcome) {
-        let names_keys = self.key_queries.remove(&id);
-        let refused_bytes = match outcome {
-            Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => shorten(&mut done.answer, names_keys),
-            Outcome::Done(Served::Stale { found: Some(found), .. }) => large_bytes(&found.value),
-            Outcome::Done(Served::Changes(list)) => {
-                shorten_changes(&mut list.changes);
-                None
+        match op {
+            RequestOp::Watch { range, .. }
+            | RequestOp::Query(Query::Range(range) | Query::Changes { range, .. })
+            | RequestOp::QueryStale { query: Query::Range(range) | Query::Changes { range, .. }, .. } => {
+                self.0.insert(id, Open::Reading { tag_bytes: (range.content == RangeContent::Tagged).into() })
             }
+            RequestOp::Unwatch { request_id } => self.0.remove(request_id),
             _ => None,
         };
-        if let Some(bytes) = refused_bytes {
-            *outcome = Outcome::NotDone { code: Code::TooLarge, retry_after_ms: 0, detail: explain(bytes) };
+    }
+
+    /// Replaces the outcome of request `id` by a refusal if the client cannot read it.
+    pub(super) fn on_reply(&mut self, id: u64, outcome: &mut Outcome) {
+        let tag_bytes = match self.0.remove(&id) {
+            Some(Open::Ending(refusal)) => return *outcome = refusal,
+            Some(Open::Reading { tag_bytes }) => tag_bytes,
+            None => 0,
+        };
+        let unreadable = match outcome {
+            Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => screen(&mut done.answer, tag_bytes),
+            Outcome::Done(Served::Stale { found: Some(found), .. }) => large(None, &found.value, 0),
+            _ => None,
+        };
+        if let Some(what) = unreadable {
+            *outcome = too_large(&what, "");
         }
+    }
+
+    /// Cuts a reply to watch `id` before the first revision that the client cannot read.
+    pub(super) fn on_changes(&mut self, id: u64, outcome: &mut Outcome) -> Delivery {
+        let Some(&Open::Reading { tag_bytes }) = self.0.get(&id) else { return Delivery::Drop };
+        let Outcome::Done(Served::Changes(list)) = outcome else {
+            self.0.remove(&id);
+            return Delivery::Send;
+        };
+        let Some((revision, what)) = first_unreadable(list, tag_bytes) else { return Delivery::Send };
+        list.changes.retain(|change| change.revision < revision);
+        list.revision = revision - 1;
+        self.0.insert(id, Open::Ending(too_large(&what, &format!(", or resume the watch after revision {revision}"))));
+        Delivery::SendAndUnwatch
     }
 }
 
-/// Returns the size of the value for which the read must be refused instead.
-fn shorten(answer: &mut Answer, names_keys: bool) -> Option<usize> {
+/// Fails a transaction's reads of large values. For any other answer, returns what the client cannot read in it.
+fn screen(answer: &mut Answer, tag_bytes: usize) -> Option<String> {
     match answer {
-        Answer::Found(found) => return large_bytes(&found.value),
-        Answer::Page(page) if names_keys => {
-            return page.entries.iter().find_map(|entry| large_bytes(&entry.value.value));
-        }
+        Answer::Page(page) => page.entries.iter().find_map(|it| large(Some(&it.key), &it.value.value, tag_bytes)),
         Answer::Elements(page) => {
-            return Some(elements_bytes(&page.elements)).filter(|bytes| *bytes > SMALL_ELEMENTS_BYTES_MAX);
+            let bytes = elements_bytes(&page.elements);
+            (bytes > SMALL_ELEMENTS_BYTES_MAX).then(|| format!("an element of about {bytes} bytes"))
         }
-        Answer::Page(page) => page.entries.iter_mut().for_each(|entry| replace_large(&mut entry.value.value)),
-        Answer::Exists { current } | Answer::CasFailed { current: Some(current) } => replace_large(&mut current.value),
         Answer::Txn(txn) => {
-            let is_large =
-                |answer: &&mut ActionAnswer| answer.carried().is_some_and(|it| large_bytes(&it.value).is_some());
+            let is_large = |it: &&mut ActionAnswer| it.carried().is_some_and(|it| large(None, &it.value, 0).is_some());
             txn.answers.iter_mut().filter(is_large).for_each(|it| *it = ActionAnswer::Failed(ActionError::TooLarge));
+            None
         }
-        _ => {}
-    }
-    None
-}
-
-fn shorten_changes(changes: &mut [KeyChange]) {
-    changes.iter_mut().flat_map(|change| &mut change.value).for_each(replace_large);
-    // Only its last revision can make a list so long.
-    if changes.iter().map(KeyChange::memory_bytes).sum::<usize>() > CHANGES_BYTES_MAX {
-        let last = changes.last().map(|change| change.revision);
-        let of_last = changes.iter_mut().filter(|change| Some(change.revision) == last);
-        of_last
-            .flat_map(|change| &mut change.value)
-            .filter(|value| value.len() > SHORT_VALUE_BYTES_MAX)
-            .for_each(replace);
+        other => large(None, &other.carried()?.value, 0),
     }
 }
 
-fn large_bytes(value: &Bytes) -> Option<usize> {
-    Some(value.len()).filter(|bytes| *bytes > SMALL_VALUE_BYTES_MAX)
+/// The first revision of a list that the client cannot read, and what is too large in it.
+fn first_unreadable(list: &KeyChanges, tag_bytes: usize) -> Option<(u64, String)> {
+    let mut bytes = 0;
+    list.changes.iter().find_map(|change @ KeyChange { revision, key, value }| {
+        bytes += change.memory_bytes();
+        let what = value.as_ref().and_then(|value| large(Some(key), value, tag_bytes));
+        // Only its last revision can make a list so long.
+        let what = what.or_else(|| (bytes > CHANGES_BYTES_MAX).then(|| "the sum of one revision's changes".into()))?;
+        Some((*revision, what))
+    })
 }
 
-/// The longest small value has one byte more if it is tagged.
-fn replace_large(value: &mut Bytes) {
-    if value.len() > SMALL_VALUE_BYTES_MAX + usize::from(value.first() == Some(&0)) {
-        replace(value);
-    }
+/// Describes a value if it is large.
+fn large(key: Option<&Bytes>, value: &Bytes, tag_bytes: usize) -> Option<String> {
+    let bytes = value.len().checked_sub(tag_bytes).filter(|bytes| *bytes > SMALL_VALUE_BYTES_MAX)?;
+    let at = key.map(|key| format!(" at \"{}\"", key[..key.len().min(KEY_BYTES_SHOWN)].escape_ascii()));
+    Some(format!("a value of {bytes} bytes{}", at.unwrap_or_default()))
 }
 
-/// A client that has asked for types sees a collection of an unknown type, because the note has no tag.
-fn replace(value: &mut Bytes) {
-    *value = format!("(synod: {})", explain(value.len())).into();
-}
-
-fn explain(bytes: usize) -> String {
-    format!("a value of {bytes} bytes is too large for this client: upgrade it to Synod 0.4.0 or later")
+fn too_large(what: &str, alternative: &str) -> Outcome {
+    let detail = format!("{what} is too large for this client: upgrade it to Synod 0.4.0 or later{alternative}");
+    Outcome::NotDone { code: Code::TooLarge, retry_after_ms: 0, detail }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use synod_paxos::Slot;
-    use synod_proto::kv::{Done, Entry, KeyChanges, Page, Range, TypedValue, Versioned};
-    use synod_proto::wire::{Frame, Reply, frame};
+    use synod_proto::kv::{Done, Entry, Page, Range, Versioned};
 
+    const MAX: usize = SMALL_VALUE_BYTES_MAX;
+
+    /// It begins like a tagged string.
     fn value(bytes: usize) -> Versioned {
-        Versioned { value: vec![b'v'; bytes].into(), created: 1, version: 1 }
+        Versioned { value: vec![0; bytes].into(), created: 1, version: 1 }
     }
 
     fn done(answer: Answer) -> Outcome {
         Outcome::Done(Served::Done(Done { slot: Slot(1), revision: 1, answer }))
     }
 
-    fn page(sizes: [usize; 2]) -> Outcome {
-        let entries = sizes.map(|bytes| Entry { key: "k".into(), value: value(bytes), ttl_ms: None }).into();
-        done(Answer::Page(Page { entries, ..Page::default() }.into()))
+    fn page(bytes: usize) -> Answer {
+        let entries = [1, bytes].map(|bytes| Entry { key: "k".into(), value: value(bytes), ttl_ms: None }).into();
+        Answer::Page(Page { entries, ..Page::default() }.into())
     }
 
-    fn sent(op: &RequestOp, mut outcome: Outcome) -> Outcome {
-        let mut client = Version3::default();
-        client.on_request(1, op);
-        client.on_reply(1, &mut outcome);
-        let reply = Frame::Reply(Reply { outcome: outcome.clone(), leader: None });
-        assert!(frame::encode_to_bytes(&reply, 1).len() <= frame::FRAME_BYTES_MAX && client.key_queries.is_empty());
-        outcome
-    }
-
-    #[test]
-    fn a_read_of_the_key_is_refused_and_a_list_goes_on() {
-        let (keys, range) =
-            (RequestOp::Query(Query::Keys(Vec::new())), RequestOp::Query(Query::Range(Range::default())));
-        let refusal = Outcome::NotDone { code: Code::TooLarge, retry_after_ms: 0, detail: explain(5 << 20) };
-        assert_eq!(sent(&RequestOp::Get { key: "k".into() }, done(Answer::Found(value(5 << 20)))), refusal);
-        assert_eq!(sent(&keys, page([1, 5 << 20])), refusal);
-        assert!(sent(&keys, page([1, SMALL_VALUE_BYTES_MAX])) == page([1, SMALL_VALUE_BYTES_MAX]));
-
-        let Outcome::Done(Served::Done(Done { answer: Answer::Page(listed), .. })) = sent(&range, page([1, 5 << 20]))
-        else {
-            panic!("the list has failed");
-        };
-        assert_eq!(listed.entries[0].value, value(1));
-        assert!(listed.entries[1].value.value.starts_with(b"(synod: a value of 5242880 bytes is too large"));
-        assert_eq!(listed.entries[1].typed_value(), TypedValue::Collection("unknown"));
+    fn list(changes: &[(u64, usize)], revision: u64) -> Outcome {
+        let change = |&(revision, bytes)| KeyChange { revision, key: "k".into(), value: Some(value(bytes).value) };
+        Outcome::Done(Served::Changes(KeyChanges {
+            revision,
+            age_ms: 0,
+            changes: changes.iter().map(change).collect(),
+        }))
     }
 
     #[test]
-    fn a_watch_reports_every_change_of_a_large_transaction() {
-        let change = |(revision, bytes)| KeyChange { revision, key: "k".into(), value: Some(value(bytes).value) };
-        let changes =
-            [(1, 5_000)].into_iter().chain([(2, SMALL_VALUE_BYTES_MAX); 5]).chain([(2, 9)]).map(change).collect();
-        let list = Outcome::Done(Served::Changes(KeyChanges { revision: 2, age_ms: 0, changes }));
-        let Outcome::Done(Served::Changes(list)) = sent(&RequestOp::Status, list) else {
-            panic!("the watch has ended")
-        };
-        let is_whole: Vec<bool> = list.changes.iter().flat_map(|it| &it.value).map(|value| value[0] == b'v').collect();
-        assert_eq!(is_whole, [true, false, false, false, false, false, true]);
+    fn an_answer_is_whole_or_refused() {
+        let range = |content| RequestOp::Query(Query::Range(Range { content, ..Range::default() }));
+        let get = RequestOp::Get { key: "k".into() };
+        let cases: [(RequestOp, usize, fn(usize) -> Answer); 6] = [
+            (RequestOp::Query(Query::Keys(Vec::new())), MAX, page),
+            (range(RangeContent::Values), MAX, page),
+            (range(RangeContent::Tagged), MAX + 1, page),
+            (get.clone(), MAX, |bytes| Answer::Found(value(bytes))),
+            (get.clone(), MAX, |bytes| Answer::Exists { current: value(bytes) }),
+            (get, MAX, |bytes| Answer::CasFailed { current: Some(value(bytes)) }),
+        ];
+        for (index, (op, limit, answer)) in cases.into_iter().enumerate() {
+            let [below, above] = [limit, limit + 1].map(|bytes| {
+                let (mut client, mut outcome) = (Version3::default(), done(answer(bytes)));
+                client.on_request(1, &op);
+                client.on_reply(1, &mut outcome);
+                assert!(client.0.is_empty());
+                outcome
+            });
+            assert!(below == done(answer(limit)), "case {index}");
+            let Outcome::NotDone { code: Code::TooLarge, detail, .. } = above else { panic!("case {index}") };
+            assert!(detail.starts_with("a value of 1048577 bytes"), "{detail}");
+        }
+    }
+
+    #[test]
+    fn a_watch_ends_before_a_revision_that_it_cannot_report() {
+        for unreadable in [&[(7, 1), (7, MAX + 1), (8, 1)][..], &[(7, MAX); 4]] {
+            let mut client = Version3::default();
+            client.on_request(1, &RequestOp::Watch { range: Range::default(), after: 0 });
+            assert_eq!(client.on_changes(1, &mut list(&[(4, MAX)], 4)), Delivery::Send);
+            let mut outcome = list(&[&[(5, 1)], unreadable].concat(), 9);
+            assert_eq!(client.on_changes(1, &mut outcome), Delivery::SendAndUnwatch);
+            assert!(outcome == list(&[(5, 1)], 6));
+            assert_eq!(client.on_changes(1, &mut list(&[(10, 1)], 10)), Delivery::Drop, "it would leave a gap");
+            let mut outcome = Outcome::Done(Served::Unwatched);
+            client.on_reply(1, &mut outcome);
+            let Outcome::NotDone { code: Code::TooLarge, detail, .. } = outcome else { panic!("{outcome:?}") };
+            assert!(detail.ends_with("resume the watch after revision 7") && client.0.is_empty(), "{detail}");
+        }
     }
 }
