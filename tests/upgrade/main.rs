@@ -15,6 +15,7 @@ use std::process::Output;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use support::load::Load;
+use support::redis::Redis;
 use support::{TestCluster, start_cluster_of};
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_lab::cluster::LocalCluster;
@@ -48,7 +49,31 @@ fn a_cluster_of_0aa015b_is_upgraded_under_load() {
 }
 
 #[test]
-fn old_reads_pass_over_a_node_of_the_last_release() {
+fn a_cluster_of_7ee8605_is_upgraded_under_load() {
+    let (commit, protocol) = ("7ee8605", 4);
+    upgrade(Release { commit, protocol });
+}
+
+#[test]
+fn a_client_of_0aa015b_gets_an_error_for_a_large_value() {
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let release = Build::release(Release { commit: "0aa015b", protocol: 3 });
+    let cluster = support::start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let (endpoints, mut redis) = (cluster.endpoints(), Redis::connect(cluster.redis_address(1)));
+    assert_eq!(redis.ask("SET early value"), "+OK");
+    assert_eq!(redis.call(&["SET", "large", &"v".repeat(2 << 20)]), "+OK");
+    let refuses = |arguments: &[&str], words| assert_refused(&release.synod(&endpoints, arguments), words);
+    refuses(&["export"], "too large for this client");
+    refuses(&["watch", "large", "--initial"], "too large for this client");
+    refuses(&["watch", "large", "--from", "1"], "resume the watch after revision 2");
+    // Beside a collection, its export asks for the types of the values.
+    assert_eq!(redis.ask("RPUSH a-list element"), ":1");
+    refuses(&["export"], "too large for this client");
+    assert_eq!(succeed(&release.synod(&endpoints, &["list"])), "a-list\nearly\nlarge\n");
+}
+
+#[test]
+fn old_reads_pass_over_a_node_of_0aa015b() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let (release, present) = (Build::release(Release { commit: "0aa015b", protocol: 3 }), Build::present());
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
