@@ -48,6 +48,7 @@ mod scripts;
 mod shell;
 mod shrink;
 mod sim;
+mod size_limits;
 mod stalls;
 mod tls;
 mod tour;

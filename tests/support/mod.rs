@@ -105,22 +105,26 @@ pub fn start_from_fixture(name: &str) -> TestCluster {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("1");
     std::fs::create_dir(&data).expect("a directory");
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
     for file in ["IDENTITY", "wal-0000000001.log"] {
-        // Offsets and bytes in hex, without lines of zeros. The last offset is the length.
-        let text = std::fs::read_to_string(fixture.join(format!("{file}.hex"))).expect("the fixture");
-        let mut bytes = Vec::new();
-        for line in text.lines() {
-            let (offset, hex) = line.split_once(' ').unwrap_or((line, ""));
-            bytes.resize(usize::from_str_radix(offset, 16).expect("an offset"), 0);
-            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
-            bytes.extend((0..hex.len()).step_by(2).map(byte));
-        }
+        let bytes = read_hex(&format!("tests/fixtures/{name}/{file}.hex"));
         std::fs::write(data.join(file), bytes).expect("the file is written");
     }
     let mut cluster = launch_in(directory, 1, &[]);
     cluster.wait_for_leader();
     cluster
+}
+
+/// The bytes of a file of the repository that has offsets and bytes in hex, without lines of zeros. Its last offset is the length.
+pub fn read_hex(path: &str) -> Vec<u8> {
+    let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("the file exists");
+    let mut bytes = Vec::new();
+    for line in text.lines() {
+        let (offset, hex) = line.split_once(' ').unwrap_or((line, ""));
+        bytes.resize(usize::from_str_radix(offset, 16).expect("an offset"), 0);
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
+        bytes.extend((0..hex.len()).step_by(2).map(byte));
+    }
+    bytes
 }
 
 /// Starts a cluster without waiting for a leader.

@@ -108,6 +108,17 @@ fn an_older_leader_gets_the_write_whole() {
     assert!(answer(&cluster, write).is_ok() && sent.get() == 0);
 }
 
+#[test]
+fn an_older_leader_gets_no_large_write_under_an_idempotency_key() {
+    let (mut cluster, _, follower) = started(&[3; 3]);
+    let op = Op::Put { key: "k".into(), value: vec![0; 5 << 20].into(), if_absent: false, want_previous: false };
+    let session = SessionRef { id: 9, opened: Slot::ZERO };
+    let op = RequestOp::WriteOnce { valid_until: LogTime(5_000), op };
+    let write = cluster.submit(follower, None, Request { deadline_ms: 1_000, session, number: 1, low: 0, op });
+    cluster.run(SOON);
+    assert_eq!(answer(&cluster, write).err(), Some(Code::NotSupported));
+}
+
 fn txn(then: impl IntoIterator<Item = Action>) -> Op {
     Op::Txn(Box::new(Txn { then: then.into_iter().collect(), ..Txn::default() }))
 }

@@ -9,6 +9,10 @@ use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
 use synod_redis::reply::{OK, Reply};
 use synod_redis::{SetCondition, SetOptions, TimeUnit, error, number};
 
+const TOO_LONG: error::Error = error::fixed(
+    "ERR string exceeds maximum allowed size (proto-max-bulk-len): it is 1 MiB until synod finish-upgrade has run",
+);
+
 /// A command as a part of a transaction.
 #[derive(Debug)]
 pub(super) struct Direct {
@@ -140,7 +144,7 @@ impl Form {
                 (_, ActionError::NotADecimal) => error::NOT_A_FLOAT,
                 (Form::Sum, ActionError::Overflow) => error::WOULD_OVERFLOW,
                 (_, ActionError::Overflow) => error::FLOAT_OVERFLOW,
-                (_, ActionError::TooLarge) => error::TOO_LONG,
+                (_, ActionError::TooLarge) => TOO_LONG,
                 (_, ActionError::NoLease | ActionError::LeaseExists | ActionError::LeaseFull) => {
                     unreachable!("no Redis command names a lease")
                 }
