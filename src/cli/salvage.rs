@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use std::io;
 use std::path::{Path, PathBuf};
 use synod_command::text::escape;
-use synod_engine::salvage::{AfterGap, Coverage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage};
+use synod_engine::salvage::{
+    AfterGap, Coverage, OnDamage, Options, SalvageError, Salvaged, Source, describe_gaps, salvage_with,
+};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::{Disk, Failure, OpenError};
 use synod_node::console::{counted, print_error, print_note};
@@ -32,6 +34,9 @@ pub struct SalvageArgs {
     /// What to do with entries after a slot that no directory has
     #[arg(long, value_enum, value_name = "ACTION")]
     after_gap: Option<GapAction>,
+    /// Use what can still be read of a damaged log. One that its node has set aside is always read that way
+    #[arg(long)]
+    past_damage: bool,
     /// Leave out the entry in this slot, because applying it stops every node. May be repeated
     #[arg(long, value_name = "SLOT")]
     skip: Vec<u64>,
@@ -133,8 +138,9 @@ fn read(global: &Global, args: &SalvageArgs) -> Result<Salvaged, SalvageError> {
         }),
         skip: args.skip.iter().copied().map(Slot).collect(),
     };
+    let on_damage = if args.past_damage { OnDamage::ReadPast } else { OnDamage::Refuse };
     let mut progress = Progress::new(global);
-    let salvaged = salvage(&directories, &options, &mut |_, state| {
+    let salvaged = salvage_with(&directories, &options, on_damage, &mut |_, state| {
         progress.show(|| format!("applied slot {}", state.applied()));
     });
     progress.end();
@@ -154,6 +160,7 @@ fn code(error: &SalvageError) -> u8 {
     match error {
         SalvageError::Directory(OpenError::NoSnapshot { .. } | OpenError::Missing { .. })
         | SalvageError::MixedClusters { .. }
+        | SalvageError::UnknownCluster { .. }
         | SalvageError::Conflict { .. }
         | SalvageError::CannotDecode { .. }
         | SalvageError::Panic(_) => exit::DAMAGED,
@@ -171,7 +178,7 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
     let line = |source: &Source| {
         let (node, config, upto, more) = (source.node, source.config, source.chosen_upto, source.later_entries);
         let entries = if more == 1 { "entry" } else { "entries" };
-        let role = if source.is_voter { "" } else { "; not a voter" };
+        let role = if source.is_voter || salvaged.coverage.voters.is_empty() { "" } else { "; not a voter" };
         format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}{role}\n")
     };
     let mut text: String = salvaged.sources.iter().map(line).collect();
@@ -200,6 +207,7 @@ fn as_json(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> Value 
     object["voters"] = ids(&salvaged.coverage.voters);
     object["missing_voters"] = ids(&salvaged.coverage.missing);
     object["gaps"] = salvaged.gaps.iter().map(|gap| json!([gap.start().0, gap.end().0])).collect();
+    object["damaged_logs"] = json!(salvaged.damaged_logs);
     object["skipped"] = json!(args.skip);
     object["complete"] = is_complete(args, salvaged).into();
     object
@@ -233,8 +241,13 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
             ));
         }
     }
+    let logs = salvaged.damaged_logs.iter();
+    warnings.extend(logs.map(|directory| format!("{directory} has a damaged log, whose readable entries were used")));
+    // A damaged log may lack what a damaged snapshot held.
+    let is_replaced = salvaged.damaged_logs.is_empty() || salvaged.coverage.is_complete();
+    let effect = if is_replaced { "; other files have this data, so nothing is lost" } else { "" };
     let damage = salvaged.harmless_damage.iter().take(DAMAGE_SHOWN_MAX);
-    warnings.extend(damage.map(|damage| format!("{damage}; other files have this data, so nothing is lost")));
+    warnings.extend(damage.map(|damage| format!("{damage}{effect}")));
     if !salvaged.gaps.is_empty() {
         let action = match args.after_gap {
             Some(GapAction::Keep) => "kept, so the result may be a state that never existed",
@@ -247,7 +260,9 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
         warnings
             .push(format!("slot {slot} was skipped: its writes are missing, and later ones may have other results"));
     }
-    if !salvaged.coverage.is_complete() {
+    if salvaged.coverage.voters.is_empty() {
+        warnings.push("read no voter with an intact log. The latest writes may be missing".into());
+    } else if !salvaged.coverage.is_complete() {
         let mut missing: Vec<String> = salvaged.coverage.missing.iter().map(NodeId::to_string).collect();
         let last = missing.pop().unwrap_or_default();
         let missing = if missing.is_empty() { last } else { format!("{} and {last}", missing.join(", ")) };

@@ -9,12 +9,15 @@
 //! The count must hold in every configuration with a slot that no directory knows as chosen, and in the last one.
 //! With fewer voters, writes may be missing, and an entry that was never chosen may take the place of one that was.
 //!
+//! A damaged log adds the entries that can still be read. They are true votes, so they cannot spoil the result.
+//!
 //! No directory is changed or locked. The result is a backup, from which a new cluster is restored.
 //!
-//! * `directory`: what one directory holds. `error`: the refusals.
+//! * `directory`: what one directory holds. `damaged_log`: what is left of a damaged log. `error`: the refusals.
 //!
 //! Not here: the output file and the report (`cli::salvage`), and the new cluster ([`crate::storage::backup`]).
 
+mod damaged_log;
 mod directory;
 mod error;
 #[cfg(test)]
@@ -25,7 +28,7 @@ pub use error::{SalvageError, describe_gaps};
 use crate::kv::{EntryContent, State};
 use crate::machine::{catch_panic, completed_batch, decode_entry};
 use crate::storage::read_only::fingerprint;
-use crate::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name};
+use crate::storage::snapshot::{Header, Loading, SnapshotWriter};
 use crate::storage::unreadable::confirmed;
 use crate::storage::{Damage, Failure, File, Files, OpenError};
 use directory::{Claim, Directory};
@@ -46,6 +49,15 @@ pub enum AfterGap {
     Keep,
     /// End before the gap.
     Drop,
+}
+
+/// What to do with a damaged log that its node has not set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    /// Refuse the directory. The operator may have a better copy of it.
+    Refuse,
+    /// Read it like a log that was set aside.
+    ReadPast,
 }
 
 /// The operator's decisions.
@@ -83,7 +95,7 @@ pub struct Source {
 pub struct Coverage {
     /// The number of the configuration.
     pub config: u64,
-    /// Its voters, ascending.
+    /// Its voters, ascending. Empty if damage has taken their names.
     pub voters: Vec<NodeId>,
     /// Those of them that were not read.
     pub missing: Vec<NodeId>,
@@ -104,6 +116,9 @@ pub struct Salvaged {
     pub entries_after_gap: u64,
     /// Damage to data that another file provides.
     pub harmless_damage: Vec<Damage>,
+    /// The directories in which a damaged log was read.
+    pub damaged_logs: Vec<String>,
+    /// 0: damage has taken it.
     cluster_id: u64,
     /// The last configuration.
     last: Voters,
@@ -120,8 +135,8 @@ struct Voters {
 /// The snapshot that the entries are applied to.
 struct Base {
     state: State,
-    /// The index of its directory, and its header. `None`: there is no snapshot.
-    origin: Option<(usize, Header)>,
+    /// Its path and its header. `None`: there is no snapshot.
+    origin: Option<(String, Header)>,
     /// Newer snapshots, which are damaged.
     damaged: Vec<Damage>,
 }
@@ -141,10 +156,20 @@ pub fn salvage<Fs: Files>(
     options: &Options,
     on_applied: &mut dyn FnMut(&Entry, &State),
 ) -> Result<Salvaged, SalvageError> {
+    salvage_with(directories, options, OnDamage::Refuse, on_applied)
+}
+
+/// Like [`salvage`], with a choice about damaged logs.
+pub fn salvage_with<Fs: Files>(
+    directories: &[Fs],
+    options: &Options,
+    on_damage: OnDamage,
+    on_applied: &mut dyn FnMut(&Entry, &State),
+) -> Result<Salvaged, SalvageError> {
     assert!(!directories.is_empty(), "salvage needs a directory");
     let before = directories.iter().map(fingerprint);
     let before = before.collect::<Result<Vec<u32>, Failure>>().map_err(OpenError::from)?;
-    let salvaged = read_and_apply(directories, options, on_applied);
+    let salvaged = read_and_apply(directories, options, on_damage, on_applied);
     // Also after an error: a log that is being written can look damaged.
     for (files, before) in directories.iter().zip(before) {
         match fingerprint(files).map_err(OpenError::from) {
@@ -159,11 +184,12 @@ pub fn salvage<Fs: Files>(
 fn read_and_apply<Fs: Files>(
     disks: &[Fs],
     options: &Options,
+    on_damage: OnDamage,
     on_applied: &mut dyn FnMut(&Entry, &State),
 ) -> Result<Salvaged, SalvageError> {
     let base = newest_snapshot(disks)?;
     let covered = base.state.applied();
-    let directories = disks.iter().map(|files| Directory::read(files, covered));
+    let directories = disks.iter().map(|files| Directory::read(files, covered, on_damage));
     let mut directories = directories.collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check_cluster(&directories, &base)?;
     check_reach(&directories, &base)?;
@@ -182,7 +208,7 @@ fn read_and_apply<Fs: Files>(
             short = Some(voters.clone());
         }
         let entry = match pick {
-            Some((_, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot)?,
+            Some((claim, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *claim)?,
             _ => body::noop(LogTime(0)),
         };
         apply(&mut state, slot, &entry)?;
@@ -209,6 +235,7 @@ fn read_and_apply<Fs: Files>(
         let at_its_slot = configs.range(..=source.chosen_upto).next_back();
         source.config = source.config.max(at_its_slot.map_or(0, |(_, config)| *config));
     }
+    let damaged_logs = directories.iter().filter(|one| one.has_damaged_log()).map(|one| one.name.clone()).collect();
     let outlived = directories.into_iter().flat_map(|directory| directory.outlived);
     Ok(Salvaged {
         state,
@@ -217,6 +244,7 @@ fn read_and_apply<Fs: Files>(
         gaps,
         entries_after_gap,
         harmless_damage: damaged.into_iter().chain(outlived).collect(),
+        damaged_logs,
         cluster_id,
         last: voters,
     })
@@ -226,15 +254,15 @@ fn read_and_apply<Fs: Files>(
 fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
     let mut all = Vec::new();
     for (index, files) in disks.iter().enumerate() {
-        all.extend(snapshot::list(files)?.into_iter().map(|slot| (slot, index)));
+        all.extend(directory::snapshots(files)?.into_iter().map(|(slot, name)| (slot, name, index)));
     }
-    all.sort_by_key(|(slot, _)| std::cmp::Reverse(*slot));
+    all.sort_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
     let mut damaged = Vec::new();
-    for (slot, index) in all {
-        let loaded = Loading::begin(&disks[index], &snapshot_name(slot), State::new()).and_then(Loading::finish);
+    for (_, name, index) in all {
+        let loaded = Loading::begin(&disks[index], &name, State::new()).and_then(Loading::finish);
         match confirmed(&disks[index], loaded) {
             Ok((header, state)) => {
-                let origin = Some((index, header));
+                let origin = Some((disks[index].path(&name), header));
                 return Ok(Base { state, origin, damaged });
             }
             Err(OpenError::Damage(damage)) => damaged.push(damage),
@@ -246,19 +274,27 @@ fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
 
 /// Checks that the directories and the snapshot belong to one cluster, and returns its id.
 fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<u64, SalvageError> {
-    let first = &directories[0];
-    let mixed = |other: String| SalvageError::MixedClusters { first: first.name.clone(), other };
-    if let Some(other) = directories.iter().find(|other| other.cluster_id != first.cluster_id) {
-        return Err(mixed(other.name.clone()));
+    let mut others = Vec::from_iter(directories.iter().filter(|directory| !directory.is_blank()));
+    let first = others.iter().find(|directory| directory.cluster_id != 0).or(others.first());
+    let first = first.copied().unwrap_or(&directories[0]);
+    let mixed = |other: &String| SalvageError::MixedClusters { first: first.name.clone(), other: other.clone() };
+    if let Some(other) = others.iter().find(|other| ![0, first.cluster_id].contains(&other.cluster_id)) {
+        return Err(mixed(&other.name));
     }
-    if let Some((index, header)) = &base.origin {
+    let mut proven = vec![first];
+    while let Some(index) = others.iter().position(|other| proven.iter().any(|known| known.belongs_with(other))) {
+        proven.push(others.remove(index));
+    }
+    if let Some(other) = others.first() {
+        return Err(SalvageError::UnknownCluster { first: first.name.clone(), other: other.name.clone() });
+    }
+    if let Some((path, header)) = &base.origin {
         let is_own = match header.cluster_id {
-            0 => directories.iter().any(|directory| directory.was_restored_from(header)),
+            0 => proven.iter().all(|directory| directory.may_begin_with(header)),
             id => id == first.cluster_id,
         };
         if !is_own {
-            let name = snapshot_name(header.summary.slot);
-            return Err(mixed(format!("{}/{name}", directories[*index].name)));
+            return Err(mixed(path));
         }
     }
     Ok(first.cluster_id)

@@ -2,12 +2,16 @@
 //!
 //! Only the last record of each slot counts. An acceptor never goes back to a lower ballot, and writes no vote for a
 //! slot that it knows as chosen. Entries stay on disk until they are applied.
+//!
+//! Not here: how much a damaged log still proves (`damaged_log`).
 
-use super::{SalvageError, Source, Voters};
+use super::damaged_log::DamagedLog;
+use super::{OnDamage, SalvageError, Source, Voters};
 use crate::storage::read_only::{self, ReadOnlyLog};
-use crate::storage::snapshot::{self, Header, SnapshotReader, snapshot_name};
+use crate::storage::snapshot::{Header, SnapshotReader, snapshot_of};
 use crate::storage::unreadable::confirmed;
-use crate::storage::{Damage, Files, Identity, OpenError};
+use crate::storage::{DAMAGED_SUFFIX, Damage, Failure, Files, Identity, OpenError};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
 use synod_proto::wire::hello::{Base, cluster_id};
@@ -31,8 +35,9 @@ pub(super) enum Rank {
 /// A directory whose log was read.
 pub(super) struct Directory<Fs: Files> {
     pub(super) name: String,
+    /// 0: only the damaged part of its log has said it.
     pub(super) cluster_id: u64,
-    /// The founders. Empty if the log that named them is lost.
+    /// The founders. Empty if the record that named them is lost.
     pub(super) roster: Vec<RosterEntry>,
     /// Damaged entries that the snapshot covers.
     pub(super) outlived: Vec<Damage>,
@@ -40,13 +45,16 @@ pub(super) struct Directory<Fs: Files> {
     /// The header of its own newest snapshot.
     snapshot: Option<Header>,
     torn_tail: Option<Damage>,
+    /// Those of `log`.
     records: Records,
-    log: ReadOnlyLog<Fs>,
+    /// `None`: the log in use is damaged.
+    log: Option<ReadOnlyLog<Fs>>,
+    damaged: Option<DamagedLog>,
 }
 
 /// The result of replaying the records of a log.
 #[derive(Debug, Default)]
-struct Records {
+pub(super) struct Records {
     claims: BTreeMap<Slot, Claim>,
     /// Up to here, the last record of each slot holds the chosen entry.
     watermark: Slot,
@@ -70,7 +78,7 @@ impl Claim {
 }
 
 impl Records {
-    fn add(&mut self, own: NodeId, record: Record) {
+    pub(super) fn add(&mut self, own: NodeId, record: Record) {
         match record {
             Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
                 self.voted_in = self.voted_in.max(ballot.config());
@@ -96,69 +104,112 @@ impl Records {
     fn claim(&mut self, slot: Slot, rank: Rank, entry: &Entry) {
         self.claims.insert(slot, Claim { rank, crc: entry.crc });
     }
+
+    /// The roster, if the cluster was founded with it.
+    fn founders(&self) -> Option<&Vec<RosterEntry>> {
+        self.is_founded.then_some(&self.roster)
+    }
+
+    /// The incarnations that the log names. Their tokens are random, so logs that share one are of one cluster.
+    fn incarnations(&self) -> impl Iterator<Item = Incarnation> {
+        let founders = self.roster.iter().map(|entry| entry.incarnation);
+        founders.chain(self.peers.values().map(|(incarnation, _)| *incarnation)).chain(self.incarnation)
+    }
+
+    fn shares_incarnation_with(&self, other: &Records) -> bool {
+        self.incarnations().any(|own| other.incarnations().any(|theirs| own == theirs))
+    }
 }
 
 impl<Fs: Files> Directory<Fs> {
     /// Reads a directory. A snapshot provides the entries up to `covered`.
-    pub(super) fn read(files: &Fs, covered: Slot) -> Result<Directory<Fs>, SalvageError> {
+    pub(super) fn read(files: &Fs, covered: Slot, on_damage: OnDamage) -> Result<Directory<Fs>, SalvageError> {
         let name = files.directory();
         let identity = read_only::identity(files)?;
         let mut records = Records::default();
         let add = &mut |record| records.add(identity.node, record);
-        let (log, scan) = ReadOnlyLog::read(files, &identity, covered, add)?;
-        let snapshot = newest_header(files)?;
-        let roster = match records.is_founded {
-            true => std::mem::take(&mut records.roster),
-            false => Vec::new(),
+        let (log, outlived, torn_tail) = match ReadOnlyLog::read(files, &identity, covered, add) {
+            Ok((log, scan)) => (Some(log), scan.outlived, scan.torn_tail),
+            Err(error) if error.is_loss_of_memory() && on_damage == OnDamage::ReadPast => {
+                records = Records::default();
+                (None, Vec::new(), None)
+            }
+            Err(error) => return Err(error.into()),
         };
+        // A node that has recovered has got back all that its old log could add.
+        let damaged = match records.recovered_in {
+            Some(_) => None,
+            None => DamagedLog::read(files, &identity, log.is_none(), covered).map_err(OpenError::from)?,
+        };
+        let damaged = damaged.filter(|old| !records.is_founded || records.shares_incarnation_with(&old.records));
+        let snapshot = newest_header(files)?;
+        let roster = records.founders().or_else(|| damaged.as_ref()?.records.founders()).cloned().unwrap_or_default();
         let cluster_id = match roster.is_empty() {
             true => snapshot.as_ref().map_or(0, |header| header.cluster_id),
             false => cluster_id(&identity.cluster_name, &roster),
         };
-        if cluster_id == 0 {
+        if cluster_id == 0 && damaged.is_none() && !records.has_lost_state {
             return Err(SalvageError::NeverJoined(name));
         }
-        Ok(Directory {
-            name,
-            cluster_id,
-            roster,
-            outlived: scan.outlived,
-            identity,
-            snapshot,
-            torn_tail: scan.torn_tail,
-            records,
-            log,
-        })
+        Ok(Directory { name, cluster_id, roster, outlived, identity, snapshot, torn_tail, records, log, damaged })
+    }
+
+    /// Whether a damaged log was read.
+    pub(super) fn has_damaged_log(&self) -> bool {
+        self.damaged.is_some()
+    }
+
+    /// Whether it shows no cluster and adds no entry, so that it cannot mix two clusters.
+    pub(super) fn is_blank(&self) -> bool {
+        self.cluster_id == 0 && self.claims_after(Slot::ZERO).next().is_none()
+    }
+
+    /// Whether both are shown to be of one cluster: by its id or, where damage has taken that, by a node that both know.
+    pub(super) fn belongs_with(&self, other: &Directory<Fs>) -> bool {
+        if self.cluster_id != 0 && other.cluster_id != 0 {
+            return self.cluster_id == other.cluster_id;
+        }
+        let is_shared = |own| other.incarnations().any(|theirs| own == theirs);
+        self.identity.cluster_name == other.identity.cluster_name && self.incarnations().any(is_shared)
     }
 
     /// The snapshot must cover this slot. Before it, the log may lack entries, or have votes that were never chosen.
     pub(super) fn needs(&self) -> Slot {
-        let bases = self.roster.iter().map(|entry| entry.base.slot);
-        bases.fold(self.log.needs(), Slot::max)
+        let bases = self.records.founders().into_iter().flatten().map(|entry| entry.base.slot);
+        bases.chain(self.log.as_ref().map(ReadOnlyLog::needs)).max().unwrap_or_default()
     }
 
-    /// Whether its cluster began with this snapshot.
-    pub(super) fn was_restored_from(&self, header: &Header) -> bool {
-        let base = Base { slot: header.summary.slot, digest: header.summary.digest };
-        self.roster.iter().any(|entry| entry.base == base)
+    /// Whether its cluster may have begun with this restored snapshot.
+    pub(super) fn may_begin_with(&self, header: &Header) -> bool {
+        let base_of = |header: &Header| Base { slot: header.summary.slot, digest: header.summary.digest };
+        match (self.roster.first(), &self.snapshot) {
+            (Some(founder), _) => founder.base == base_of(header),
+            (None, Some(own)) => own.cluster_id != 0 || base_of(own) == base_of(header),
+            (None, None) => self.is_blank(),
+        }
     }
 
-    /// Its claims for the slots after `covered`, which must not be below [`Directory::needs`].
+    /// Its claims for the slots after `covered`, which must not be below [`Directory::needs`]. A slot may have two.
     pub(super) fn claims_after(&self, covered: Slot) -> impl Iterator<Item = (Slot, Claim)> {
         let claims = self.records.claims.range(covered.next()..);
-        claims.map(|(&slot, &claim)| match slot <= self.records.watermark {
+        let claims = claims.map(|(&slot, &claim)| match slot <= self.records.watermark {
             true => {
                 let rank = Rank::Chosen;
                 (slot, Claim { rank, ..claim })
             }
             false => (slot, claim),
-        })
+        });
+        claims.chain(self.damaged.iter().flat_map(DamagedLog::claims).filter(move |(slot, _)| *slot > covered))
     }
 
-    /// The entry that it claims for a slot.
-    pub(super) fn entry(&mut self, slot: Slot) -> Result<Entry, SalvageError> {
-        let crc = self.records.claims[&slot].crc;
-        let entry = self.log.entry(slot)?.filter(|entry| entry.crc == crc);
+    /// The entry of one of its claims.
+    pub(super) fn entry(&mut self, slot: Slot, claim: Claim) -> Result<Entry, SalvageError> {
+        let is_claimed = |entry: &Entry| entry.crc == claim.crc;
+        let left = self.damaged.as_ref().and_then(|damaged| damaged.entry(slot)).cloned().filter(is_claimed);
+        let entry = match (left, &mut self.log) {
+            (None, Some(log)) => log.entry(slot)?.filter(is_claimed),
+            (left, _) => left,
+        };
         entry.ok_or_else(|| SalvageError::Changed(self.name.clone()))
     }
 
@@ -172,7 +223,9 @@ impl<Fs: Files> Directory<Fs> {
     pub(super) fn lost_state(&self, voters: &Voters, all: &[Directory<Fs>]) -> Option<&'static str> {
         let named = voters.incarnations.get(&self.node())?;
         let is_entitled = *named == Some(self.incarnation()) || self.records.recovered_in == Some(voters.config);
-        if !is_entitled || self.records.has_lost_state || self.roster.is_empty() {
+        if self.log.is_none() {
+            Some("its log is damaged")
+        } else if !is_entitled || self.records.has_lost_state || !self.records.is_founded {
             Some("its node had lost its data, and had not recovered yet")
         } else if all.iter().any(|other| other.knows_later_start_of(self)) {
             Some("it is an old copy: another directory knows a later start of its node")
@@ -183,10 +236,13 @@ impl<Fs: Files> Directory<Fs> {
 
     /// Its description, with respect to the configuration of `voters`.
     pub(super) fn source(&self, voters: &Voters, all: &[Directory<Fs>]) -> Source {
-        let claims = &self.records.claims;
+        let mut claims: BTreeMap<Slot, bool> = BTreeMap::new();
+        for (slot, claim) in self.claims_after(Slot::ZERO) {
+            *claims.entry(slot).or_default() |= claim.is_chosen();
+        }
         let own_snapshot = self.snapshot.as_ref().map_or(Slot::ZERO, |header| header.summary.slot);
-        let mut chosen_upto = self.records.watermark.max(own_snapshot);
-        while claims.get(&chosen_upto.next()).is_some_and(|claim| claim.is_chosen()) {
+        let mut chosen_upto = self.logs().map(|log| log.watermark).fold(own_snapshot, Slot::max);
+        while claims.get(&chosen_upto.next()) == Some(&true) {
             chosen_upto = chosen_upto.next();
         }
         Source {
@@ -199,6 +255,14 @@ impl<Fs: Files> Directory<Fs> {
             lost_state: self.lost_state(voters, all),
             torn_tail: self.torn_tail.clone(),
         }
+    }
+
+    fn logs(&self) -> impl Iterator<Item = &Records> {
+        std::iter::once(&self.records).chain(self.damaged.as_ref().map(|damaged| &damaged.records))
+    }
+
+    fn incarnations(&self) -> impl Iterator<Item = Incarnation> {
+        self.logs().flat_map(Records::incarnations).chain([self.identity.incarnation])
     }
 
     fn incarnation(&self) -> Incarnation {
@@ -216,10 +280,19 @@ impl<Fs: Files> Directory<Fs> {
     }
 }
 
+/// The slots and names of the snapshots, newest first. One that was set aside may have become readable again.
+pub(super) fn snapshots<Fs: Files>(files: &Fs) -> Result<Vec<(Slot, String)>, Failure> {
+    let names = files.list().map_err(|source| Failure::new("list", files.directory(), source))?;
+    let with_slot = |name: String| Some((snapshot_of(name.strip_suffix(DAMAGED_SUFFIX).unwrap_or(&name))?, name));
+    let mut snapshots = Vec::from_iter(names.into_iter().filter_map(with_slot));
+    snapshots.sort_by_key(|(slot, _)| Reverse(*slot));
+    Ok(snapshots)
+}
+
 /// The header of the newest snapshot that has an undamaged one.
 fn newest_header<Fs: Files>(files: &Fs) -> Result<Option<Header>, OpenError> {
-    for slot in snapshot::list(files)? {
-        match confirmed(files, SnapshotReader::open(files, &snapshot_name(slot))) {
+    for (_, name) in snapshots(files)? {
+        match confirmed(files, SnapshotReader::open(files, &name)) {
             Ok(reader) => return Ok(Some(reader.header().clone())),
             Err(OpenError::Damage(_)) => {}
             Err(error) => return Err(error),

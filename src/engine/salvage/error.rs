@@ -1,6 +1,7 @@
 //! Why a salvage is refused, with the next step for each cause.
 
-use crate::storage::OpenError;
+use crate::storage::segment::segment_of;
+use crate::storage::{Damage, OpenError};
 use std::fmt;
 use std::ops::RangeInclusive;
 use synod_paxos::Slot;
@@ -20,6 +21,8 @@ pub enum SalvageError {
     NeverJoined(String),
     /// A directory or snapshot belongs to another cluster than the first directory.
     MixedClusters { first: String, other: String },
+    /// Damage hides whether a directory belongs to the same cluster as the first.
+    UnknownCluster { first: String, other: String },
     /// Two directories have different chosen entries for a slot.
     Conflict { slot: Slot, first: String, other: String },
     /// No directory has these slots, and the options do not say what to do with later ones. `is_complete`: enough voters
@@ -52,9 +55,24 @@ pub fn describe_gaps(gaps: &[RangeInclusive<Slot>]) -> String {
     format!("{noun} {}{more}", listed.join(", "))
 }
 
+/// Whether a segment is damaged or missing.
+fn is_in_log(error: &OpenError) -> bool {
+    match error {
+        OpenError::Damage(Damage { file, .. }) | OpenError::Missing { file, .. } => {
+            file.rsplit('/').next().and_then(segment_of).is_some()
+        }
+        _ => false,
+    }
+}
+
 impl fmt::Display for SalvageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            SalvageError::Directory(error) if is_in_log(error) => write!(
+                f,
+                "{}; add --past-damage to use what can still be read of this log, or leave this directory out",
+                error.finding()
+            ),
             SalvageError::Directory(error @ (OpenError::Damage(_) | OpenError::NoSnapshot { .. })) => write!(
                 f,
                 "{}; leave this directory out. If it is the only one, `synod restore` accepts an undamaged snap-*.snap \
@@ -76,6 +94,11 @@ impl fmt::Display for SalvageError {
             SalvageError::MixedClusters { first, other } => {
                 write!(f, "{other} belongs to another cluster than {first}; name the directories of one cluster only")
             }
+            SalvageError::UnknownCluster { first, other } => write!(
+                f,
+                "the logs are too damaged to show that {other} belongs to the same cluster as {first}; salvage them \
+                 separately, and compare the results with `synod export --backup`"
+            ),
             SalvageError::Conflict { slot, first, other } => write!(
                 f,
                 "{first} and {other} have different chosen entries in slot {slot}, so a node must have run on an old \
@@ -102,7 +125,9 @@ impl fmt::Display for SalvageError {
             SalvageError::CannotSkip { slot, last, .. } => {
                 write!(f, "slot {slot} cannot be skipped: the last slot is {last}")
             }
-            SalvageError::NoData => f.write_str("the directories hold no snapshot and no entry that can be applied"),
+            SalvageError::NoData => {
+                f.write_str("the directories hold no snapshot and no entry that can be applied; restore a backup")
+            }
             SalvageError::CannotDecode { slot, reason } => {
                 write!(f, "{reason}; if no build can apply it, --skip {slot} leaves it out")
             }

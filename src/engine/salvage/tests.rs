@@ -5,6 +5,7 @@ use crate::kv::testing::put_of;
 use crate::kv::{Action, Command, Op, Txn, Writer};
 use crate::storage::segment::{UNITS_BEGIN, segment_name};
 use crate::storage::sim::SimDisk;
+use crate::storage::snapshot::snapshot_name;
 use crate::storage::{self, Storage, backup};
 use synod_paxos::testing::ballot;
 use synod_paxos::{Configuration, Member, MemberRole, Start};
@@ -196,6 +197,106 @@ fn damage_is_refused_unless_it_is_a_torn_tail_or_a_snapshot_covers_it() {
     add_snapshot(&damaged, &torn);
     let salvaged = run(&[&damaged]);
     assert_eq!((values(&salvaged).as_str(), salvaged.harmless_damage.len()), ("first last", 1));
+}
+
+/// What a start does with a damaged log.
+fn set_aside(disk: &SimDisk, node: u16) {
+    storage::set_log_aside(disk, &storage::Options::new(NodeId(node), "test", 99)).unwrap();
+}
+
+/// Flips a bit in the first record, which is the roster.
+fn damage_roster(disk: &SimDisk) {
+    assert!(disk.flip_bit(&segment_name(1), u64::from(UNITS_BEGIN) + 50, 0));
+}
+
+fn met(node: u16) -> Record {
+    Record::Peer { node: NodeId(node), incarnation: incarnation_of(node), start: Start::default() }
+}
+
+#[test]
+fn logs_that_were_set_aside_fill_each_others_holes_and_are_no_voters() {
+    let records = [vote(1, 1, "first"), vote(2, 1, "second"), vote(3, 1, "last")];
+    let (one, two) = (directory(1, &records), directory(2, &records));
+    damage(&one, "first");
+    damage(&two, "second");
+    assert!(refusal(&[&one]).contains("add --past-damage"));
+    let disks = [one.clone(), two.clone()];
+    let in_place = salvage_with(&disks, &Options::default(), OnDamage::ReadPast, &mut |_, _| {}).unwrap();
+    set_aside(&one, 1);
+    set_aside(&two, 2);
+    for salvaged in [in_place, run(&[&one, &two])] {
+        assert_eq!(values(&salvaged), "first second last");
+        assert_eq!((salvaged.coverage.missing.len(), salvaged.damaged_logs), (3, vec!["dir1".into(), "dir2".into()]));
+    }
+    assert!(refusal(&[&two]).contains("no directory has slot 2"));
+
+    // After its recovery, the new log has everything.
+    append(&two, ("test", 2), &[Record::Roster(roster()), Record::Founded, Record::Recovered { config: 1 }]);
+    assert!(refusal(&[&two]).contains("no snapshot and no entry"));
+}
+
+#[test]
+fn a_watermark_after_damage_proves_no_earlier_vote_chosen() {
+    let (watermark, last) = (Record::ChosenUpto(Slot(1)), vote(2, 2, "b"));
+    let two = directory(2, &[vote(1, 2, "chosen")]);
+    for is_one_unit in [false, true] {
+        let one = directory(1, &[vote(1, 1, "stale")]);
+        let (mut storage, _) = Storage::open(one.clone(), &storage::Options::new(NodeId(1), "test", 1)).unwrap();
+        storage.recover(|_| {}).unwrap();
+        let records = [vote(1, 2, "chosen"), watermark.clone(), last.clone()];
+        for unit in records.chunks(if is_one_unit { 2 } else { 1 }) {
+            storage.wal_mut().append(unit).unwrap();
+        }
+        storage.wal_mut().sync().unwrap();
+        drop(storage);
+        damage(&one, "chosen");
+        set_aside(&one, 1);
+        assert_eq!(values(&run(&[&one, &two])), "chosen b");
+    }
+
+    // Damage before the vote, or after the watermark, takes nothing from it.
+    let one = directory(1, &[vote(1, 1, "known"), watermark, vote(2, 1, "lost"), last]);
+    damage(&one, "lost");
+    set_aside(&one, 1);
+    assert_eq!(values(&run(&[&one, &directory(2, &[vote(1, 2, "other")])])), "known b");
+
+    let installed = directory(1, &[vote(1, 1, "stale"), Record::Installed { slot: Slot(1) }, vote(2, 2, "b")]);
+    set_aside(&installed, 1);
+    assert!(refusal(&[&installed]).contains("no directory has slot 1"));
+}
+
+#[test]
+fn directories_without_their_rosters_must_know_a_common_node() {
+    let nameless = |node, records: &[Record]| {
+        let disk = directory(node, records);
+        damage_roster(&disk);
+        set_aside(&disk, node);
+        disk
+    };
+    let (one, two) = (nameless(1, &[met(3), vote(1, 1, "a")]), nameless(2, &[vote(2, 1, "b")]));
+    assert!(refusal(&[&one, &two]).contains("too damaged to show that dir2 belongs to the same cluster as dir1"));
+    let salvaged = run(&[&one, &two, &nameless(3, &[met(2), vote(3, 1, "c")]), &nameless(4, &[])]);
+    assert_eq!((values(&salvaged).as_str(), salvaged.coverage.is_complete()), ("a b c", false));
+    assert_eq!(values(&run(&[&two, &directory(3, &[vote(1, 1, "a")])])), "a b");
+    assert!(refusal(&[&one, &directory_of("other", 3, &[])]).contains("too damaged to show"));
+}
+
+#[test]
+fn only_the_log_that_was_set_aside_last_is_read() {
+    let (one, earlier) = (directory(1, &[vote(1, 1, "a")]), directory(2, &[vote(2, 1, "foreign")]));
+    set_aside(&one, 1);
+    let name = format!("{}{}", segment_name(2), storage::DAMAGED_SUFFIX);
+    one.create(&name).unwrap();
+    one.overwrite(&name, 0, &earlier.contents(&segment_name(1)).unwrap());
+    assert_eq!(values(&run(&[&one])), "a");
+}
+
+#[test]
+fn a_snapshot_that_was_set_aside_is_used_if_it_can_be_read_again() {
+    let one = directory(1, &[vote(2, 1, "b")]);
+    let name = add_snapshot(&one, &directory(2, &[learned(1, "a")]));
+    one.rename(&name, &format!("{name}{}", storage::DAMAGED_SUFFIX)).unwrap();
+    assert_eq!(values(&run(&[&one])), "a b");
 }
 
 #[test]
