@@ -198,6 +198,15 @@ impl Machine {
         &self.settings.cluster_name
     }
 
+    /// The nodes that this one dials, each with an address if it knows one: the members of the newest configuration that
+    /// it has heard of, and former members that are ahead of it. After a loss of state, they may hold the only copy.
+    pub fn known_peers(&self) -> impl Iterator<Item = (NodeId, Option<&str>)> {
+        let members = &self.identity.members;
+        self.identity.dial_list().iter().map(move |(peer, addresses)| {
+            (*peer, members.reached_at(*peer).or(addresses.first().map(|address| &**address)))
+        })
+    }
+
     /// Reads that a lease confirmed since the start.
     pub fn lease_reads(&self) -> u64 {
         self.clients.reads.by_lease()

@@ -159,6 +159,7 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
     let join = machine.identity().join_addresses();
     let addresses = join.iter().flatten();
     let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
+    let peers = machine.known_peers().map(|(node, address)| json!({ "id": node.0, "address": address }));
     json!({
         "config": status.config,
         "voters": ids(&status.voters),
@@ -167,6 +168,7 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
         "cluster_name": machine.cluster_name(),
         "joins": join.is_some(),
         "join_addresses": addresses.collect::<Vec<Value>>(),
+        "known_peers": peers.collect::<Vec<Value>>(),
     })
 }
 
