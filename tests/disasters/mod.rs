@@ -107,44 +107,117 @@ table! {
             ("waits_for_init_restored", "1=db1:7001 2=db2:7001 3=db3:7001`", run_command),
         ],
     },
-    nodes_that_have_all_set_their_logs_aside_are_salvaged: Row {
-        section: "All data is lost",
-        cluster: (3, Join),
+    a_read_replica_outside_the_endpoints_is_salvaged: Row {
+        section: "A lost majority",
+        cluster: (1, Join),
         cause: |site| {
-            site.stop(&[1, 2, 3]);
-            (1..=3).for_each(|node| flip_bit(site, node));
-            site.start_all();
+            site.start(&[7]);
+            site.run("synod members add --replica 7=db7:7001; synod --endpoints db7:7001 get c");
+            site.lose(&[1]);
+            site.start(&[1]);
         },
         steps: &[
-            ("all_data_lost", "`synod salvage` on the director", |site, _| {
-                site.run("synod salvage saved.snap --data-dir $(dirname $(ls /data/*/snap-*.snap | head -n 1))");
-                restore(site, "saved.snap", &[1, 2, 3]);
-            }),
+            ("lost_majority", "on the directory of n7. Then stop all old nodes", |site, _| site.stop(&[7])),
+            ("nodes_missing", "start db7:7001 with the old data", |site, _| site.start(&[7])),
+            ("lost_majority", "on the directory of n7", |site, advice| salvage_named(site, advice, &[1])),
             ("waits_for_init_restored", "", run_command),
         ],
     },
-    a_log_that_was_set_aside_is_salvaged_once_it_can_be_read: Row {
+    a_removed_member_is_salvaged: Row {
+        section: "A lost majority",
+        cluster: (2, Join),
+        cause: |site| {
+            site.run("synod members remove 2");
+            site.endpoints = vec![1];
+            site.wait_for("synod --endpoints db2:7001 --output json status", |shown| shown.contains("\"removed\""));
+            site.lose(&[1]);
+            site.start_as(1, "--id 1 --join db1:7001");
+        },
+        steps: &[
+            ("lost_majority", "on the directory of n2", |site, advice| salvage_named(site, advice, &[1, 2])),
+            ("waits_for_init_restored", "", run_command),
+        ],
+    },
+    logs_that_were_set_aside_before_any_snapshot_are_salvaged: Row {
+        section: "All data is lost",
+        cluster: (2, Join),
+        cause: |site| {
+            site.stop(&[1, 2]);
+            site.run("rm -f /data/*/snap-*.snap");
+            (1..=2).for_each(|node| flip_bit(site, node));
+            site.start_all();
+        },
+        steps: &[
+            ("all_data_lost", "directories of n1 and n2", |site, advice| salvage_named(site, advice, &[1, 2])),
+            ("waits_for_init_restored", "", run_command),
+        ],
+    },
+    a_restored_cluster_with_damaged_logs_is_salvaged_with_its_later_writes: Row {
         section: "All data is lost",
         cluster: (3, Join),
         cause: |site| {
+            site.run("synod put c old; synod backup old.snap");
+            restore(site, "old.snap", &[1, 2, 3]);
+            site.run("synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001; synod put c 3");
+            site.wait_until_healthy();
             site.stop(&[1, 2, 3]);
-            site.run("rm -f /data/*/snap-*.snap");
             (1..=3).for_each(|node| flip_bit(site, node));
             site.start_all();
         },
         steps: &[
-            ("all_data_lost", "", |site, _| {
-                site.stop(&[1, 2, 3]);
-                let [put_back] = blocks("All data is lost");
-                for node in 1..=3 {
-                    site.run(&put_back.replace("/data/2", &format!("/data/{node}")).replace("copy", &format!("data/{node}0")));
-                    flip_bit(site, 10 * node);
-                }
-                site.run("synod salvage saved.snap --data-dir /data/10 --data-dir /data/20 --data-dir /data/30");
-                restore(site, "saved.snap", &[1, 2, 3]);
-            }),
+            ("all_data_lost", "directories of n1, n2 and n3", |site, advice| salvage_named(site, advice, &[1, 2, 3])),
             ("waits_for_init_restored", "", run_command),
         ],
+    },
+    a_machine_that_is_gone_is_taken_out_of_join: Row {
+        section: "All data is lost",
+        cluster: (2, Join),
+        cause: |site| {
+            site.lose(&[2]);
+            restore(site, "monday.snap", &[1]);
+        },
+        steps: &[
+            ("nodes_missing", "take it out of --endpoints, and restart the nodes without it in --join", |site, _| {
+                site.endpoints = vec![1];
+                site.stop(&[1]);
+                site.start_as(1, "--id 1 --join db1:7001");
+            }),
+            ("waits_for_init_restored", "--restored 1=db1:7001`", run_command),
+        ],
+    },
+    restored_nodes_get_the_flags_of_the_others: Row {
+        section: "All data is lost",
+        cluster: (2, Join),
+        cause: |site| {
+            restore(site, "monday.snap", &[1]);
+            site.lose(&[2]);
+            site.run("synod restore monday.snap --data-dir /data/2");
+            site.start_with(2, "--cluster-name other");
+        },
+        steps: &[
+            ("wrong_name", "stop n2, move its directory aside, restore the same backup there again", |site, _| {
+                site.move_aside(&[2]);
+                site.run("synod restore monday.snap --data-dir /data/2");
+                site.start_with(2, "--read-lease 200ms");
+            }),
+            ("wrong_flag", "restart n2 without --read-lease", |site, _| restart(site, 2)),
+            ("waits_for_init_restored", "", run_command),
+        ],
+    },
+    an_emptied_node_gets_the_read_lease_of_its_cluster: Row {
+        section: "Losing a disk",
+        cluster: (3, Join),
+        cause: |site| {
+            site.lose(&[3]);
+            site.start_with(3, "--read-lease 200ms");
+        },
+        steps: &[("wrong_flag", "restart n3 without --read-lease", |site, _| restart(site, 3))],
+    },
+    a_removed_member_is_added_again: Row {
+        section: "A running node reports a problem",
+        cluster: (2, Join),
+        cause: |site| drop(site.run("synod members remove 2")),
+        steps: &[("not_a_member", "add it again with `synod members add 2=db2:7001`", run_command)],
     },
     a_single_node_with_join_keeps_its_damaged_log: Row {
         section: "Damage",
@@ -161,7 +234,7 @@ table! {
             ("waits_for_init_restored", "", run_command),
         ],
     },
-    a_single_node_with_a_damaged_log_is_restored_from_its_snapshot: Row {
+    a_single_node_with_a_damaged_log_is_salvaged: Row {
         section: "Damage",
         cluster: (1, Cluster),
         cause: |site| {
@@ -173,8 +246,9 @@ table! {
         steps: &[
             ("no_answer", "keep its directory, which `synod salvage` may still read", |site, _| {
                 let (_, shown) = site.try_run("synod salvage saved.snap --data-dir /data/1");
-                assert!(shown.contains("`synod restore` accepts an undamaged snap-*.snap"), "{shown}");
-                restore(site, "/data/1.old/snap-*.snap", &[1]);
+                assert!(shown.contains("add --past-damage"), "{shown}");
+                site.run("synod salvage saved.snap --data-dir /data/1 --past-damage");
+                restore(site, "saved.snap", &[1]);
             }),
         ],
     },
@@ -255,10 +329,7 @@ table! {
         section: "Divergence",
         cluster: (3, Join),
         cause: |site| drop(site.run("synod debug 3 fault corrupt; synod put a 1; synod put a 1")),
-        steps: &[("diverged", "keep a copy of its directory and its log, and restart n3", |site, _| {
-            site.stop(&[3]);
-            site.start(&[3]);
-        })],
+        steps: &[("diverged", "keep a copy of its directory and its log, and restart n3", |site, _| restart(site, 3))],
     },
     a_new_node_is_corrected_and_added: Row {
         section: "A running node reports a problem",
@@ -282,10 +353,7 @@ table! {
             site.lose(&[3]);
             site.start_as(3, "--id 3 --join db1:7001,db2:7001");
         },
-        steps: &[("no_tls", "restart n3 with --tls-cert", |site, _| {
-            site.stop(&[3]);
-            site.start(&[3]);
-        })],
+        steps: &[("no_tls", "restart n3 with --tls-cert", |site, _| restart(site, 3))],
     },
     an_empty_node_with_the_id_of_a_running_member_gets_a_new_one: Row {
         section: "A running node reports a problem",
@@ -316,10 +384,7 @@ table! {
                 site.lose(&[2]);
                 site.start_as(2, "--id 2 --cluster 1=db1:7001,2=db2:7001");
             }),
-            ("mixed_flags", "restart n2 with --join", |site, _| {
-                site.stop(&[2]);
-                site.start(&[2]);
-            }),
+            ("mixed_flags", "restart n2 with --join", |site, _| restart(site, 2)),
             ("waits_for_init", "restore a backup on each", |site, _| restore(site, "monday.snap", &[1, 2])),
             ("waits_for_init_restored", "1=db1:7001 2=db2:7001`", run_command),
         ],
@@ -364,6 +429,22 @@ fn restore(site: &mut Site, backup: &str, nodes: &[u16]) {
         site.run(&format!("synod restore {backup} --data-dir /data/{id}"));
     }
     site.start(nodes);
+}
+
+fn restart(site: &mut Site, node: u16) {
+    site.stop(&[node]);
+    site.start(&[node]);
+}
+
+/// Salvages the directories that the advice names, stops their nodes, and restores the result on `nodes`.
+fn salvage_named(site: &mut Site, advice: &str, nodes: &[u16]) {
+    let (_, named) = advice.split_once("`synod salvage` on the director").expect("the advice is to salvage");
+    let words = named.split('.').next().unwrap_or_default().split([' ', ',']);
+    let named: Vec<u16> = words.filter_map(|word| word.strip_prefix('n')?.parse().ok()).collect();
+    let directories: String = named.iter().map(|id| format!(" --data-dir /data/{id}")).collect();
+    site.stop(&named);
+    site.run(&format!("synod salvage saved.snap{directories}"));
+    restore(site, "saved.snap", nodes);
 }
 
 /// The document's procedure, up to the start of the new nodes.

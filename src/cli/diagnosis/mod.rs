@@ -1,9 +1,11 @@
 //! What has happened to a cluster, and the one next step. `status`, `doctor` and `members` print it.
 //!
 //! No node can tell this alone: an empty one may be new, or may have lost its disk along with all others. So the
-//! diagnosis is a pure function of all nodes' states. Invariant:
+//! diagnosis is a pure function of all nodes' states. Invariants:
 //! * `advice-keeps-the-only-copy`: A step gives up a directory with data only while enough other voters answer with intact
 //!   data, and then moves it aside. No cluster is founded while a node is silent, because that node may hold the only copy.
+//! * `advice-names-every-copy`: Before it falls back on a backup, a step names each node that may have data: members, and all
+//!   nodes that a node with lost state has heard of, whether or not they are among the endpoints.
 //!
 //! `node`: the facts about one node. `rules`: the function. `words`: its result as text.
 //!
@@ -20,7 +22,7 @@ pub(super) use node::disk_reserve;
 use super::Global;
 use node::{Node, State};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use synod_client::Options;
@@ -41,8 +43,10 @@ pub(super) enum Diagnosis {
     IdInUse { nodes: Vec<(NodeId, String)> },
     /// No node has a cluster. The `listed` ones use `--cluster`, and the others `--join`.
     MixedFlags { listed: Vec<NodeId> },
-    /// The nodes that answer have no cluster, and others are silent.
-    NodesMissing { missing: Vec<String> },
+    /// The nodes that answer have no cluster, and others are silent. `joins`: they use `--join`.
+    NodesMissing { missing: Vec<String>, joins: bool },
+    /// The same, but some have lost a cluster's data.
+    CopiesMissing { missing: Vec<String>, copies: Copies },
     /// All nodes answer, are empty, and use `--join`. `list`: the arguments of `synod init`.
     WaitsForInit { list: String },
     /// The same, but all hold one backup.
@@ -51,12 +55,12 @@ pub(super) enum Diagnosis {
     PartialRestore { restored: Vec<NodeId>, empty: Vec<NodeId> },
     /// The nodes that hold each backup, with its slot.
     DifferentBackups { backups: Vec<(Vec<NodeId>, u64)> },
-    /// All nodes answer, and none has the cluster's log. `remains`: those that still have a snapshot.
-    AllDataLost { remains: Vec<NodeId> },
-    /// Too few voters have their data, even if the `silent` ones do.
-    LostMajority { lost: Vec<NodeId>, survivors: Vec<NodeId>, silent: Vec<NodeId> },
-    /// The cluster needs `silent` voters. `salvage`: the survivors, if they are too few for empty nodes to recover.
-    NoMajority { silent: Vec<NodeId>, salvage: Option<Vec<NodeId>> },
+    /// All nodes answer, and none has the cluster's log.
+    AllDataLost { copies: Copies },
+    /// Too few voters have their data, even if the silent ones do.
+    LostMajority { lost: Vec<NodeId>, copies: Copies },
+    /// The cluster needs `silent` voters. `salvage`: the other copies, if they are too few for empty nodes to recover.
+    NoMajority { silent: Vec<NodeId>, salvage: Option<Copies> },
     /// Members without data, which have enough peers to recover from.
     Recovering { nodes: Vec<NodeId> },
     /// The endpoints lead to several founded clusters.
@@ -65,8 +69,10 @@ pub(super) enum Diagnosis {
     WrongDirectory { own: Cluster, other: Cluster },
     /// Nodes hold a backup, beside a cluster that has its data.
     StrayBackup { nodes: Vec<NodeId> },
-    /// A node without a cluster has another `--cluster-name` than the others.
-    WrongName { node: NodeId, name: String },
+    /// A node without a cluster has another `--cluster-name` than the others. `is_restored`: it holds a backup.
+    WrongName { node: NodeId, name: String, is_restored: bool },
+    /// The others refuse a node without data because of this flag.
+    WrongFlag { node: NodeId, flag: Flag },
     /// Two processes use one id.
     DuplicateId { node: NodeId },
     /// Nodes with less than their `--disk-reserve`.
@@ -93,6 +99,25 @@ pub(super) enum Diagnosis {
     NotAMember { node: NodeId, address: String, was_member: bool },
     /// Nobody answers at an endpoint, and no member has its address.
     UnusedEndpoint { address: String },
+}
+
+/// The nodes whose directories are worth a salvage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Copies {
+    /// Those that answer, with their addresses.
+    found: BTreeMap<NodeId, String>,
+    silent: BTreeSet<NodeId>,
+}
+
+/// A flag in which the nodes of a cluster must agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flag {
+    /// The length that the others have; 0: none.
+    ReadLease {
+        ms: u64,
+    },
+    TlsRequired,
+    Users,
 }
 
 /// A founded cluster, as far as its nodes answer.
@@ -137,20 +162,25 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     Ok(rules::diagnose(&nodes))
 }
 
-/// Who the nodes without a cluster have found at their `--join` addresses. Such nodes name no members to a survey.
-fn join_addresses(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
+/// Who the nodes without a cluster have found at their `--join` addresses, or have heard of since they lost their state. Such
+/// nodes name no members to a survey.
+fn leads(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
     let states = Vec::from_iter(rows.iter().flat_map(|row| &row.answer).map(State::of));
     let has_cluster = states.iter().any(|state| state.cluster.is_some());
-    let unfounded = states.into_iter().filter(|state| state.cluster.is_none());
-    let places = unfounded.flat_map(|state| state.join_addresses);
+    // The members of a cluster that serves are known, and it needs no other copy.
+    let is_served = |state: &&State| state.cluster.is_some() && states.iter().any(|other| other.has_quorum);
+    let heard_of = states.iter().filter(|state| !is_served(state)).flat_map(|state| state.heard_of.clone());
+    let heard_of = heard_of.filter_map(|(id, address)| Some((Some(id), address?)));
+    let unfounded = states.iter().filter(|state| state.cluster.is_none());
+    let places = unfounded.flat_map(|state| state.join_addresses.clone()).chain(heard_of);
     // A cluster knows best who is missing.
     places.filter(|(id, _)| id.is_some() || !has_cluster).collect()
 }
 
-/// The [`join_addresses`] that the survey has not asked. A known id is no reason to skip one: two processes may have it, and
+/// The [`leads`] that the survey has not asked. A known id is no reason to skip one: two processes may have it, and
 /// an endpoint that is one name for all nodes may lead to another node the next time.
 fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
-    let addresses = BTreeSet::from_iter(join_addresses(rows).into_iter().map(|(_, address)| address));
+    let addresses = BTreeSet::from_iter(leads(rows).into_iter().map(|(_, address)| address));
     let is_new = |address: &String| rows.iter().all(|row| row.address != *address);
     addresses.into_iter().filter(is_new).take(MEMBERS_MAX).collect()
 }
@@ -158,7 +188,7 @@ fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
 /// Drops the `further` addresses that fail here although their nodes answer elsewhere, for example through a tunnel.
 fn drop_failed_aliases(rows: &mut Vec<NodeStatus>, further: &[String]) {
     let has_answered = |id: &Option<NodeId>| rows.iter().any(|row| row.id == *id && row.answer.is_ok());
-    let mut aliases = join_addresses(rows);
+    let mut aliases = leads(rows);
     aliases.retain(|(id, address)| further.contains(address) && has_answered(id));
     rows.retain(|row| row.answer.is_ok() || aliases.iter().all(|(_, alias)| *alias != row.address));
 }

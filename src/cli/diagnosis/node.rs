@@ -8,6 +8,9 @@ use synod_paxos::NodeId;
 /// The default of `--disk-reserve`, for nodes that do not report theirs.
 const DISK_RESERVE_DEFAULT: u64 = 16 << 20;
 
+/// How the `voter_reason` of a node describes a log that it has renamed.
+const SET_ASIDE: &str = "set aside";
+
 /// An endpoint, or a member that is none of the endpoints.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
@@ -48,6 +51,14 @@ pub(super) struct State {
     pub(super) joins: bool,
     /// Who it has found at those addresses, and where; no id if nobody answered. Empty until it has probed them.
     pub(super) join_addresses: Vec<(Option<NodeId>, String)>,
+    /// After a loss of state, the nodes that it has heard of, with their addresses if it knows them.
+    pub(super) heard_of: Vec<(NodeId, Option<String>)>,
+    /// Whether its directory has a damaged log that it no longer uses.
+    pub(super) has_log_aside: bool,
+    /// Its `--read-lease`, or the length that its cluster has; 0: none.
+    pub(super) lease_ms: u64,
+    pub(super) requires_tls: bool,
+    pub(super) has_users: bool,
     pub(super) config: u64,
     /// Empty before 0.3.0.
     pub(super) voters: Vec<NodeId>,
@@ -107,6 +118,8 @@ impl State {
         let (is_founded, applied) = (status["founded"] == true, number("applied").unwrap_or(0));
         let failure = |failure: &Value| Some((id_of(&failure["id"])?, failure["reason"].as_str()?.to_owned()));
         let place = |place: &Value| Some((id_of(&place["id"]), place["address"].as_str()?.to_owned()));
+        let peer = |peer: &Value| Some((id_of(&peer["id"])?, peer["address"].as_str().map(String::from)));
+        let is_damaged = status["damage"].as_array().map(|files| !files.is_empty());
         State {
             id: id_of(&status["id"]).unwrap_or(NodeId(0)),
             holds: match (is_founded, applied) {
@@ -121,6 +134,11 @@ impl State {
             cluster_name: text("cluster_name"),
             joins: status["joins"] == true,
             join_addresses: list("join_addresses").filter_map(place).collect(),
+            heard_of: list("known_peers").filter(|_| has_lost_state(reason)).filter_map(peer).collect(),
+            has_log_aside: has_lost_state(reason) && (reason.contains(SET_ASIDE) || is_damaged == Some(true)),
+            lease_ms: number("lease_ms").unwrap_or(0),
+            requires_tls: status["tls_mode"] == "require",
+            has_users: text("users").is_some_and(|users| users != "off"),
             config: number("config").unwrap_or(0),
             voters: ids("voters"),
             learners: ids("learners"),
@@ -136,11 +154,16 @@ impl State {
             has_certificate: text("tls_mode").is_some_and(|mode| mode != "off"),
             differs: !status["diverged"].is_null(),
             votes: status["voter"] == true,
-            is_damaged: status["damage"].as_array().map(|files| !files.is_empty()),
+            is_damaged,
             is_stalled: status["disk_stalled"] == true
                 || (status["lagging"] == true && number("installing_slot").is_none()),
             is_full: number("free_bytes").is_some_and(|free| free < disk_reserve(status)),
         }
+    }
+
+    /// Whether `synod salvage` may find entries in its directory.
+    pub(super) fn has_copy(&self) -> bool {
+        self.holds == Holds::Data || (self.holds == Holds::Remains && (self.applied > 0 || self.has_log_aside))
     }
 }
 

@@ -1,7 +1,7 @@
 //! From the states of all nodes to the diagnosis. Each list of rules begins with what endangers the data most.
 
 use super::node::{Holds, Node, State};
-use super::{Cluster, Diagnosis};
+use super::{Cluster, Copies, Diagnosis, Flag};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
 use synod_paxos::NodeId;
@@ -72,7 +72,7 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     let all = ids(states(nodes));
     let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
     let found = states(nodes).flat_map(|state| &state.join_addresses).flat_map(|(id, _)| id);
-    let unseen = states(nodes).flat_map(|state| &state.waits_for).chain(found);
+    let unseen = states(nodes).flat_map(|state| &state.waits_for).chain(found).chain(heard_of(nodes));
     let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
     let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
     let unseen = unseen.chain(unasked.map(|_| "the nodes in --join".into()));
@@ -81,12 +81,15 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
         true => Vec::from_iter(BTreeSet::from_iter(unseen)),
         false => silent.into_iter().map(Node::name).collect(),
     };
-    if !missing.is_empty() {
-        return Some(Diagnosis::NodesMissing { missing });
-    }
     if states(nodes).any(|state| state.holds == Holds::Remains) {
-        let remains = ids(states(nodes).filter(|state| state.holds == Holds::Remains && state.applied > 0));
-        return Some(Diagnosis::AllDataLost { remains });
+        let copies = Copies { found: found_copies(nodes), ..Copies::default() };
+        return Some(match missing.is_empty() {
+            true => Diagnosis::AllDataLost { copies },
+            false => Diagnosis::CopiesMissing { missing, copies },
+        });
+    }
+    if !missing.is_empty() {
+        return Some(Diagnosis::NodesMissing { missing, joins: states(nodes).any(|state| state.joins) });
     }
     if let Some(found) = founding_obstacle(nodes) {
         return Some(found);
@@ -129,17 +132,47 @@ fn founding_obstacle(nodes: &[Node]) -> Option<Diagnosis> {
     if !listed.is_empty() && states(nodes).any(|state| state.joins) {
         return Some(Diagnosis::MixedFlags { listed });
     }
-    let names = || states(nodes).filter_map(|state| state.cluster_name.as_ref());
-    let usual = names().min_by_key(|name| names().filter(|other| other != name).count())?;
-    misnamed(nodes, usual)
+    let name = usual(states(nodes).filter_map(|state| state.cluster_name.as_ref()));
+    name.and_then(|name| misnamed(nodes, name)).or_else(|| {
+        let ms = usual(states(nodes).map(|state| state.lease_ms))?;
+        let node = states(nodes).find(|state| state.lease_ms != ms).map(|state| state.id);
+        let wrong_lease = node.map(|node| Diagnosis::WrongFlag { node, flag: Flag::ReadLease { ms } });
+        wrong_lease
+            .or_else(|| states(nodes).find_map(|state| states(nodes).find_map(|other| less_secure(state, other))))
+    })
 }
 
-/// An empty node whose `--cluster-name` is not `name`.
+/// The most frequent value; in a tie, the first.
+fn usual<T: PartialEq>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut values = Vec::from_iter(values);
+    let differing = |index: &usize| values.iter().filter(|other| **other != values[*index]).count();
+    let index = (0..values.len()).min_by_key(differing)?;
+    Some(values.swap_remove(index))
+}
+
+/// A node without a cluster whose `--cluster-name` is not `name`.
 fn misnamed(nodes: &[Node], name: &str) -> Option<Diagnosis> {
     let is_misnamed = |state: &&State| state.cluster_name.as_ref().is_some_and(|other| other != name);
-    let mut empty = states(nodes).filter(|state| state.holds == Holds::Nothing);
-    let (node, name) = (empty.find(is_misnamed)?.id, name.into());
-    Some(Diagnosis::WrongName { node, name })
+    let state =
+        states(nodes).filter(|state| matches!(state.holds, Holds::Nothing | Holds::Backup { .. })).find(is_misnamed)?;
+    Some(Diagnosis::WrongName { node: state.id, name: name.into(), is_restored: state.holds != Holds::Nothing })
+}
+
+/// What `state` lacks beside `other` (`new-node-is-as-secure`).
+fn less_secure(state: &State, other: &State) -> Option<Diagnosis> {
+    let tls = (other.requires_tls && !state.requires_tls).then_some(Flag::TlsRequired);
+    let flag = tls.or((other.has_users && !state.has_users).then_some(Flag::Users))?;
+    Some(Diagnosis::WrongFlag { node: state.id, flag })
+}
+
+/// `advice-names-every-copy`: the nodes that answer and may have entries, including learners and former members.
+fn found_copies(nodes: &[Node]) -> BTreeMap<NodeId, String> {
+    let copies = answers(nodes).filter(|(_, state)| state.has_copy());
+    copies.map(|(node, state)| (state.id, node.address.clone())).collect()
+}
+
+fn heard_of(nodes: &[Node]) -> impl Iterator<Item = &NodeId> {
+    states(nodes).flat_map(|state| &state.heard_of).map(|(id, _)| id)
 }
 
 /// The nodes, as seen from the only founded cluster among them.
@@ -222,12 +255,11 @@ impl<'a> Founded<'a> {
         self.voters_with(is_witness).len() >= self.witnesses()
     }
 
-    /// The nodes whose directories `synod salvage` accepts, including learners and former members.
-    fn survivors(&self) -> Vec<NodeId> {
-        // A node that has set its log aside names no cluster, but its snapshot may be the newest copy.
-        let has_entries =
-            |state: &&State| state.holds == Holds::Data || (state.holds == Holds::Remains && state.applied > 0);
-        ids(states(self.nodes).filter(has_entries))
+    /// `advice-names-every-copy`, if the directories of the silent nodes `gone` are lost.
+    fn copies_without(&self, gone: &[NodeId]) -> Copies {
+        let known = self.voters.iter().chain(&self.learners).chain(heard_of(self.nodes));
+        let silent = known.filter(|id| !gone.contains(id) && states(self.nodes).all(|state| state.id != **id));
+        Copies { found: found_copies(self.nodes), silent: silent.copied().collect() }
     }
 
     /// Whether a member with its data answers under the same id.
@@ -268,10 +300,10 @@ impl<'a> Founded<'a> {
                 reason: "the cluster still has a quorum, so the node that answers may not be the member".into(),
             });
         }
-        let (survivors, silent) = (self.survivors(), self.silent(&[&self.voters[..], &self.learners].concat()));
-        Some(match survivors.is_empty() && silent.is_empty() {
-            true => Diagnosis::AllDataLost { remains: Vec::new() },
-            false => Diagnosis::LostMajority { lost, survivors, silent },
+        let copies = self.copies_without(&[]);
+        Some(match copies == Copies::default() {
+            true => Diagnosis::AllDataLost { copies },
+            false => Diagnosis::LostMajority { lost, copies },
         })
     }
 
@@ -284,7 +316,7 @@ impl<'a> Founded<'a> {
         let refusing = self.nodes.iter().filter(|node| node.member.is_some_and(|id| silent.contains(&id)));
         unreachable(refusing).or_else(|| {
             let can_recover = silent.iter().all(|node| self.can_recover(*node));
-            let salvage = (!can_recover).then(|| self.survivors());
+            let salvage = (!can_recover).then(|| self.copies_without(&silent));
             Some(Diagnosis::NoMajority { silent, salvage })
         })
     }
@@ -316,7 +348,7 @@ impl<'a> Founded<'a> {
             true if !can_recover && may_be_damaged => Diagnosis::DivergedMaybeDamaged { node },
             true => Diagnosis::Diverged { node, can_recover },
             // Only the silent voters can show who is right.
-            false => Diagnosis::NoMajority { silent, salvage: Some(self.survivors()) },
+            false => Diagnosis::NoMajority { salvage: Some(self.copies_without(&silent)), silent },
         })
     }
 
@@ -328,8 +360,18 @@ impl<'a> Founded<'a> {
         if !nodes.is_empty() {
             return Some(Diagnosis::StrayBackup { nodes });
         }
-        let mut own = states(self.nodes).filter(|state| state.is_of(self.cluster));
-        misnamed(self.nodes, own.find_map(|state| state.cluster_name.as_ref())?)
+        let own = || states(self.nodes).filter(|state| state.is_of(self.cluster));
+        let wrong_flag = |state: &State| {
+            own().find_map(|member| match state.lease_ms {
+                // A node without the flag takes the cluster's length.
+                ms if ms == 0 || ms == member.lease_ms => less_secure(state, member),
+                _ => Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms: member.lease_ms } }),
+            })
+        };
+        let mut refused =
+            states(self.nodes).filter(|state| state.cluster.is_none() && !state.is_founding(self.cluster));
+        let name = own().find_map(|state| state.cluster_name.as_ref());
+        name.and_then(|name| misnamed(self.nodes, name)).or_else(|| refused.find_map(wrong_flag))
     }
 
     fn stalled(&self) -> Option<Diagnosis> {

@@ -20,6 +20,8 @@ enum Kind {
     OtherCluster,
     /// Its log is set aside, and a snapshot is left.
     LogLost,
+    /// Its log is set aside, and it had no snapshot yet.
+    OnlyLogLeft,
     /// The scrub has found damage.
     Damaged,
     Outvoted,
@@ -27,11 +29,11 @@ enum Kind {
 }
 
 use Kind::{
-    Closed, Damaged, Down, Emptied, Empty, Full, Intact, LogLost, OtherBackup, OtherCluster, Outvoted, Recovering,
-    Restored,
+    Closed, Damaged, Down, Emptied, Empty, Full, Intact, LogLost, OnlyLogLeft, OtherBackup, OtherCluster, Outvoted,
+    Recovering, Restored,
 };
 
-const KINDS: [Kind; 13] = [
+const KINDS: [Kind; 14] = [
     Intact,
     Down,
     Closed,
@@ -42,6 +44,7 @@ const KINDS: [Kind; 13] = [
     OtherBackup,
     OtherCluster,
     LogLost,
+    OnlyLogLeft,
     Damaged,
     Outvoted,
     Full,
@@ -86,6 +89,7 @@ fn status(id: u16, kinds: &[Kind]) -> Value {
         OtherBackup => unfounded(60, "the cluster is not founded yet: this data directory holds a backup of slot 60"),
         OtherCluster => json!({ "cluster_id": "b", "has_quorum": false }),
         LogLost => unfounded(70, "lost its memory: its log was damaged, and is set aside"),
+        OnlyLogLeft => unfounded(0, "lost its memory: its log was damaged, and is set aside"),
         Damaged => json!({ "damage": [{ "file": "wal" }] }),
         Outvoted => json!({ "diverged": 80, "voter": false }),
         Full => json!({ "free_bytes": 1_000 }),
@@ -142,6 +146,8 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Empty, Restored, Empty], "partial_restore", "leave n2 alone. Stop n1 and n3"),
         (&[Restored, OtherBackup, Restored], "different_backups", "slot 60 on n2; slot 50 on n1 and n3"),
         (&[LogLost, Empty, LogLost], "all_data_lost", "directories of n1 and n3"),
+        (&[OnlyLogLeft, Emptied, Empty], "all_data_lost", "`synod salvage` on the directory of n1"),
+        (&[LogLost, Emptied, Down], "nodes_missing", "gone for good, run `synod salvage` on the directory of n1"),
         (&[Emptied, Emptied, Emptied], "all_data_lost", "restore a backup"),
         (&[Recovering, Emptied, Emptied], "all_data_lost", "restore a backup"),
         (&[Emptied, Intact, Intact], "recovering", "recovers by itself"),
@@ -181,6 +187,8 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
     let mut early = rows(&[Empty], true);
     early[0].answer.as_mut().unwrap()["join_addresses"] = json!([]);
     expect(&early, "nodes_missing", "the nodes in --join");
+    expect(&rows(&[Restored, Down], true), "nodes_missing", "restart the nodes without it in --join");
+    expect(&rows(&[Restored, Down], false), "nodes_missing", "restart the nodes without it in --cluster");
     expect(&rows(&[Empty, Empty], false), "no_leader", "wait");
 }
 
@@ -325,6 +333,50 @@ fn no_founding_is_advised_that_would_be_refused() {
     let mut named = changed(&[Empty; 3], &[1, 2, 3], &json!({ "cluster_name": "synod" }));
     named[0].answer.as_mut().unwrap()["cluster_name"] = "other".into();
     expect(&named, "wrong_name", "start n1 with --cluster-name synod");
+    let mut restored = changed(&[Restored; 3], &[1, 2, 3], &json!({ "cluster_name": "synod" }));
+    restored[0].answer.as_mut().unwrap()["cluster_name"] = "other".into();
+    expect(&restored, "wrong_name", "restore the same backup there again, and start it with --cluster-name synod");
+}
+
+#[test]
+fn a_flag_for_which_a_node_is_refused_is_named() {
+    for (kinds, ids, changes, words) in [
+        ([Empty, Intact, Intact], &[1][..], json!({ "lease_ms": 500 }), "restart n1 without --read-lease"),
+        ([Empty, Intact, Intact], &[2, 3], json!({ "tls_mode": "require" }), "restart n1 with --tls-mode require"),
+        ([Empty, Intact, Intact], &[2, 3], json!({ "users": "0a" }), "restart n1 with the same --users"),
+        ([Restored; 3], &[2, 3], json!({ "lease_ms": 500 }), "restart n1 with --read-lease 500ms"),
+        ([Empty; 3], &[3], json!({ "lease_ms": 500 }), "restart n3 without --read-lease"),
+        ([Empty; 3], &[3], json!({ "users": "0a" }), "restart n1 with the same --users"),
+    ] {
+        expect(&changed(&kinds, ids, &changes), "wrong_flag", words);
+    }
+    // An empty node takes the length of its cluster, and members may differ during a rolling restart.
+    expect(&changed(&[Empty, Intact, Intact], &[2, 3], &json!({ "lease_ms": 500 })), "recovering", "");
+    expect(&changed(&[Intact; 3], &[3], &json!({ "users": "0a" })), "", "");
+}
+
+#[test]
+fn a_node_that_the_voters_have_heard_of_is_asked_and_named() {
+    let heard = json!({ "known_peers": [{ "id": 7, "address": "db7:1" }] });
+    let replica = |role: &str| {
+        let mut status = status(1, &[Intact, Emptied, Emptied]);
+        (status["id"], status["role"]) = (7.into(), role.into());
+        status["learners"] = if role == "learner" { json!([7, 8]) } else { json!([8]) };
+        status
+    };
+    let with = |kinds: &[Kind], answer| [changed(kinds, &[1], &heard), vec![row(7, answer)]].concat();
+    let emptied = changed(&[Emptied; 3], &[1], &heard);
+    assert!(further_endpoints(&emptied).contains(&"db7:1".into()));
+    expect(&emptied, "nodes_missing", "start n7 with the old data");
+    expect(&with(&[Emptied; 3], Err(NoStatus::Down(String::new()))), "nodes_missing", "gone for good, stop the nodes");
+    for role in ["learner", "removed"] {
+        let rows = with(&[Emptied; 3], Ok(replica(role)));
+        expect(&rows, "lost_majority", "data is left on n7 at db7:1");
+        expect(&rows, "lost_majority", "directories of n7 and n8");
+        expect(&with(&[Emptied, Down, Down], Ok(replica(role))), "no_majority", "directories of n7 and n8");
+    }
+    expect(&changed(&[Recovering, Emptied, Emptied], &[1], &heard), "lost_majority", "directory of n7");
+    assert!(!further_endpoints(&changed(&[Recovering, Intact, Intact], &[1], &heard)).contains(&"db7:1".into()));
 }
 
 #[test]
@@ -380,15 +432,19 @@ fn no_advice_gives_up_the_only_copy() {
             check(is_alike && matches!(kinds[0], Empty | Restored | OtherBackup), "a founding loses nothing");
             check(says(&["--restored"]) == (kinds[0] != Empty), "a restore is checked");
         }
-        if let Diagnosis::LostMajority { survivors, silent, .. } = &found {
+        if let Diagnosis::LostMajority { copies, .. } = &found {
             for (id, kind) in (1..).map(NodeId).zip(&kinds) {
-                let may_have_data = kind.is_witness() || kind.is_silent() || matches!(kind, Outvoted | LogLost);
-                let is_named = survivors.contains(&id) || silent.contains(&id);
+                let may_have_data =
+                    kind.is_witness() || kind.is_silent() || matches!(kind, Outvoted | LogLost | OnlyLogLeft);
+                let is_named = copies.found.contains_key(&id) || copies.silent.contains(&id);
                 check(is_named == may_have_data, "salvage reads every copy");
             }
         }
-        if let Diagnosis::AllDataLost { remains } = &found {
-            check(remains.len() == count(|kind| kind == LogLost), "salvage reads every snapshot");
+        if let Diagnosis::AllDataLost { copies } = &found {
+            check(
+                copies.found.len() == count(|kind| matches!(kind, LogLost | OnlyLogLeft)),
+                "salvage reads all remains",
+            );
             let copies = count(|kind| kind.is_witness() || kind.is_silent() || kind == Outvoted);
             check(copies == 0, "no copy is left");
         }

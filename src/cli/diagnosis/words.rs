@@ -1,9 +1,9 @@
 //! A diagnosis as text: its stable name, what has happened, and the next step.
 
-use super::{Cluster, Diagnosis};
+use super::{Cluster, Copies, Diagnosis, Flag};
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 use synod_node::console::counted;
-use synod_paxos::NodeId;
 
 impl Diagnosis {
     /// The name in JSON output.
@@ -12,7 +12,7 @@ impl Diagnosis {
             Diagnosis::NoAnswer { .. } => "no_answer",
             Diagnosis::IdInUse { .. } => "id_in_use",
             Diagnosis::MixedFlags { .. } => "mixed_flags",
-            Diagnosis::NodesMissing { .. } => "nodes_missing",
+            Diagnosis::NodesMissing { .. } | Diagnosis::CopiesMissing { .. } => "nodes_missing",
             Diagnosis::WaitsForInit { .. } => "waits_for_init",
             Diagnosis::WaitsForInitRestored { .. } => "waits_for_init_restored",
             Diagnosis::PartialRestore { .. } => "partial_restore",
@@ -25,6 +25,7 @@ impl Diagnosis {
             Diagnosis::WrongDirectory { .. } => "wrong_directory",
             Diagnosis::StrayBackup { .. } => "stray_backup",
             Diagnosis::WrongName { .. } => "wrong_name",
+            Diagnosis::WrongFlag { .. } => "wrong_flag",
             Diagnosis::DuplicateId { .. } => "duplicate_id",
             Diagnosis::FullDisk { .. } => "full_disk",
             Diagnosis::Damage { .. } => "damage",
@@ -58,7 +59,7 @@ impl Diagnosis {
                 "the nodes cannot found a cluster: --cluster is used on {}, and --join on the others",
                 and(listed)
             ),
-            Diagnosis::NodesMissing { missing } => {
+            Diagnosis::NodesMissing { missing, .. } | Diagnosis::CopiesMissing { missing, .. } => {
                 format!("no node that answers has a cluster, and there is no answer from {}", and(missing))
             }
             Diagnosis::WaitsForInit { .. } => {
@@ -76,10 +77,11 @@ impl Diagnosis {
                 let backups = backups.iter().map(|(nodes, slot)| format!("slot {slot} on {}", and(nodes)));
                 format!("the nodes hold different backups: {}", Vec::from_iter(backups).join("; "))
             }
-            Diagnosis::AllDataLost { .. } => "no node has the cluster's log any more".into(),
-            Diagnosis::LostMajority { lost, .. } => format!(
-                "the majority is lost: the cluster's data is missing on {}, and too few voters are left to recover it",
-                and(lost)
+            Diagnosis::AllDataLost { copies } => format!("no node has an intact log of the cluster{}", copies.places()),
+            Diagnosis::LostMajority { lost, copies } => format!(
+                "the majority is lost: the cluster's data is missing on {}, and too few voters are left to recover it{}",
+                and(lost),
+                copies.places()
             ),
             Diagnosis::NoMajority { silent, .. } => {
                 format!("the cluster needs more voters, and there is no answer from {}", and(silent))
@@ -97,7 +99,17 @@ impl Diagnosis {
             Diagnosis::StrayBackup { nodes } => {
                 format!("a backup was restored on {}, but the other nodes still have their cluster", and(nodes))
             }
-            Diagnosis::WrongName { node, name } => format!("{node} is of another cluster: its name is not {name:?}"),
+            Diagnosis::WrongName { node, name, .. } => {
+                format!("{node} is of another cluster: its name is not {name:?}")
+            }
+            Diagnosis::WrongFlag { node, flag } => {
+                let flag = match flag {
+                    Flag::ReadLease { .. } => "--read-lease",
+                    Flag::TlsRequired => "--tls-mode",
+                    Flag::Users => "--users",
+                };
+                format!("{node} differs from the other nodes in {flag}, so they refuse it")
+            }
             Diagnosis::DuplicateId { node } => format!("two processes run as {node}"),
             Diagnosis::FullDisk { nodes, refuses_writes } => {
                 let effect = if *refuses_writes { ", so writes are refused" } else { "" };
@@ -147,18 +159,28 @@ impl Diagnosis {
                 see("Changing members")
             ),
             Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
-            Diagnosis::NodesMissing { missing } => format!(
-                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster before all nodes answer",
-                and(missing)
+            Diagnosis::NodesMissing { missing, joins } => format!(
+                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster \
+                 before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
+                 without it in {}",
+                and(missing),
+                if *joins { "--join" } else { "--cluster" }
+            ),
+            Diagnosis::CopiesMissing { missing, copies } => format!(
+                "start {} with the old data, which may be the only copy, or repair the network. Only if that data is gone for \
+                 good, {}",
+                and(missing),
+                copies.last_resort()
             ),
             Diagnosis::WaitsForInit { list } => format!(
                 "if the cluster is new, run `synod init {list}`. If it had data, start the nodes with their old directories, \
-                 or else restore a backup on each {}",
+                 read replicas included, or else restore a backup on each {}",
                 see("Restoring")
             ),
             Diagnosis::WaitsForInitRestored { list, .. } => format!("run `synod init --restored {list}`"),
             Diagnosis::PartialRestore { restored, empty } => format!(
-                "leave {} alone. Stop {}, and run `synod restore` there with the same backup and a new directory {}",
+                "leave {} alone. Stop {}, and run `synod restore` there with the same backup, the same --min-revision and a new \
+                 directory {}",
                 and(restored),
                 and(empty),
                 see("Restoring")
@@ -168,28 +190,19 @@ impl Diagnosis {
                  there with that backup and the same --min-revision {}",
                 see("Restoring")
             ),
-            Diagnosis::AllDataLost { remains } if remains.is_empty() => format!(
-                "stop the nodes, move their directories aside, and restore a backup on each {}",
-                see("Restoring")
+            Diagnosis::AllDataLost { copies } => format!(
+                "if a read replica or a former member still has its directory, start it. Otherwise {}",
+                copies.last_resort()
             ),
-            Diagnosis::AllDataLost { remains } => format!("keep all directories, and {}", salvage(remains)),
-            Diagnosis::LostMajority {
-                lost,
-                survivors,
-                silent,
-            } => format!(
+            Diagnosis::LostMajority { lost, copies } => format!(
                 "if the old data of {} still exists, start with that. Otherwise {}",
                 and(lost),
-                salvage(&sorted([&survivors[..], silent].concat()))
+                copies.last_resort()
             ),
-            Diagnosis::NoMajority {
-                silent,
-                salvage: survivors,
-            } => {
-                let otherwise = match survivors.as_deref() {
+            Diagnosis::NoMajority { silent, salvage } => {
+                let otherwise = match salvage {
                     None => format!("start with an empty directory {}", see("Losing a disk")),
-                    Some([]) => format!("restore a backup {}", see("Restoring")),
-                    Some(survivors) => salvage(survivors),
+                    Some(copies) => copies.last_resort(),
                 };
                 format!(
                     "start {} with the old data, or repair the network. Only if that data is gone for good, {otherwise}",
@@ -201,7 +214,7 @@ impl Diagnosis {
             }
             Diagnosis::TwoClusters { .. } => format!(
                 "decide which cluster is yours, and leave only its nodes in --endpoints. If the other one is a leftover, take a \
-                 backup of it, stop it, and keep its directories {}",
+                 backup of it if it serves, stop it, and keep its directories {}",
                 see("Two clusters")
             ),
             Diagnosis::WrongDirectory { .. } => format!(
@@ -215,9 +228,19 @@ impl Diagnosis {
                 and(nodes),
                 see("Restoring")
             ),
-            Diagnosis::WrongName { node, name } => {
+            Diagnosis::WrongName { node, name, is_restored: false } => {
                 format!("start {node} with --cluster-name {name} and a new directory")
             }
+            Diagnosis::WrongName { node, name, .. } => format!(
+                "stop {node}, move its directory aside, restore the same backup there again, and start it with --cluster-name \
+                 {name}"
+            ),
+            Diagnosis::WrongFlag { node, flag } => match flag {
+                Flag::ReadLease { ms: 0 } => format!("restart {node} without --read-lease"),
+                Flag::ReadLease { ms } => format!("restart {node} with --read-lease {ms}ms"),
+                Flag::TlsRequired => format!("restart {node} with --tls-mode require and its certificate"),
+                Flag::Users => format!("restart {node} with the same --users as the others"),
+            },
             Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them. A further node needs its own id and a new directory".into(),
             Diagnosis::FullDisk { .. } => format!(
                 "free space outside the data directory, or enlarge the disk; no restart is needed. If `synod backup` fails \
@@ -231,7 +254,7 @@ impl Diagnosis {
                 )
             }
             Diagnosis::Damage { node, .. } => format!(
-                "do not restart {node}. Copy the data with `synod export` now, and wait for the repair {}",
+                "do not restart {node}. Run `synod backup` now, or `synod export` if that fails, and wait for the repair {}",
                 see("Damage")
             ),
             Diagnosis::Diverged {
@@ -299,23 +322,35 @@ impl Display for Cluster {
     }
 }
 
-fn salvage(from: &[NodeId]) -> String {
-    let directories = if from.len() == 1 { "directory" } else { "directories" };
-    format!(
-        "run `synod salvage` on the {directories} of {}, and restore the result as a new cluster {}",
-        and(from),
-        see("A lost majority")
-    )
+impl Copies {
+    /// Where data is known to be left, as the end of a finding.
+    fn places(&self) -> String {
+        let places = Vec::from_iter(self.found.iter().map(|(id, address)| format!("{id} at {address}")));
+        if places.is_empty() { String::new() } else { format!("; data is left on {}", and(&places)) }
+    }
+
+    /// The step that gives up the old cluster.
+    fn last_resort(&self) -> String {
+        let from = Vec::from_iter(BTreeSet::from_iter(self.found.keys().chain(&self.silent)));
+        if from.is_empty() {
+            return format!(
+                "stop the nodes, move their directories aside, and restore a backup on each {}",
+                see("Restoring")
+            );
+        }
+        let directories = if from.len() == 1 { "directory" } else { "directories" };
+        format!(
+            "run `synod salvage` on the {directories} of {}. Then stop all old nodes, keep their directories, and restore the \
+             result as a new cluster, or your last backup if that is newer {}",
+            and(&from),
+            see("A lost majority")
+        )
+    }
 }
 
 fn see(section: &str) -> String {
     let page = if matches!(section, "Changing members" | "Restoring") { "operations" } else { "troubleshooting" };
     format!("(docs/{page}.md, \"{section}\")")
-}
-
-fn sorted(mut nodes: Vec<NodeId>) -> Vec<NodeId> {
-    nodes.sort_unstable();
-    nodes
 }
 
 /// `n1, n2 and n3`.
