@@ -260,7 +260,8 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
         warnings
             .push(format!("slot {slot} was skipped: its writes are missing, and later ones may have other results"));
     }
-    if salvaged.coverage.voters.is_empty() {
+    let Coverage { voters, missing, .. } = &salvaged.coverage;
+    if voters == missing && (voters.is_empty() || !salvaged.damaged_logs.is_empty()) {
         warnings.push("read no voter with an intact log. The latest writes may be missing".into());
     } else if !salvaged.coverage.is_complete() {
         let mut missing: Vec<String> = salvaged.coverage.missing.iter().map(NodeId::to_string).collect();

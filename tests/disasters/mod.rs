@@ -252,6 +252,19 @@ table! {
             }),
         ],
     },
+    a_damaged_node_without_peers_or_leader_is_salvaged_while_it_runs: Row {
+        section: "Damage",
+        cluster: (1, Cluster),
+        cause: |site| {
+            site.run("synod debug 1 fault acceptor down 5m"); // holds the repair
+            flip_bit(site, 1);
+            site.run("synod debug 1 scrub now");
+        },
+        steps: &[("damage", "without a leader `synod salvage --past-damage`", |site, _| {
+            site.run("synod salvage saved.snap --data-dir /data/1 --past-damage");
+            restore(site, "saved.snap", &[1]);
+        })],
+    },
     a_node_that_cannot_repair_its_damage_recovers: Row {
         section: "Damage",
         cluster: (3, Join),

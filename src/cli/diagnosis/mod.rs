@@ -43,8 +43,9 @@ pub(super) enum Diagnosis {
     IdInUse { nodes: Vec<(NodeId, String)> },
     /// No node has a cluster. The `listed` ones use `--cluster`, and the others `--join`.
     MixedFlags { listed: Vec<NodeId> },
-    /// The nodes that answer have no cluster, and others are silent. `joins`: they use `--join`.
-    NodesMissing { missing: Vec<String>, joins: bool },
+    /// The nodes that answer have no cluster, and others are silent. `joins`: they use `--join`. `has_begun`: one holds a
+    /// roster, which no founding with fewer nodes may replace.
+    NodesMissing { missing: Vec<String>, joins: bool, has_begun: bool },
     /// The same, but some have lost a cluster's data.
     CopiesMissing { missing: Vec<String>, copies: Copies },
     /// All nodes answer, are empty, and use `--join`. `list`: the arguments of `synod init`.
@@ -77,8 +78,10 @@ pub(super) enum Diagnosis {
     DuplicateId { node: NodeId },
     /// Nodes with less than their `--disk-reserve`.
     FullDisk { nodes: Vec<NodeId>, refuses_writes: bool },
-    /// A running node has damaged files. `has_peers`: enough others answer from which it could recover.
+    /// A running node has damaged files. `has_peers`: enough others without damage answer from which it could recover.
     Damage { node: NodeId, has_peers: bool },
+    /// Like `Damage`, but the node cannot repair its files, and no longer votes.
+    Stranded { node: NodeId, has_peers: bool },
     /// A node's data differs from another's. `can_recover`: a majority has outvoted it, and still answers.
     Diverged { node: NodeId, can_recover: bool },
     /// Like `Diverged` without `can_recover`, but this user is not told whether a restart would meet damaged files.

@@ -11,6 +11,9 @@ const DISK_RESERVE_DEFAULT: u64 = 16 << 20;
 /// How the `voter_reason` of a node describes a log that it has renamed.
 const SET_ASIDE: &str = "set aside";
 
+/// The kind of damage by which a node reports that it has given up its files.
+const UNWRITABLE: &str = "unwritable";
+
 /// An endpoint, or a member that is none of the endpoints.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
@@ -78,6 +81,8 @@ pub(super) struct State {
     pub(super) votes: bool,
     /// Only admins are told.
     pub(super) is_damaged: Option<bool>,
+    /// Its files are incomplete and cannot be repaired, so its data is whole only in memory.
+    pub(super) is_stranded: bool,
     /// Its disk hangs, or it applies nothing although it installs no snapshot.
     pub(super) is_stalled: bool,
     pub(super) is_full: bool,
@@ -155,6 +160,7 @@ impl State {
             differs: !status["diverged"].is_null(),
             votes: status["voter"] == true,
             is_damaged,
+            is_stranded: list("damage").any(|found| found["kind"] == UNWRITABLE),
             is_stalled: status["disk_stalled"] == true
                 || (status["lagging"] == true && number("installing_slot").is_none()),
             is_full: number("free_bytes").is_some_and(|free| free < disk_reserve(status)),

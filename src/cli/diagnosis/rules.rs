@@ -89,7 +89,9 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
         });
     }
     if !missing.is_empty() {
-        return Some(Diagnosis::NodesMissing { missing, joins: states(nodes).any(|state| state.joins) });
+        let joins = states(nodes).any(|state| state.joins);
+        let has_begun = states(nodes).any(|state| state.founding.is_some());
+        return Some(Diagnosis::NodesMissing { missing, joins, has_begun });
     }
     if let Some(found) = founding_obstacle(nodes) {
         return Some(found);
@@ -213,6 +215,8 @@ impl<'a> Founded<'a> {
             |all: &Self| id_in_use(all.nodes, |state| state.holds == Holds::Nothing && all.has_twin(state)),
             |all: &Self| without_tls(all.nodes),
             Founded::unfinished_founding,
+            // The next two rules would salvage its directory, and stop it.
+            Founded::stranded,
             Founded::lost_majority,
             Founded::no_majority,
             Founded::full_disk,
@@ -251,8 +255,12 @@ impl<'a> Founded<'a> {
 
     /// `advice-keeps-the-only-copy`: whether `node` would recover with an empty directory.
     fn can_recover(&self, node: NodeId) -> bool {
-        let is_witness = |state: &State| state.id != node && state.holds == Holds::Data && !state.differs;
-        self.voters_with(is_witness).len() >= self.witnesses()
+        self.voters_with(|state| state.is_witness_for(node)).len() >= self.witnesses()
+    }
+
+    /// Whether `node` could recover even if all nodes with damaged files stopped.
+    fn has_sound_peers(&self, node: NodeId) -> bool {
+        self.voters_with(|state| state.is_witness_for(node) && state.is_damaged != Some(true)).len() >= self.witnesses()
     }
 
     /// `advice-names-every-copy`, if the directories of the silent nodes `gone` are lost.
@@ -287,6 +295,11 @@ impl<'a> Founded<'a> {
         let founded = || members().filter(|state| state.is_of(self.cluster));
         let cut_off = unaware.find_map(|from| founded().find_map(|to| missing_link(from, to)));
         cut_off.or_else(|| self.full_disk()).or((!self.cluster.serves).then_some(Diagnosis::NoLeader))
+    }
+
+    fn stranded(&self) -> Option<Diagnosis> {
+        let node = self.members.iter().find(|state| state.is_stranded && state.holds == Holds::Data)?.id;
+        Some(Diagnosis::Stranded { node, has_peers: self.has_sound_peers(node) })
     }
 
     fn lost_majority(&self) -> Option<Diagnosis> {
@@ -334,7 +347,7 @@ impl<'a> Founded<'a> {
         let mut damaged =
             self.members.iter().filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
         damaged.find_map(|state| {
-            let (node, has_peers) = (state.id, self.can_recover(state.id));
+            let (node, has_peers) = (state.id, self.has_sound_peers(state.id));
             (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
         })
     }
@@ -421,6 +434,10 @@ impl<'a> Founded<'a> {
 impl State {
     fn is_of(&self, cluster: &Cluster) -> bool {
         self.cluster.as_ref() == Some(&cluster.id)
+    }
+
+    fn is_witness_for(&self, node: NodeId) -> bool {
+        self.id != node && self.holds == Holds::Data && !self.differs
     }
 
     fn is_founding(&self, cluster: &Cluster) -> bool {

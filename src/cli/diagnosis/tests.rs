@@ -171,6 +171,7 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Outvoted, Down, Intact], "no_majority", "start n2"),
         (&[Outvoted, Outvoted, Intact], "diverged", "keep a copy of every directory"),
         (&[Damaged], "damage", "do not restart n1"),
+        (&[Damaged, Damaged, Damaged], "damage", "do not restart n1. Run `synod backup` now"),
         (&[Damaged, Intact, Intact], "damage", "wait for the repair, keep"),
         (&[Full, Intact, Intact], "full_disk", "full on n1\n"),
         (&[Full, Full, Intact], "full_disk", "writes are refused"),
@@ -287,6 +288,7 @@ fn a_founder_with_the_roster_only_needs_a_connection() {
         }
     }
     expect(&changed(&[Empty; 3], &[1], &cut_off), "waits_for_init", "");
+    expect(&changed(&[Empty, Down], &[1], &cut_off), "nodes_missing", "first move their directories aside");
     let other = json!({ "cluster_id": "b", "peers_up": [] });
     expect(&changed(&[Restored, Intact, Intact], &[1], &other), "stray_backup", "n1");
 }
@@ -310,6 +312,15 @@ fn every_node_at_the_join_addresses_is_asked_and_counted() {
 
     let beside_cluster = changed(&[Restored, Intact], &[1], &json!({ "join_addresses": found }));
     assert_eq!(further_endpoints(&beside_cluster), ["a:1"]);
+}
+
+#[test]
+fn a_node_whose_data_is_only_in_memory_is_backed_up_before_it_stops() {
+    let stranded = json!({ "damage": [{ "kind": "unwritable" }], "voter": false });
+    expect(&changed(&[Intact; 3], &[1], &stranded), "damage", "stop n1, move its directory aside");
+    for kinds in [[Intact, Damaged, Intact], [Intact, Down, Down], [Intact, Emptied, Emptied]] {
+        expect(&changed(&kinds, &[1], &stranded), "damage", "do not stop n1 before `synod backup`");
+    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl Diagnosis {
             Diagnosis::WrongFlag { .. } => "wrong_flag",
             Diagnosis::DuplicateId { .. } => "duplicate_id",
             Diagnosis::FullDisk { .. } => "full_disk",
-            Diagnosis::Damage { .. } => "damage",
+            Diagnosis::Damage { .. } | Diagnosis::Stranded { .. } => "damage",
             Diagnosis::Diverged { .. } | Diagnosis::DivergedMaybeDamaged { .. } => "diverged",
             Diagnosis::Stalled { .. } => "stalled",
             Diagnosis::NoTls { .. } => "no_tls",
@@ -116,7 +116,10 @@ impl Diagnosis {
                 format!("the disk is full on {}{effect}", and(nodes))
             }
             Diagnosis::Damage { node, has_peers: true } => format!("{node} has damaged files"),
-            Diagnosis::Damage { node, .. } => {
+            Diagnosis::Stranded { node, has_peers: true } => {
+                format!("{node} has damaged files, and cannot repair them")
+            }
+            Diagnosis::Damage { node, .. } | Diagnosis::Stranded { node, .. } => {
                 format!("{node} has damaged files, and its memory may hold the only good copy")
             }
             Diagnosis::Diverged { node, can_recover: true } => {
@@ -159,12 +162,13 @@ impl Diagnosis {
                 see("Changing members")
             ),
             Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
-            Diagnosis::NodesMissing { missing, joins } => format!(
+            Diagnosis::NodesMissing { missing, joins, has_begun } => format!(
                 "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster \
                  before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
-                 without it in {}",
+                 without it in {}{}",
                 and(missing),
-                if *joins { "--join" } else { "--cluster" }
+                if *joins { "--join" } else { "--cluster" },
+ if *has_begun { ". A founding has begun with it, so first move their directories aside, and repeat any restore" } else { "" }
             ),
             Diagnosis::CopiesMissing { missing, copies } => format!(
                 "start {} with the old data, which may be the only copy, or repair the network. Only if that data is gone for \
@@ -254,8 +258,18 @@ impl Diagnosis {
                 )
             }
             Diagnosis::Damage { node, .. } => format!(
-                "do not restart {node}. Run `synod backup` now, or `synod export` if that fails, and wait for the repair {}",
+                "do not restart {node}. Run `synod backup` now, and wait for the repair. If the backup fails, use `synod export`, \
+                 or without a leader `synod salvage --past-damage` {}",
                 see("Damage")
+            ),
+            Diagnosis::Stranded { node, has_peers: true } => format!(
+                "stop {node}, move its directory aside, repair the disk, and start it with an empty one. Keep the other nodes up {}",
+                see("Damage")
+            ),
+            Diagnosis::Stranded { node, .. } => format!(
+                "do not stop {node} before `synod backup` has succeeded. Then start any voter that is down. If too few have intact \
+                 data, stop all nodes, keep their directories, and restore that backup as a new cluster {}",
+                see("Restoring")
             ),
             Diagnosis::Diverged {
                 node,
