@@ -13,7 +13,10 @@ use bytes::Bytes;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 use synod::kv::elements::Load;
-use synod::kv::{Action, Answer, Comparison, Condition, Done, Expect, Op, Query, Range, SessionRef, Ttl, Txn};
+use synod::kv::{
+    Action, ActionAnswer, ActionError, Answer, Comparison, Condition, Done, Expect, LeaseQuery, Op, Query, Range,
+    SessionRef, Ttl, Txn,
+};
 use synod::paxos::{LogTime, Slot};
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
 use synod::wire::{Outcome, RequestOp, Served};
@@ -22,6 +25,7 @@ use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS, SENTINEL_ADDRESS};
 const MIB: usize = 1 << 20;
 /// Stands for the version that a request needs if it exceeds the limits of all.
 const NEVER: u16 = u16::MAX;
+const TOO_LARGE: ActionAnswer = ActionAnswer::Failed(ActionError::TooLarge);
 
 /// Sizes on both sides of each limit, and the version that each needs.
 type Sizes = &'static [(usize, u16)];
@@ -58,6 +62,13 @@ const KINDS: &[Kind] = &[
     ("transaction", 2, TXN, |node, n| {
         node.txn(Txn::default().then([Action::put("k", bytes(n / 2)), Action::put("l", bytes(n / 2))]))
     }),
+    ("append", 2, VALUE.split_at(2).0, |node, n| {
+        node.txn(Txn::default().then([Action::put("k", bytes(n - 1)), Action::append("k", "v")]))
+    }),
+    ("set range", 2, VALUE.split_at(2).0, |node, n| {
+        node.txn(Txn::default().then([Action::del("k"), Action::set_range("k", n as u32 - 1, "v")]))
+    }),
+    ("lease id", 3, KEY, |node, n| node.txn(Txn::of(Action::revoke(bytes(n))))),
     ("actions", 2, COUNT, |node, n| node.txn(Txn::default().then((0..n).map(|_| Action::del(bytes(1024)))))),
     ("load", 3, ELEMENTS, |node, n| {
         let elements = vec![(bytes(n / 2), bytes(n - n / 2))];
@@ -66,6 +77,11 @@ const KINDS: &[Kind] = &[
     ("get", 1, KEY, |node, n| node.read(RequestOp::Get { key: bytes(n) })),
     ("keys", 1, COUNT, |node, n| node.read(RequestOp::Query(Query::Keys(vec![bytes(1023); n])))),
     ("range", 1, KEY, |node, n| node.read(RequestOp::Query(Query::Range(Range::of_prefix("w".repeat(n)))))),
+    ("old read", 1, KEY, |node, n| node.read(RequestOp::Query(Query::Keys(vec![bytes(n)]).at(node.revision)))),
+    ("stale read", 1, KEY, |node, n| node.read(RequestOp::GetStale { key: bytes(n), at_least: Slot::ZERO })),
+    ("elements", 1, KEY, |node, n| node.read(RequestOp::Elements { key: "e".repeat(n).into(), version: 0, rank: 0 })),
+    ("leases", 1, COUNT, |node, n| node.read(RequestOp::Query(Query::Leases(LeaseQuery::OfKeys(vec![bytes(1024); n]))))),
+    ("watch", 1, KEY, |node, n| node.read(RequestOp::Watch { range: Range::of_prefix("w".repeat(n)), after: node.revision })),
 
     ("SET", 1, VALUE, |node, n| node.redis(&["SET", "k", &text(n)])),
     ("SET of a long key", 1, KEY, |node, n| node.redis(&["SET", &text(n), "v"])),
@@ -131,6 +147,8 @@ struct Node {
     debug: SocketAddr,
     /// The last id of a client, a session or an idempotency key.
     last_id: u128,
+    /// That of the last answer.
+    revision: u64,
 }
 
 impl Node {
@@ -142,6 +160,7 @@ impl Node {
             api: cluster.api_address(id),
             debug: cluster.debug_address(id),
             last_id: u128::from(id) << 32,
+            revision: 0,
         }
     }
 
@@ -152,7 +171,15 @@ impl Node {
 
     fn ask(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Result<Served, String> {
         match self.binary.request(session, number, op).expect("the connection stays open") {
-            Outcome::Done(served) => Ok(served),
+            Outcome::Done(Served::Done(Done { answer: Answer::Txn(txn), .. })) if txn.answers.contains(&TOO_LARGE) => {
+                Err(ActionError::TooLarge.to_string())
+            }
+            Outcome::Done(served) => {
+                if let Served::Done(done) = &served {
+                    self.revision = done.revision;
+                }
+                Ok(served)
+            }
             Outcome::NotDone { code, detail, .. } => Err(format!("{code:?}: {detail}")),
             Outcome::Unknown { code } => panic!("the outcome is unknown: {code:?}"),
         }

@@ -185,6 +185,20 @@ table! {
             ("waits_for_init_restored", "--restored 1=db1:7001`", run_command),
         ],
     },
+    a_machine_that_is_gone_is_taken_out_of_the_list_after_a_restore: Row {
+        section: "All data is lost",
+        cluster: (2, Cluster),
+        cause: |site| {
+            site.lose(&[1, 2]);
+            site.start(&[1]);
+        },
+        steps: &[("nodes_missing", "--cluster. If the cluster had data, first restore a backup on each", |site, _| {
+            site.endpoints = vec![1];
+            site.lose(&[1]);
+            site.run("synod restore monday.snap --data-dir /data/1");
+            site.start_as(1, "--id 1 --cluster 1=db1:7001");
+        })],
+    },
     restored_nodes_get_the_flags_of_the_others: Row {
         section: "All data is lost",
         cluster: (2, Join),

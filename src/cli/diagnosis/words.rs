@@ -167,8 +167,14 @@ impl Diagnosis {
                  before all nodes answer. If a machine is gone for good, take it out of --endpoints, and restart the nodes \
                  without it in {}{}",
                 and(missing),
-                if *joins { "--join" } else { "--cluster" },
- if *has_begun { ". A founding has begun with it, so first move their directories aside, and repeat any restore" } else { "" }
+                match joins {
+                    true => "--join",
+                    false => "--cluster. If the cluster had data, first restore a backup on each, or they found an empty store",
+                },
+                match has_begun {
+                    true => ". A founding has begun with it, so first move their directories aside, and repeat any restore",
+                    false => "",
+                }
             ),
             Diagnosis::CopiesMissing { missing, copies } => format!(
                 "start {} with the old data, which may be the only copy, or repair the network. Only if that data is gone for \

@@ -477,7 +477,9 @@ impl ActionError {
             ActionError::NotANumber => "the value is not a whole number",
             ActionError::NotADecimal => "the value is not a decimal number",
             ActionError::Overflow => "the result is outside the range of numbers",
-            ActionError::TooLarge => "the value or the answer would be too large",
+            ActionError::TooLarge => {
+                "the value or the answer would be too large (until synod finish-upgrade has run, a value has at most 1 MiB)"
+            }
             ActionError::NoLease => "the lease has expired, was revoked, or was never granted",
             ActionError::LeaseExists => "a lease with this id exists already",
             ActionError::LeaseFull => "the lease is full: it holds at most 10,000 keys with 1 MiB of names",
