@@ -1,4 +1,13 @@
 //! `synodd --join` and `synod init`, with real processes.
+//!
+//! * `refusals`, `races`: the rules of a node, on the `machines` that a test steps by hand.
+//! * `command`: the rules of the command, against scripted nodes. `killed`: the command dies after each of its steps.
+
+mod command;
+mod killed;
+mod machines;
+mod races;
+mod refusals;
 
 use crate::support::process::Process;
 use crate::support::run::{Ran, Run};
