@@ -229,13 +229,15 @@ fn a_record_of_another_cluster_or_one_that_is_out_of_reach_stops_the_command() {
     assert!(has_only_trials(&asked), "{asked:?}");
 }
 
+/// A founder that has restarted may have lost the addresses of the others.
 #[test]
-fn a_cluster_that_exists_is_recorded_even_if_it_does_not_serve() {
+fn a_cluster_that_exists_is_recorded_and_gets_the_addresses_again_even_if_it_does_not_serve() {
     let directory = support::directory();
     let record = directory.path().join("record").display().to_string();
-    support::wait_for("the command reaches the nodes", || {
-        let (ran, _) = Script::of(founded()).run(&["--record", &record, "--timeout", "200ms"]);
-        ran.code == Some(4) && ran.stderr.contains("is founded, but does not serve")
+    support::wait_for("the command asks both nodes, and then gives up", || {
+        let (ran, asked) = Script::of(founded()).run(&["--record", &record, "--timeout", "200ms"]);
+        let has_addresses = asked == [Asked::Found(1), Asked::Found(2)];
+        has_addresses && ran.code == Some(4) && ran.stderr.contains("is founded, but does not serve")
     });
     assert_eq!(fs::read_to_string(&record).expect("it is written"), format!("{:016x}\n", founded()[0].cluster_id));
 }

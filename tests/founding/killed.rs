@@ -59,7 +59,7 @@ impl Proxy {
     }
 }
 
-/// The id in the HELLO of each node that is founded.
+/// The cluster id of each founded node, as the record spells it.
 fn stores(cluster: &TestCluster) -> Vec<String> {
     let status = NODES.map(|id| cluster.status(id).expect("the node answers"));
     let founded = status.iter().filter(|status| status["founded"] == true);
@@ -68,7 +68,6 @@ fn stores(cluster: &TestCluster) -> Vec<String> {
 
 fn kill_and_repeat(held: Step, restarted: &[u16]) {
     eprintln!("killed before {held:?}; nodes {restarted:?} restart");
-    // The nodes find each other only by the addresses in the command.
     let mut cluster = waiting(3, 3, &[1], &[]);
     let proxy = Proxy { held, is_holding: Arc::new(true.into()), is_reached: Arc::default() };
     let servers = NODES.map(|id| {

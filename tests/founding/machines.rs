@@ -136,6 +136,11 @@ impl Node {
 
     /// Dials `peer`, if this node wants to. The link closes again after the handshake and the confirmation of the roster.
     pub(super) fn dial(&mut self, peer: &mut Node) {
+        self.dial_losing(peer, false);
+    }
+
+    /// The same, but the peer's reply may be lost.
+    pub(super) fn dial_losing(&mut self, peer: &mut Node, is_reply_lost: bool) {
         let (from, to) = (self.settings.node, peer.settings.node);
         if !self.machine.identity().dial_list().contains_key(&to) {
             return;
@@ -155,7 +160,7 @@ impl Node {
                 _ => {}
             }
         }
-        let Some(reply) = reply else { return };
+        let Some(reply) = reply.filter(|_| !is_reply_lost) else { return };
         here.on_hello(NOW, (1, &mut outgoing), reply, self.machine.identity(), &mut actions);
         for action in actions {
             let Action::Deliver(input) = action else { continue };

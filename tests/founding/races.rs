@@ -23,8 +23,16 @@ struct Race {
     commands: [&'static [Place]; 2],
     /// Whether `--join` lists all nodes. Otherwise each node lists only itself.
     has_full_lists: bool,
-    /// Whether one node may lose its power or its directory. Only then is a sync a move of its own.
-    has_fault: bool,
+    faults: Faults,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Faults {
+    None,
+    /// The reply to any dial may be lost, so a node may miss the end of a founding that it has completed.
+    LostReplies,
+    /// One node may lose its power or its directory. Only then is a sync a move of its own.
+    OneCrash,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +43,7 @@ enum Move {
     Probe(Place, Place),
     EndSurvey(Place),
     Dial(Place, Place),
+    DialWithoutReply(Place, Place),
     Sync(Place),
     LosePower(Place),
     LoseDirectory(Place),
@@ -49,7 +58,7 @@ struct World {
     /// The index in [`Search::requests`] of each command that has begun.
     requests: [Option<usize>; 2],
     sent: BTreeSet<(usize, Place)>,
-    had_fault: bool,
+    had_crash: bool,
 }
 
 /// What happens to one node.
@@ -79,7 +88,7 @@ struct Search {
     requests: Vec<InitRequest>,
     /// The next state, and whether a request has begun to wait.
     events: BTreeMap<(StateId, Event), (StateId, bool)>,
-    dials: BTreeMap<[StateId; 2], [StateId; 2]>,
+    dials: BTreeMap<([StateId; 2], bool), [StateId; 2]>,
     /// The nodes from which a repeat is known to finish.
     finishing: BTreeSet<Vec<StateId>>,
 }
@@ -152,9 +161,12 @@ impl Search {
                 moves.extend(missing.is_empty().then_some(Move::EndSurvey(node)));
                 moves.extend(missing.into_iter().map(|other| Move::Probe(node, other)));
             }
-            moves.extend((0..world.nodes.len()).filter(|other| *other != node).map(|other| Move::Dial(node, other)));
-            moves.extend(self.race.has_fault.then_some(Move::Sync(node)));
-            if self.race.has_fault && !world.had_fault {
+            for other in (0..world.nodes.len()).filter(|other| *other != node) {
+                moves.push(Move::Dial(node, other));
+                moves.extend((self.race.faults == Faults::LostReplies).then_some(Move::DialWithoutReply(node, other)));
+            }
+            moves.extend((self.race.faults == Faults::OneCrash).then_some(Move::Sync(node)));
+            if self.race.faults == Faults::OneCrash && !world.had_crash {
                 moves.extend([Move::LosePower(node), Move::LoseDirectory(node)]);
             }
         }
@@ -178,13 +190,14 @@ impl Search {
                 let answers = world.surveys.remove(&node).expect("a request waits");
                 self.happen(&mut world, node, Event::Survey(answers.into_values().collect()));
             }
-            Move::Dial(node, other) => self.dial(&mut world, node, other),
+            Move::Dial(node, other) => self.dial(&mut world, node, other, false),
+            Move::DialWithoutReply(node, other) => self.dial(&mut world, node, other, true),
             Move::Sync(node) => _ = self.happen(&mut world, node, Event::Sync),
             Move::LosePower(node) | Move::LoseDirectory(node) => {
                 let is_kept = matches!(next_move, Move::LosePower(_));
                 self.happen(&mut world, node, if is_kept { Event::LosePower } else { Event::LoseDirectory });
                 world.surveys.remove(&node);
-                world.had_fault = true;
+                world.had_crash = true;
             }
         }
         world
@@ -234,19 +247,19 @@ impl Search {
         (node, waits)
     }
 
-    fn dial(&mut self, world: &mut World, from: Place, to: Place) {
+    fn dial(&mut self, world: &mut World, from: Place, to: Place, is_reply_lost: bool) {
         let pair = [world.nodes[from], world.nodes[to]];
-        [world.nodes[from], world.nodes[to]] = self.dials.get(&pair).copied().unwrap_or_else(|| {
+        [world.nodes[from], world.nodes[to]] = self.dials.get(&(pair, is_reply_lost)).copied().unwrap_or_else(|| {
             let [mut one, mut other] = pair.map(|state| self.states[state].node.clone());
-            one.dial(&mut other);
+            one.dial_losing(&mut other, is_reply_lost);
             let next = [one, other].map(|node| self.intern(node));
-            self.dials.insert(pair, next);
+            self.dials.insert((pair, is_reply_lost), next);
             next
         });
     }
 
     fn intern(&mut self, mut node: Node) -> StateId {
-        if !self.race.has_fault {
+        if self.race.faults != Faults::OneCrash {
             node.sync();
         }
         *self.fingerprints.entry(node.fingerprint()).or_insert_with(|| {
@@ -336,7 +349,7 @@ impl Search {
             for node in 0..world.nodes.len() {
                 self.happen(&mut world, node, Event::Sync);
                 for other in (0..self.race.size()).filter(|other| *other != node) {
-                    self.dial(&mut world, node, other);
+                    self.dial(&mut world, node, other, false);
                 }
             }
         }
@@ -353,26 +366,26 @@ fn index_in<T: PartialEq>(known: &mut Vec<T>, value: T) -> usize {
 
 #[test]
 fn commands_without_a_common_node_meet_through_the_join_lists() {
-    Race { commands: [&[0], &[1]], has_full_lists: true, has_fault: true }.explore();
-    Race { commands: [&[0, 1], &[2]], has_full_lists: true, has_fault: false }.explore();
+    Race { commands: [&[0], &[1]], has_full_lists: true, faults: Faults::OneCrash }.explore();
+    Race { commands: [&[0, 1], &[2]], has_full_lists: true, faults: Faults::None }.explore();
 }
 
 #[test]
 fn commands_with_a_common_node_need_no_join_list() {
     for commands in [[&[0][..], &[0, 1]], [&[0, 1], &[1, 2]], [&[0], &[0, 1, 2]], [&[0, 1], &[0, 1, 2]]] {
-        Race { commands, has_full_lists: false, has_fault: false }.explore();
+        Race { commands, has_full_lists: false, faults: Faults::LostReplies }.explore();
     }
 }
 
 #[test]
 fn commands_with_a_common_node_do_not_block_each_other_through_their_surveys() {
     for commands in [[&[0, 1][..], &[1, 2]], [&[0, 1], &[0, 1, 2]]] {
-        Race { commands, has_full_lists: true, has_fault: false }.explore();
+        Race { commands, has_full_lists: true, faults: Faults::None }.explore();
     }
 }
 
 #[test]
 fn a_node_may_lose_its_power_or_its_directory_at_any_moment() {
-    Race { commands: [&[0], &[0, 1]], has_full_lists: true, has_fault: true }.explore();
-    Race { commands: [&[0, 1], &[0, 1]], has_full_lists: false, has_fault: true }.explore();
+    Race { commands: [&[0], &[0, 1]], has_full_lists: true, faults: Faults::OneCrash }.explore();
+    Race { commands: [&[0, 1], &[0, 1]], has_full_lists: false, faults: Faults::OneCrash }.explore();
 }
