@@ -23,6 +23,8 @@ const EVENTS: &[&str] = &[
     "programs",
     "chains",
     "chains discarded",
+    "chains before a switch",
+    "chains cut by a switch",
     "keys expired",
     "old reads",
     "old reads compacted",
@@ -196,6 +198,30 @@ fn leases_end_whole_and_never_early_beside_programs_and_watches() {
         };
         total += &run(&options).counts;
         events.clone().all(|event| total.marked(event) > 0)
+    });
+    assert!(is_reached, "{total:?}");
+}
+
+/// These seeds draw such small entries that most writes are chains, and an α that is about as long as one.
+#[test]
+fn large_writes_stay_atomic_and_linearizable_while_the_members_change() {
+    let options = |seed, luck| Options {
+        members: Some(true),
+        faults: FaultSet::NONE.with(Fault::Kill).with(Fault::Duel),
+        fault_duration: Duration::from_secs(8),
+        nodes: Some(4),
+        watchers: Some(0),
+        lockers: Some(0),
+        redis_clients: Some(1),
+        http_clients: Some(0),
+        luck,
+        ..Options::new(seed)
+    };
+    let mut total = Counts::default();
+    let is_reached = (0..20).flat_map(|luck| [112, 32].map(|seed| options(seed, luck))).any(|options| {
+        eprintln!("{}", options.command());
+        total += &run(&options).counts;
+        ["chains before a switch", "chains cut by a switch"].iter().all(|event| total.marked(event) >= 3)
     });
     assert!(is_reached, "{total:?}");
 }

@@ -39,10 +39,17 @@ impl Operator {
         })
     }
 
-    /// A switch takes a few milliseconds, which planned faults would rarely hit. So each proposal may bring its own.
-    pub(super) fn follow_proposal_with_faults(&mut self, cluster: &mut Cluster) {
+    /// A switch takes a few milliseconds, which planned faults and writes would rarely hit. So each proposal may bring its
+    /// own faults. If writes become chains, it also ends the pauses of the ordinary clients.
+    pub(super) fn follow_proposal(&mut self, cluster: &mut Cluster) {
         if !cluster.shared.checks.borrow_mut().take_proposed_configuration() {
             return;
+        }
+        if cluster.nodes[0].entry_bytes < usize::MAX {
+            let ordinary = 0..cluster.watchers.start;
+            let is_operation =
+                |event: &Event| matches!(event, Event::Submit { client, .. } if ordinary.contains(client));
+            cluster.queue.hasten(cluster.now, is_operation);
         }
         self.proposals += 1;
         let first = FIRST_FAULT + 10 * self.proposals;

@@ -123,6 +123,15 @@ impl Queue {
         self.heap.push(Reverse(Scheduled { at, number, event }));
     }
 
+    /// Moves these events forward to `at`, if they are due later.
+    pub(super) fn hasten(&mut self, at: Time, is_chosen: impl Fn(&Event) -> bool) {
+        let mut all = std::mem::take(&mut self.heap).into_vec();
+        for Reverse(scheduled) in all.iter_mut().filter(|Reverse(scheduled)| is_chosen(&scheduled.event)) {
+            scheduled.at = scheduled.at.min(at);
+        }
+        self.heap = all.into();
+    }
+
     /// Time of the next event.
     pub fn next_at(&self) -> Option<Time> {
         self.heap.peek().map(|Reverse(next)| next.at)

@@ -92,7 +92,7 @@ pub(super) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
                 ..Settings::new(*id, ids.clone())
             };
             if options.changes_members() {
-                adjust(&mut settings, prng);
+                adjust(&mut settings, entry_bytes(options, 0, prng) < usize::MAX, prng);
             }
             alpha = settings.alpha;
             let mut rng = prng.stream(Stream::Node, id.0.into(), 0);
@@ -148,10 +148,12 @@ pub(super) fn founders(options: &Options) -> usize {
     }
 }
 
-/// The settings of a cluster whose members change. A small α makes the window matter under little load.
-fn adjust(settings: &mut Settings, prng: Prng) {
+/// The settings of a cluster whose members change. A small α makes the window matter under little load. Most chains
+/// have four or five parts, so with such an α they may end in the last slot of a configuration.
+fn adjust(settings: &mut Settings, has_chains: bool, prng: Prng) {
     let mut rng = prng.stream(Stream::Operator, 0, 2);
-    settings.alpha = [1, 2, 3, 8][rng.usize(0..4)];
+    let alphas = if has_chains { [1, 4, 5, 8] } else { [1, 2, 3, 8] };
+    settings.alpha = alphas[rng.usize(0..4)];
     settings.progress_every = Duration::from_millis(rng.u64(50..=150));
     settings.promote_after = Duration::from_millis(rng.u64(0..400));
     settings.prefer_after = Duration::from_millis(rng.u64(100..2_000));

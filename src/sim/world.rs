@@ -87,7 +87,7 @@ impl World {
         self.cluster.now = self.cluster.now.max(at);
         let happened = self.happen(event);
         if let Some(operator) = &mut self.operator {
-            operator.follow_proposal_with_faults(&mut self.cluster);
+            operator.follow_proposal(&mut self.cluster);
         }
         // An environment finds its violations during the turn, before the node is looked at after it.
         if let Some(violation) = self.cluster.shared.checks.borrow_mut().take_violation() {

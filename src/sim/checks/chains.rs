@@ -11,6 +11,10 @@ use synod_proto::wire::body;
 pub(super) struct ChainCounts {
     pub(super) begun: u64,
     pub(super) whole: u64,
+    /// Those whose last part has the last slot of a configuration.
+    pub(super) before_switch: u64,
+    /// Those that were unbroken until their configuration ended.
+    pub(super) cut_by_switch: u64,
 }
 
 impl Checks {
@@ -19,9 +23,15 @@ impl Checks {
         let Some(part) = self.part_in(slot) else { return Ok(()) };
         let (first, last) = (part.first, part.last);
         self.chains.begun += u64::from(slot == first);
-        if slot != last || !self.is_unbroken(slot) || self.configurations.begins_within(first.next()..=last) {
+        if !self.is_unbroken(slot) || self.configurations.begins_within(first.next()..=slot) {
             return Ok(());
         }
+        let is_switch_next = self.configurations.begins_within(slot.next()..=slot.next());
+        if slot != last {
+            self.chains.cut_by_switch += u64::from(is_switch_next);
+            return Ok(());
+        }
+        self.chains.before_switch += u64::from(is_switch_next);
         let parts = (first.0..=last.0).filter_map(|slot| self.part_in(Slot(slot)));
         let joined = body::join(parts.flat_map(|part| part.bytes.to_vec()).collect());
         match joined.and_then(|batch| body::decode(&batch)) {
