@@ -3,7 +3,9 @@
 //!
 //! * `operator`: the commands and restarts. `clients`: the load, and what it must observe.
 //! * `procedures`: those of `docs/operations.md`. `mistakes`: wrong flags, ids and ports.
+//! * `chains`: large writes at the end of a configuration, without processes.
 
+mod chains;
 mod clients;
 mod mistakes;
 pub(crate) mod operator;
