@@ -294,7 +294,10 @@ fn the_exit_code_of_a_timeout_says_whether_anything_has_changed() {
 #[test]
 fn another_kind_of_server_ends_the_command_at_once() {
     let server = Server::start(|stream| {
-        read_frames(&stream, |_, _| ControlFlow::Continue(drop((&stream).write_all(b"HTTP/1.1 400 Bad Request\r\n"))));
+        read_frames(&stream, |_, _| {
+            drop((&stream).write_all(b"HTTP/1.1 400 Bad Request\r\n"));
+            ControlFlow::Continue(())
+        });
     });
     synod(["init", &format!("1={}", server.address)]).run().reports(6, "HTTP/1.1 400");
 }
