@@ -2,16 +2,18 @@
 //!
 //! It reads each node's HELLO, asks all whether they would accept the resulting roster, and then sends it to them in the
 //! order of their ids. So of two commands with common nodes, one stops at the first of those. One run authorises one
-//! roster: if a node is emptied meanwhile, the command ends.
+//! roster: if a node is emptied meanwhile, or restarts before it has the roster, the command ends.
 
 mod plan;
+mod record;
 
 use super::{Global, Output, exit};
 use clap::Args;
 use plan::{Cluster, Named, Step, Terms};
+use record::Record;
 use serde_json::json;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use synod_client::blocking::Client;
 use synod_client::probe::Stream;
@@ -19,7 +21,6 @@ use synod_client::source::Source;
 use synod_client::{ClusterId, Security};
 use synod_node::cluster_list::ClusterList;
 use synod_node::console::{counted, print_error, print_note, report};
-use synod_node::file_replace::Replacement;
 use synod_proto::kv::Range;
 use synod_proto::wire::hello::FEATURE_JOIN;
 use synod_proto::wire::{Code, InitRequest, MembersRequest, Outcome, RequestOp, Served};
@@ -152,29 +153,40 @@ impl Init<'_> {
     }
 
     fn found(&mut self, sources: &mut [Source], mut request: InitRequest, id: u64) -> Result<(), Setback> {
+        let (record, hellos) = (self.record(), Vec::from_iter(sources.iter().map(Source::hello)));
         match self.authorised {
             Some(authorised) if authorised != id => {
-                let reason = "a data directory was replaced while this command ran: run `synod doctor`";
+                let reason = "a data directory was replaced while this command ran: run `synod doctor`; if a node has only \
+                              restarted, run this command again";
                 return Err(Setback::Final(exit::UNKNOWN, reason.into()));
             }
             Some(_) => {}
             None => {
-                self.check_record(id)?;
+                if let Some(record) = &record {
+                    record.check_founding(id, &hellos, self.args.restored).map_err(refused)?;
+                }
                 self.check_pin(id)?;
                 request.is_trial = true;
                 // All are asked, so that they look up their names at the same time.
                 let answers = Vec::from_iter(sources.iter_mut().map(|source| send(source, &request)));
                 answers.into_iter().collect::<Result<(), Setback>>()?;
-                self.write_record(id)?;
                 self.authorised = Some(id);
             }
         }
         request.is_trial = false;
-        let sent = sources.iter_mut().try_for_each(|source| send(source, &request));
+        let held_back = record.map_or(Ok(None), |record| record.write_or_hold_back(id, &hellos)).map_err(refused);
+        let sent = held_back.and_then(|held_back| {
+            let mut receivers = sources.iter_mut().enumerate().filter(|(index, _)| Some(*index) != held_back);
+            receivers.try_for_each(|(_, source)| send(source, &request))
+        });
         sent.map_err(|setback| match setback {
             Setback::Final(_, reason) => Setback::Final(exit::UNKNOWN, reason),
             not_yet => not_yet,
         })
+    }
+
+    fn record(&self) -> Option<Record> {
+        self.args.record.clone().map(Record)
     }
 
     fn check_pin(&self, id: u64) -> Result<(), Setback> {
@@ -187,53 +199,9 @@ impl Init<'_> {
         }
     }
 
-    fn check_record(&self, id: u64) -> Result<(), Setback> {
-        let Some(path) = self.args.record.as_ref().filter(|_| !self.args.restored) else {
-            return Ok(());
-        };
-        match recorded(path)? {
-            Some(recorded) if recorded != format!("{id:016x}") => Err(refused(format!(
-                "{} records that cluster {} was founded, but no node knows it, so no new one is founded: start the nodes \
-                 with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
-                 remove that file",
-                path.display(),
-                recorded.escape_debug()
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Only a restored cluster may take the place of the recorded one.
-    fn check_replacement(&self, cluster: &Cluster) -> Result<(), Setback> {
-        let (Some(path), id) = (&self.args.record, format!("{:016x}", cluster.id)) else {
-            return Ok(());
-        };
-        match recorded(path)? {
-            Some(recorded) if recorded != id && cluster.restored_slot() == 0 => Err(refused(format!(
-                "{} records cluster {}, but the nodes serve cluster {id}, which began empty: check their data directories, or \
-                 restore a backup; if that store is the right one, remove the file",
-                path.display(),
-                recorded.escape_debug()
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    fn write_record(&self, id: u64) -> Result<(), Setback> {
-        let (Some(path), id) = (&self.args.record, format!("{id:016x}")) else {
-            return Ok(());
-        };
-        if recorded(path)?.as_ref() == Some(&id) {
-            return Ok(());
-        }
-        let written = Replacement::prepare(path, format!("{id}\n").as_bytes(), 0o644).and_then(Replacement::commit);
-        written.map_err(|error| refused(format!("cannot write {}: {error}", path.display())))
-    }
-
     /// Waits until all founders that run know the cluster, it serves, and it has stored the addresses of its members.
     fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
-        self.check_replacement(&cluster)?;
-        self.write_record(cluster.id)?;
+        self.record().map_or(Ok(()), |record| record.note_existing(&cluster)).map_err(refused)?;
         self.repeat_addresses(sources, &cluster);
         let is_founded = format!("cluster {:016x} is founded", cluster.id);
         if let Some(node) = cluster.unaware.first() {
@@ -317,18 +285,6 @@ impl Init<'_> {
 
 fn refused(reason: String) -> Setback {
     Setback::Final(exit::NOT_DONE, reason)
-}
-
-/// The text of a record; `None`: there is none.
-fn recorded(path: &Path) -> Result<Option<String>, Setback> {
-    match std::fs::read(path) {
-        Ok(bytes) => {
-            let text = String::from_utf8_lossy(&bytes);
-            Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
-        }
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(refused(format!("cannot read {}: {error}", path.display()))),
-    }
 }
 
 fn send(source: &mut Source, request: &InitRequest) -> Result<(), Setback> {

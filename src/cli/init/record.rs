@@ -1,0 +1,169 @@
+//! The file of `synod init --record`, which holds the id of the cluster that was founded.
+//!
+//! `record-founds-once`: While the file exists, the command founds no second empty store. The file is written when all
+//! founders but one hold the roster. No cluster is founded without the last, so the file is never too late. And a command
+//! that was interrupted after writing it leaves nodes that can show that the recorded cluster has never served. Nodes that
+//! are merely empty show nothing: their volumes may be copies from before the founding.
+
+use super::plan::Cluster;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use synod_node::file_replace::Replacement;
+use synod_proto::wire::hello::{Hello, HelloKind};
+
+/// The path of the file. Errors are messages for the operator.
+pub(super) struct Record(pub(super) PathBuf);
+
+impl Record {
+    /// Checks that the unfounded nodes with these HELLOs may found the cluster `id`, and that it can be recorded.
+    pub(super) fn check_founding(&self, id: u64, hellos: &[Hello], is_restored: bool) -> Result<(), String> {
+        match self.read()? {
+            Some(recorded) if !is_restored && !has_never_served(&recorded, id, hellos) => Err(format!(
+                "{} records that cluster {} was founded, but no node knows it, so no new one is founded: start the nodes \
+                 with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
+                 remove that file",
+                self.0.display(),
+                recorded.escape_debug()
+            )),
+            Some(recorded) if recorded == text(id) => Ok(()),
+            _ => self.prepare(id).map(drop).map_err(|error| self.cannot_write(&error)),
+        }
+    }
+
+    /// Records `id` if at most one of the founders lacks its roster. Otherwise returns the index of one that must not get it
+    /// yet.
+    pub(super) fn write_or_hold_back(&self, id: u64, hellos: &[Hello]) -> Result<Option<usize>, String> {
+        match held_back(id, hellos) {
+            None => self.write(id).map(|()| None),
+            index => Ok(index),
+        }
+    }
+
+    /// Records a cluster that exists. Only a restored one may take the place of another.
+    pub(super) fn note_existing(&self, cluster: &Cluster) -> Result<(), String> {
+        match self.read()? {
+            Some(recorded) if recorded != text(cluster.id) && cluster.restored_slot() == 0 => Err(format!(
+                "{} records cluster {}, but the nodes serve cluster {}, which began empty: check their data directories, or \
+                 restore a backup; if that store is the right one, remove the file",
+                self.0.display(),
+                recorded.escape_debug(),
+                text(cluster.id)
+            )),
+            _ => self.write(cluster.id),
+        }
+    }
+
+    /// `None`: there is no file.
+    fn read(&self) -> Result<Option<String>, String> {
+        match std::fs::read(&self.0) {
+            Ok(bytes) => {
+                let text = String::from_utf8_lossy(&bytes);
+                Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(format!("cannot read {}: {error}", self.0.display())),
+        }
+    }
+
+    fn write(&self, id: u64) -> Result<(), String> {
+        if self.read()? == Some(text(id)) {
+            return Ok(());
+        }
+        self.prepare(id).and_then(Replacement::commit).map_err(|error| self.cannot_write(&error))
+    }
+
+    fn prepare(&self, id: u64) -> io::Result<Replacement> {
+        Replacement::prepare(&self.0, format!("{}\n", text(id)).as_bytes(), 0o644)
+    }
+
+    fn cannot_write(&self, error: &io::Error) -> String {
+        format!("cannot write {}: {error}", self.0.display())
+    }
+}
+
+fn text(id: u64) -> String {
+    format!("{id:016x}")
+}
+
+/// A node shows the id of a roster in its HELLO once that is durable.
+fn held_back(id: u64, hellos: &[Hello]) -> Option<usize> {
+    let lacking = (0..hellos.len()).filter(|index| hellos[*index].cluster_id != id);
+    lacking.skip(1).last()
+}
+
+/// Whether half of the recorded cluster's founders still wait for its founding, so that it has never had a quorum. A
+/// single founder gets the roster after the file is written. It has the same `id` only until it restarts
+/// (`one-id-one-store`).
+fn has_never_served(recorded: &str, id: u64, unfounded: &[Hello]) -> bool {
+    let holders = Vec::from_iter(unfounded.iter().filter(|hello| text(hello.cluster_id) == recorded));
+    match holders.first().map(|hello| &hello.kind) {
+        Some(HelloKind::Node(holder)) => 2 * holders.len() >= holder.roster.len() && !holder.roster.is_empty(),
+        _ => unfounded.len() == 1 && recorded == text(id),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_engine::machine::{Machine, Settings};
+    use synod_paxos::NodeId;
+    use synod_proto::wire::RosterEntry;
+
+    const FIRST: u64 = 0xa;
+    const SECOND: u64 = 0xb;
+
+    /// Unfounded nodes that hold the rosters with these ids; 0: none.
+    fn holding(ids: &[u64]) -> Vec<Hello> {
+        let hello = |cluster_id: &u64| {
+            let mut hello = Machine::new(Settings::new(NodeId(1), Vec::new())).hello_to(None);
+            if let (HelloKind::Node(own), 1..) = (&mut hello.kind, cluster_id) {
+                own.roster =
+                    vec![RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base }; ids.len()];
+            }
+            Hello { cluster_id: *cluster_id, ..hello }
+        };
+        ids.iter().map(hello).collect()
+    }
+
+    #[test]
+    fn a_record_allows_only_a_founding_that_it_has_interrupted() {
+        let directory = tempfile::tempdir().unwrap();
+        let record = Record(directory.path().join("record"));
+        record.write(FIRST).unwrap();
+        // The rosters that the nodes hold, the id that they would found, and whether they may.
+        let table: [(&[u64], u64, bool); 9] = [
+            (&[0, 0, 0], FIRST, false),
+            (&[0, 0, 0], SECOND, false),
+            (&[FIRST, 0, 0], SECOND, false),
+            (&[FIRST, FIRST, 0], FIRST, true),
+            (&[FIRST, FIRST, 0], SECOND, true),
+            (&[FIRST, 0], SECOND, true),
+            (&[0, 0], FIRST, false),
+            (&[0], FIRST, true),
+            (&[0], SECOND, false),
+        ];
+        for (held, id, is_allowed) in table {
+            assert_eq!(record.check_founding(id, &holding(held), false).is_ok(), is_allowed, "{held:?} for {id}");
+            assert_eq!(record.check_founding(id, &holding(held), true), Ok(()), "a restore replaces any cluster");
+        }
+        assert_eq!(record.read(), Ok(Some(text(FIRST))));
+    }
+
+    #[test]
+    fn the_last_founder_gets_the_roster_only_after_the_record_is_written() {
+        let table: [(&[u64], Option<usize>); 6] = [
+            (&[0, 0, 0], Some(2)),
+            (&[FIRST, 0, 0], Some(2)),
+            (&[SECOND, 0, FIRST], Some(1)),
+            (&[FIRST, FIRST, 0], None),
+            (&[FIRST, FIRST, FIRST], None),
+            (&[0], None),
+        ];
+        for (held, index) in table {
+            let directory = tempfile::tempdir().unwrap();
+            let record = Record(directory.path().join("record"));
+            assert_eq!(record.write_or_hold_back(FIRST, &holding(held)), Ok(index), "{held:?}");
+            assert_eq!(record.read(), Ok(index.is_none().then(|| text(FIRST))), "{held:?}");
+        }
+    }
+}
