@@ -97,7 +97,7 @@ fn recover_once<F: Files>(
     lost: &[DamageFinding],
     watch: &mut dyn FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    let (mut storage, identity) = Storage::open(files, options).map_err(RecoverError::Directory)?;
+    let (mut storage, mut identity) = Storage::open(files, options).map_err(RecoverError::Directory)?;
     let settings = Settings {
         incarnation: identity.incarnation,
         start: identity.start(),
@@ -132,6 +132,11 @@ fn recover_once<F: Files>(
     }
     storage.check_reach(&restart).map_err(RecoverError::Directory)?;
     note_origin(&mut machine, &storage, restart.header.as_ref())?;
+    // `one-id-one-store`: this may be a copy of a directory that went on to found a cluster.
+    if is_unfounded && !identity.past_starts().is_empty() {
+        identity = storage.renew_incarnation().map_err(|failure| RecoverError::Directory(failure.into()))?;
+        machine.renew_incarnation(identity.incarnation);
+    }
     let damaged = restart.damaged.drain(..).map(|(_, damage)| damage);
     let damage = damaged.chain(survived).collect();
     let newest = restart.header.as_ref().map(|header| header.summary);

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::{
-    FEATURE_JOIN, FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello, cluster_id,
+    FEATURE_JOIN, FEATURE_LOST_STATE, FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello, cluster_id,
 };
 use synod_proto::wire::{InitRequest, RosterEntry};
 
@@ -145,7 +145,16 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster,
     }
     let exists = format!("{} belongs to cluster {id:016x} already", first.node);
     let base = own.roster.first().map(|entry| entry.base).unwrap_or_default();
-    if let Some((named, ..)) = others.iter().find(|(.., own)| own.base.slot.0 > 0 && own.base != base) {
+    let is_founder = |other: &&Seen<'_>| {
+        let mut roster = own.roster.iter();
+        roster.any(|entry| (entry.node, entry.incarnation) == (other.2.node, other.2.incarnation))
+    };
+    // `restore-never-rejoins`. A member that has lost its log may still hold the backup that the cluster began with.
+    let is_restored = |other: &&Seen<'_>| {
+        let is_member = is_founder(other) || other.1.features & FEATURE_LOST_STATE != 0;
+        other.2.base.slot.0 > 0 && !(other.2.base == base && is_member)
+    };
+    if let Some((named, ..)) = others.iter().find(is_restored) {
         let restored = named.node;
         return Err(format!("{restored} holds a backup, but {exists}: run `synod doctor`"));
     }
@@ -160,10 +169,6 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster,
     if !terms.allows_other_members && named != founders && named != members {
         return Err(format!("{exists}, which has other nodes: `synod members` changes them"));
     }
-    let is_founder = |other: &&Seen<'_>| {
-        let mut roster = own.roster.iter();
-        roster.any(|entry| (entry.node, entry.incarnation) == (other.2.node, other.2.incarnation))
-    };
     Ok(Cluster {
         id: *id,
         roster: own.roster.clone(),

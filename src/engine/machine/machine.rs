@@ -186,6 +186,12 @@ impl Machine {
         self.identity.begin_from(origin, is_checked)
     }
 
+    /// `one-id-one-store`: gives a directory without a roster another incarnation, before [`Machine::start`].
+    pub(crate) fn renew_incarnation(&mut self, incarnation: synod_paxos::Incarnation) {
+        self.identity.renew_incarnation(incarnation);
+        self.replica.replace_first_incarnation(incarnation);
+    }
+
     /// Begins to take part; call once, after the last record.
     pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.started = now;
@@ -381,7 +387,6 @@ impl Machine {
         if let HelloKind::Node(_) = &hello.kind {
             let records = self.identity.on_hello(from, hello, dialled, self.out.written());
             self.append(records, directives);
-            self.replica.set_read_lease_length(self.identity.read_lease_length());
             self.refuse_older_builds(directives);
         }
     }

@@ -39,8 +39,17 @@ impl Machine {
     pub(super) fn update_peers(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
+            self.replica.set_read_lease_length(self.identity.read_lease_length());
             let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
             directives.extend(weaker.map(|(peer, detail)| Directive::Refuse { peer, code, detail }));
+        }
+        for peer in self.identity.take_unwanted_peers() {
+            let detail = format!(
+                "nodes of two clusters list {}, which joins the one that has more voters running: stop the nodes of the old \
+                 cluster",
+                self.settings.node
+            );
+            directives.push(Directive::Refuse { peer, code: ErrorCode::WrongCluster, detail });
         }
         for (peer, detail) in self.identity.members.update(now) {
             let code = ErrorCode::UnknownNode;

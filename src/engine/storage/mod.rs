@@ -187,6 +187,13 @@ impl<Fs: Files> Storage<Fs> {
         Ok(())
     }
 
+    /// Makes the token of the present start that of the directory's incarnation, durably. Returns the new identity.
+    pub(crate) fn renew_incarnation(&mut self) -> Result<Identity, Failure> {
+        self.identity.incarnation.token = self.identity.start().token;
+        self.identity.replace(&self.files)?;
+        Ok(self.identity.clone())
+    }
+
     /// The files of the directory.
     pub fn files(&self) -> &Fs {
         &self.files

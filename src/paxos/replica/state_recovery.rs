@@ -18,6 +18,13 @@ impl Replica {
         self.recovered_in = None;
     }
 
+    /// Replaces the incarnation in the [`Config`](super::Config) of a node that has never been a member of a cluster. It has
+    /// nothing to recover.
+    pub fn replace_first_incarnation(&mut self, incarnation: Incarnation) {
+        (self.config.incarnation, self.named) = (incarnation, self.named.and(Some(incarnation)));
+        self.begin_incarnation(incarnation);
+    }
+
     /// Whether the present incarnation must recover, and has not begun to.
     pub fn must_recover(&self) -> bool {
         self.lacks_recovery() && self.recovery.is_none()

@@ -52,6 +52,11 @@ impl Links {
         }
     }
 
+    /// The HELLOs so far were of another cluster than the one that this node joins.
+    pub(super) fn forget_reported_version(&mut self) {
+        self.reported_version = 1;
+    }
+
     /// A HELLO has shown that `peer` belongs to another cluster.
     pub(super) fn on_stranger(&mut self, peer: NodeId) {
         self.strangers.insert(peer);

@@ -239,6 +239,13 @@ impl Members {
         }
     }
 
+    /// Forgets the configurations and addresses that founded peers have reported to this unfounded node.
+    pub(super) fn forget_reports(&mut self) {
+        self.peers.retain(|_, peer| peer.config.number == UNFOUNDED);
+        self.advertised.retain(|node, _| self.peers.contains_key(node));
+        (self.newest, self.has_changed) = (self.own.clone(), true);
+    }
+
     /// An accepted HELLO. `joins`: its sender has `--join`.
     pub(super) fn on_hello(&mut self, hello: &NodeHello, joins: bool) {
         let (config, listed) = (config_of(hello), (!joins).then(|| hello.listed.clone()));

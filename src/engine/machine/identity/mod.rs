@@ -10,11 +10,14 @@
 //! * `send-only-known-features`: A peer is sent only frames that its version knows, by the feature bits of its HELLO.
 //! * `match-data-to-cluster`: The roster of a founded cluster is taken only by a node whose state is part of its log
 //!   (`origin`).
+//! * `one-id-one-store`: The id of a cluster is a hash of its founders' incarnations. A directory without a roster takes a
+//!   new incarnation at every start, so copies from before a founding found a cluster with another id.
 //!
 //! [`Identity`] decides what involves several of its parts. Questions that one part answers go to that part: `links` (who
 //! is connected), `members` (configurations and addresses), `peer_identities` (the incarnations of peers) and
 //! `state_loss`.
 
+mod candidates;
 mod founding;
 mod hello_check;
 mod join;
@@ -36,6 +39,7 @@ pub(super) use protection::Weakness;
 pub use read_lease_length::ReadLeaseView;
 
 use super::io::Settings;
+use candidates::{Candidates, Choice, is_founder};
 use founding::Founding;
 use join::Join;
 use links::Links;
@@ -68,9 +72,7 @@ pub struct Identity {
     origin: Origin,
     /// `match-data-to-cluster`. Only a lesson turns this check off.
     checks_origin: bool,
-    /// The last roster of a founded peer that arrived before this node was founded. The node takes it together with a
-    /// new incarnation.
-    foreign_roster: Vec<RosterEntry>,
+    candidates: Candidates,
     pub(super) links: Links,
     /// A founded peer that has refused this unfounded node, because it is no member.
     excluded_by: Option<NodeId>,
@@ -98,7 +100,7 @@ impl Identity {
             state_loss,
             origin: Origin::Empty,
             checks_origin: true,
-            foreign_roster: Vec::new(),
+            candidates: Candidates::default(),
             links: Links::new(settings),
             excluded_by: None,
             synced: 0,
@@ -132,10 +134,10 @@ impl Identity {
     pub(super) fn begin_from(&mut self, origin: Origin, is_checked: bool) -> Result<(), String> {
         (self.origin, self.checks_origin) = (origin, is_checked);
         self.info.base = base_of(self.founding.roster()).unwrap_or(origin.base());
-        if self.founding.roster().is_empty() {
+        if self.founding.roster().is_empty() || !is_checked {
             return Ok(());
         }
-        self.check_origin(self.founding.roster())
+        origin.check(&self.info.cluster_name, self.founding.roster(), self.info.node)
     }
 
     /// Checks that this node may take the roster of a founded cluster with its present state.
@@ -143,8 +145,19 @@ impl Identity {
         if !self.checks_origin {
             return Ok(());
         }
-        let NodeInfo { node, cluster_name, .. } = &self.info;
-        self.origin.check(cluster_name, roster, *node)
+        let NodeInfo { node, cluster_name, incarnation, .. } = &self.info;
+        self.origin.check(cluster_name, roster, *node)?;
+        // A member holds the backup of its cluster until its first own snapshot, also if its log is lost meanwhile.
+        match self.state_loss.mark_of_loss().is_some() {
+            true => Ok(()),
+            false => self.origin.check_founder(roster, (*node, *incarnation)),
+        }
+    }
+
+    /// `one-id-one-store`: replaces the incarnation of a directory without a roster. Called before the node starts.
+    pub(super) fn renew_incarnation(&mut self, incarnation: Incarnation) {
+        assert!(self.founding.roster().is_empty(), "one-id-one-store: a roster names {}", self.info.incarnation);
+        self.info.incarnation = incarnation;
     }
 
     /// The records that a checkpoint repeats, because the log before it is deleted. `recovered_in`: the
@@ -155,8 +168,7 @@ impl Identity {
         if self.state_loss.taken().is_none_or(|life| life == self.info.incarnation) {
             records.extend(recovered_in.map(|config| Record::Recovered { config }));
         }
-        // A node that lost its state may have no roster yet. The length must come before the roster that it writes
-        // next.
+        // The length must come before the roster, which a log of an older build may still lack.
         records.extend(self.info.lease.record());
         if !self.founding.roster().is_empty() {
             records.push(Record::Roster(self.founding.roster().to_vec()));
@@ -284,7 +296,8 @@ impl Identity {
     /// The peers that have reported which incarnation of this node they remember, and how many are needed. `None`
     /// unless this node waits to take a new incarnation.
     pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
-        self.state_loss.may_take_incarnation().then(|| self.state_loss.witnesses(self.members.newest(), self.info.node))
+        let is_learner = self.founding.has_founded() && !self.members.newest().voters.contains(&self.info.node);
+        self.state_loss.may_take_incarnation().then(|| self.state_loss.witnesses(self.members.newest(), is_learner))
     }
 
     /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
@@ -358,6 +371,11 @@ impl Identity {
     pub(super) fn durable_roster(&self) -> Option<(bool, Vec<RosterEntry>)> {
         let may_confirm = self.founding.may_confirm(self.synced);
         may_confirm.then(|| (self.is_founded(), self.founding.roster().to_vec()))
+    }
+
+    /// Takes the peers that belong to another cluster than the one that this unfounded node follows.
+    pub(super) fn take_unwanted_peers(&mut self) -> BTreeSet<NodeId> {
+        self.candidates.take_unwanted()
     }
 
     /// Takes the peers whose builds do not know the version in force, with the reason to refuse them.
@@ -477,14 +495,21 @@ impl Identity {
             self.links.on_stranger(from);
             return Records::new();
         }
+        let mut records = Records::new();
+        if peer.founded && !self.founding.has_founded() {
+            match self.candidates.hear(hello.cluster_id, peer, (self.info.node, self.info.incarnation)) {
+                Choice::Followed => {}
+                Choice::Changed => records = self.change_cluster(written),
+                Choice::Other => return records,
+            }
+        }
         self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
         self.links.on_hello(from, hello, peer);
-        let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
+        records.extend(self.check_own_memory(from, peer, written + records.len() as u64));
         let (incarnation, start) = (peer.incarnation, peer.start);
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
-        match peer.founded {
-            true => records.extend(self.info.lease.fix(peer.lease_ms)),
-            false => self.founding.meet(from, (peer.incarnation, peer.base)),
+        if !peer.founded {
+            self.founding.meet(from, (peer.incarnation, peer.base));
         }
         if !peer.founded && !self.founding.has_founded() && self.join.is_none() {
             records.extend(self.propose_roster(written + records.len() as u64));
@@ -493,6 +518,20 @@ impl Identity {
             records.extend(self.on_roster(from, peer.founded, &peer.roster, written + records.len() as u64));
         }
         records.extend(self.take_incarnation(written + records.len() as u64));
+        records
+    }
+
+    /// `witnesses-of-one-cluster`: replaces all that this node has heard by the reports of the cluster that it follows now.
+    fn change_cluster(&mut self, written: u64) -> Records {
+        self.members.forget_reports();
+        self.links.forget_reported_version();
+        self.peers.forget_greetings();
+        self.state_loss.forget_reports();
+        let mut records = Records::new();
+        for peer in Vec::from_iter(self.candidates.reports().cloned()) {
+            self.members.hear_of(&members::config_of(&peer));
+            records.extend(self.check_own_memory(peer.node, &peer, written + records.len() as u64));
+        }
         records
     }
 
@@ -522,9 +561,6 @@ impl Identity {
         let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, met(start)));
         if peer.founded || self.founding.has_founded() && remembered.is_some() {
             self.state_loss.note_report(from);
-        }
-        if peer.founded && !self.founding.has_founded() {
-            self.foreign_roster.clone_from(&peer.roster);
         }
         // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
         let (told, start) = remembered
@@ -571,15 +607,15 @@ impl Identity {
     /// `new-incarnation-is-highest`: takes the next generation, once enough peers have reported which one they
     /// remember. A node that is not founded takes the roster of a founded peer with it.
     pub(super) fn take_incarnation(&mut self, written: u64) -> Records {
-        let NodeInfo { incarnation, node, .. } = self.info;
-        let is_founded = self.founding.has_founded();
-        let roster = if is_founded { self.founding.roster() } else { &self.foreign_roster };
-        let Some(life) = self.state_loss.next_incarnation(incarnation, roster, node, self.members.newest()) else {
+        if self.witnesses().is_none_or(|(reported, needed)| reported.len() < needed) {
             return Records::new();
-        };
+        }
+        let is_founded = self.founding.has_founded();
+        let roster = if is_founded { self.founding.roster() } else { self.candidates.roster() };
+        let life = self.state_loss.next_incarnation(self.info.incarnation, roster, self.info.node);
         let mut records = Records::new();
         if !is_founded {
-            records = self.adopt_roster(self.foreign_roster.clone(), written);
+            records = self.adopt_roster(self.candidates.roster().to_vec(), written);
         }
         records.push(Record::Life(life));
         self.state_loss.take(life, written + records.len() as u64);
@@ -591,7 +627,19 @@ impl Identity {
         if founded {
             self.note_founded(from, roster);
         }
-        if self.founding.has_founded() || self.state_loss.lost().is_some() {
+        if self.founding.has_founded() {
+            return Records::new();
+        }
+        // The peer was founded after its HELLO, and not in the cluster that this node follows.
+        if founded && ![&[], roster].contains(&self.candidates.roster()) {
+            if !is_founder(roster, (self.info.node, self.info.incarnation)) {
+                return Records::new();
+            }
+            self.candidates.leave();
+            let records = self.change_cluster(written);
+            assert!(records.is_empty(), "witnesses-of-one-cluster: no cluster is followed");
+        }
+        if self.state_loss.lost().is_some() {
             return Records::new();
         }
         if founded {
@@ -614,7 +662,6 @@ impl Identity {
             return Records::new(); // the next HELLO says why
         }
         if named != own {
-            self.foreign_roster = roster.to_vec();
             let reason = format!(
                 "{from} knows the cluster as founded with incarnation {named} of this node, not {own}: the data directory \
                  was lost or replaced"
@@ -626,9 +673,10 @@ impl Identity {
     }
 
     fn adopt_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
-        let mut records = Records::new();
+        let lease_ms = self.candidates.reports().next().map(|peer| peer.lease_ms);
+        let mut records = Records::from_iter(lease_ms.and_then(|ms| self.info.lease.fix(ms)));
         if self.founding.roster() != roster {
-            records = self.write_roster(roster, written);
+            records.extend(self.write_roster(roster, written + records.len() as u64));
         }
         self.info.base = base_of(self.founding.roster()).unwrap_or_default();
         records.push(Record::Founded);
@@ -663,8 +711,7 @@ impl Identity {
         let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();
         // A founder may have met another directory of a peer, in a founding that failed. That one has never voted here. If
         // it stayed in memory, the peer would later be told that it has lost its state.
-        let is_own = |entry: &RosterEntry| (entry.node, entry.incarnation) == (self.info.node, self.info.incarnation);
-        if roster.iter().any(is_own) {
+        if is_founder(&roster, (self.info.node, self.info.incarnation)) {
             for entry in &roster {
                 let written = written + records.len() as u64;
                 records.extend(self.peers.correct(entry.node, entry.incarnation, written));

@@ -3,13 +3,16 @@
 //! A data directory can hold state before its node knows a cluster: `synod restore` puts a backup there, and a damaged
 //! log that was set aside leaves a snapshot. The node treats that state as a chosen prefix of its cluster's log. If it
 //! were not one, the node would serve reads from the data of another cluster, and offer that data to its peers.
-//! Invariant:
+//! Invariants:
 //! * `match-data-to-cluster`. A node takes the roster of a founded cluster only if the state on its disk is part of
 //!   that cluster's log. A node without state may join any.
+//! * `restore-never-rejoins`. A restored directory joins only a cluster whose roster names it as a founder. Another cluster
+//!   may have begun with the same backup, but its later writes are what the restore is meant to undo.
 //!
 //! Not here: the incarnations and starts by which a node detects a replaced directory (`state_loss`).
 
-use synod_paxos::NodeId;
+use super::candidates::is_founder;
+use synod_paxos::{Incarnation, NodeId};
 use synod_proto::wire::RosterEntry;
 use synod_proto::wire::hello::{Base, cluster_id};
 
@@ -56,6 +59,18 @@ impl Origin {
         }
     }
 
+    /// `restore-never-rejoins`, for a directory that has not been a member of any cluster.
+    pub(super) fn check_founder(self, roster: &[RosterEntry], own: (NodeId, Incarnation)) -> Result<(), String> {
+        match self {
+            Origin::Backup(base) if !is_founder(roster, own) => Err(format!(
+                "the data directory of {} holds a backup (slot {}) from which this cluster was founded earlier: to go back to \
+                 the backup, restore it on all nodes; to keep the cluster, start this node with an empty directory",
+                own.0, base.slot
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// The start of the log after this state. HELLO contains it before there is a roster.
     pub(super) fn base(self) -> Base {
         match self {
@@ -73,7 +88,7 @@ pub(super) fn base_of(roster: &[RosterEntry]) -> Option<Base> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_paxos::{Incarnation, Slot};
+    use synod_paxos::Slot;
 
     #[test]
     fn state_fits_the_cluster_that_it_is_part_of_and_no_state_fits_any() {

@@ -51,6 +51,12 @@ impl PeerIdentities {
         }
     }
 
+    /// The HELLOs so far were of another cluster than the one that this node joins.
+    pub(super) fn forget_greetings(&mut self) {
+        self.greeted.clear();
+        self.last_greeted.clear();
+    }
+
     /// A frame of `node` after its HELLO on the same connection. Returns the record to write, if the identity in the
     /// HELLO is new. `written` is the number of the last record.
     pub(in crate::machine) fn hear(

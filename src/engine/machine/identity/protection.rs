@@ -7,6 +7,7 @@
 //! Not here: certificates (`connections::security`).
 
 use super::Identity;
+use super::candidates::is_founder;
 use super::members::config_of;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::{FEATURE_SECURITY, FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello};
@@ -50,10 +51,7 @@ impl Weakness {
 impl Identity {
     /// `new-node-is-as-secure`. The new node checks too: it would otherwise take the roster from a HELLO that refuses it.
     pub(super) fn check_protection(&self, hello: &Hello, peer: &NodeHello) -> Result<(), String> {
-        let is_own_roster = || {
-            let mut founders = peer.roster.iter();
-            founders.any(|entry| (entry.node, entry.incarnation) == (self.info.node, self.info.incarnation))
-        };
+        let is_own_roster = || is_founder(&peer.roster, (self.info.node, self.info.incarnation));
         let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
         let own = Weakness::of(self.info.features, hello.features).filter(|_| is_new);
         match own.map(|weakness| (self.info.node, weakness)).or(self.weakness_of(hello)) {
@@ -76,8 +74,7 @@ impl Identity {
     /// Whether a peer has yet to apply the configuration that added it. A founder was never added.
     fn is_new(&self, peer: &NodeHello) -> bool {
         let (config, added_in) = (config_of(peer), self.members.added_in(peer.node));
-        let mut founders = self.founding.roster().iter();
-        let is_founder = founders.any(|entry| (entry.node, entry.incarnation) == (peer.node, peer.incarnation));
+        let is_founder = is_founder(self.founding.roster(), (peer.node, peer.incarnation));
         let has_joined = config.lists(peer.node) && config.number >= added_in || is_founder && added_in <= 1;
         !has_joined && config.number <= self.members.own().number
     }

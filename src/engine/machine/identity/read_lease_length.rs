@@ -1,6 +1,6 @@
 //! The length of the cluster's read leases.
 //!
-//! `--read-lease` requests a length. The length is fixed with the first roster of a node, or by the HELLO of a founded
+//! `--read-lease` requests a length. The length is fixed with the first roster of a node, which may come from a founded
 //! peer. Its record comes before the roster in the log. From then on acceptors wait for leases of that length, also
 //! without the option. Invariants:
 //! * `lease-length-never-changes`: A fixed length never changes. A node that requests another one does not start.
@@ -19,7 +19,7 @@ use synod_proto::wire::Record;
 pub(super) struct ReadLeaseLength {
     /// The option; 0 without it.
     asked_ms: u32,
-    /// The length in the log; `None` before there is a roster or a founded peer.
+    /// The length in the log; `None` before there is a roster.
     fixed_ms: Option<u32>,
 }
 

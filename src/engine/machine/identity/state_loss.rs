@@ -67,7 +67,7 @@ enum Verdict {
 }
 
 /// See [`synod_paxos::Membership::witnesses`].
-fn witnesses_needed(config: &Announcement) -> usize {
+pub(super) fn witnesses_needed(config: &Announcement) -> usize {
     config.voters.len().div_ceil(2)
 }
 
@@ -122,13 +122,23 @@ impl StateLoss {
         self.reported.insert(from);
     }
 
-    /// The peers whose reports count towards a new incarnation of `node`, and how many are needed. A learner has no votes
-    /// to recover, so any peer will do.
-    pub(super) fn witnesses(&self, config: &Announcement, node: NodeId) -> (Vec<NodeId>, usize) {
+    /// `witnesses-of-one-cluster`: forgets what peers have reported, and a loss that only their reports show.
+    pub(super) fn forget_reports(&mut self) {
+        self.told.clear();
+        self.confirmed.clear();
+        self.reported.clear();
+        if self.mark_of_loss.is_none() {
+            self.state = State::Whole;
+        }
+    }
+
+    /// The peers whose reports count towards a new incarnation, and how many are needed. A learner has no votes to
+    /// recover, so any peer will do, if it still knows its cluster (`is_founded_learner`).
+    pub(super) fn witnesses(&self, config: &Announcement, is_founded_learner: bool) -> (Vec<NodeId>, usize) {
         let reported = self.reported.iter().copied();
-        match config.voters.contains(&node) {
-            true => (reported.filter(|peer| config.voters.contains(peer)).collect(), witnesses_needed(config)),
-            false => (reported.collect(), 1),
+        match is_founded_learner {
+            false => (reported.filter(|peer| config.voters.contains(peer)).collect(), witnesses_needed(config)),
+            true => (reported.collect(), 1),
         }
     }
 
@@ -217,22 +227,12 @@ impl StateLoss {
         }
     }
 
-    /// The incarnation to take now, if the state is lost and enough peers have sent what they remember.
-    pub(super) fn next_incarnation(
-        &mut self,
-        own: Incarnation,
-        roster: &[RosterEntry],
-        node: NodeId,
-        config: &Announcement,
-    ) -> Option<Incarnation> {
-        let (reported, needed) = self.witnesses(config, node);
-        if !self.may_take_incarnation() || reported.len() < needed {
-            return None;
-        }
+    /// The incarnation to take, once enough [witnesses](StateLoss::witnesses) have sent what they remember.
+    pub(super) fn next_incarnation(&mut self, own: Incarnation, roster: &[RosterEntry], node: NodeId) -> Incarnation {
         let founded = roster.iter().find(|entry| entry.node == node);
         let known = self.told.values().chain(founded.map(|entry| &entry.incarnation));
         let highest = known.map(|life| life.generation).max().unwrap_or_default();
-        Some(Incarnation { generation: highest.max(own.generation).max(self.heard) + 1, token: self.rng.u64(..) })
+        Incarnation { generation: highest.max(own.generation).max(self.heard) + 1, token: self.rng.u64(..) }
     }
 
     /// Takes a new incarnation, which the record with the number `record` keeps.
@@ -378,10 +378,11 @@ mod tests {
         memory.note_report(N1);
         memory.lose("n1 remembers another".into(), 7);
         assert!(memory.is_silent(6) && !memory.is_silent(7));
-        assert_eq!(memory.next_incarnation(own, &[], N3, &three()), None, "one of two");
+        assert_eq!(memory.witnesses(&three(), false), (vec![N1], 2));
         assert_eq!(memory.hear(N2, life(2, 22), false, own, &three()), Verdict::Fine);
         memory.note_report(N2);
-        let next = memory.next_incarnation(own, &[], N3, &three()).expect("two of two");
+        assert_eq!(memory.witnesses(&three(), false), (vec![N1, N2], 2));
+        let next = memory.next_incarnation(own, &[], N3);
         assert_eq!(next.generation, 5);
         memory.take(next, 9);
         assert!(memory.lost().is_some() && memory.begun(8).is_none());

@@ -1,5 +1,7 @@
 //! Tests of one identity with hand-made records and HELLOs.
 
+mod two_clusters;
+
 use super::*;
 use synod_proto::wire::hello::Base;
 use synod_proto::wire::message::ErrorCode;
@@ -36,21 +38,16 @@ fn hello_of_founded_peer() -> Hello {
     peer.hello_to(Some(OWN))
 }
 
-/// The log of a node was damaged and set aside. The first peer that it meets fixes the length of leases. The roster
-/// comes later, with the new incarnation. A checkpoint between the two must repeat the length: otherwise the next
-/// start takes the cluster for one without leases.
+/// Older builds write the length of leases when they meet the first founded peer, and the roster later, with the new
+/// incarnation. A checkpoint between the two must repeat the length: otherwise the next start takes the cluster for one
+/// without leases.
 #[test]
 fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length() {
     let hello = hello_of_founded_peer();
     let HelloKind::Node(peer) = &hello.kind else { unreachable!("it is of a node") };
     assert!(peer.founded && peer.lease_ms == 646);
 
-    let mut identity = recovered([]);
-    let records = identity.on_hello(PEER, &hello, true, 0);
-    assert!(records.contains(&Record::Lease(646)), "{records:?}");
-    assert!(!records.iter().any(|record| matches!(record, Record::Roster(_))), "{records:?}");
-
-    let carried = identity.carried(None);
+    let carried = recovered([Record::Lease(646)]).carried(None);
     let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
     let again = recovered(carried.into_iter().chain(behind_it));
     assert_eq!(again.check_options(), Ok(()));
