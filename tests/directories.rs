@@ -286,14 +286,44 @@ fn a_refused_node_recovers_with_an_empty_directory() {
 }
 
 #[test]
-fn the_founding_backup_can_be_restored_into_a_node_again() {
+fn restoring_the_founding_backup_again_node_by_node_undoes_later_writes() {
     let all = Directories::make();
     let mut cluster = start(&all, OlderBackup, SIZE, false);
     put(&mut cluster, "new");
-    cluster.set_directory(FIRST, all.of(OlderBackup, FIRST));
-    cluster.start(FIRST);
-    cluster.run_for(SETTLES);
-    check_replaced(&mut cluster, FIRST, Recovers, "restored again");
+    for id in ids() {
+        cluster.set_directory(id, all.of(OlderBackup, id));
+        cluster.start(id);
+        cluster.run_for(SETTLES);
+        check_replaced(&mut cluster, id, if id.0 < SIZE { OF_BACKUP } else { Serves("old") }, "restored again");
+    }
+}
+
+/// The volumes go back to a time when the nodes had started, but had not met.
+#[test]
+fn copies_from_before_the_founding_found_a_cluster_with_another_id() {
+    // The first round begins empty, and the second with a backup of the first.
+    let mut backup: Option<SimDisk> = None;
+    for seed in [1, 2] {
+        let mut cluster = Scenario::unchecked(3, seed);
+        let copies = Vec::from_iter(cluster.ids().into_iter().map(|id| {
+            backup.iter().for_each(|backup| cluster.set_directory(id, backup.fork()));
+            cluster.start(id);
+            cluster.kill(id);
+            (id, cluster.directory(id))
+        }));
+        let [first, second] = [(); 2].map(|()| {
+            copies.iter().for_each(|(id, copy)| cluster.set_directory(*id, copy.fork()));
+            start_all(&mut cluster);
+            put(&mut cluster, "new");
+            cluster.machine(FIRST).expect("it runs").cluster_id()
+        });
+        assert_ne!(first, second, "seed {seed}");
+        // The new incarnations are durable.
+        cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+        start_all(&mut cluster);
+        assert_eq!((get(&mut cluster, FIRST, "").as_deref(), cluster.status(FIRST).generation), (Some("new"), 1));
+        backup = Some(restored(&mut cluster));
+    }
 }
 
 #[test]

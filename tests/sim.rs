@@ -61,6 +61,7 @@ const EVENTS: &[&str] = &[
     "HTTP writes settled by a retry",
     "configurations",
     "init requests",
+    "replica of another cluster",
     "is no member",
     "dials the wrong node",
     "syncs in the background",

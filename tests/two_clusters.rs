@@ -1,8 +1,9 @@
-//! Endpoints that lead to two clusters, as after a move, and the pin that tells them apart.
+//! Endpoints that lead to two clusters, as after a move or a restore, and the id that tells them apart.
 
 use crate::support::run::{self, Ran, Run};
 use crate::support::{PATIENCE, TestCluster, client, prepare, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -40,7 +41,7 @@ fn no_command_reaches_another_cluster_than_the_pinned_one() {
     let ((_old, old, old_id), (_new, new, new_id)) = (side("old"), side("new"));
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("UTF-8");
-    std::fs::write(format!("{path}/lines"), "{\"key\":\"side\",\"value\":\"x\"}\n").expect("written");
+    fs::write(format!("{path}/lines"), "{\"key\":\"side\",\"value\":\"x\"}\n").expect("written");
     let commands = format!(
         "get side; get side --stale; put side x; list; watch side; lock job -- true; lease run 10s -- true; export; \
          import {path}/lines; backup {path}/backup; members; finish-upgrade; status; top --once; doctor; verify; trace; \
@@ -59,7 +60,7 @@ fn no_command_reaches_another_cluster_than_the_pinned_one() {
         let (_, text) = synod(&both, &new_id, "debug 1 get side");
         assert!(text.contains("new"), "{text}");
         let (code, text) = synod(&both, &new_id, &format!("backup {path}/backup --force"));
-        let backup = std::fs::read(format!("{path}/backup")).expect("it exists");
+        let backup = fs::read(format!("{path}/backup")).expect("it exists");
         assert!(backup.windows(3).any(|bytes| bytes == b"new"), "{code}: {text}");
     }
     let child = format!("lock job --cluster-id {new_id} -- printenv SYNOD_CLUSTER_ID");
@@ -101,7 +102,7 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
         output.read_line(&mut line).expect("read");
         assert!(line == "old\n" || line.contains("side"), "{line}");
         if first.starts_with("watch") {
-            let child = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", shell.id())).expect("it runs");
+            let child = fs::read_to_string(format!("/proc/{0}/task/{0}/children", shell.id())).expect("it runs");
             let child = child.trim().parse().ok().and_then(Pid::from_raw).expect("one child");
             kill_process(child, Signal::TERM).expect("the child of our shell");
         }
@@ -131,5 +132,63 @@ fn a_child_gets_the_cluster_that_was_found_unless_it_has_other_endpoints() {
     for parent in ["lock job", "lease run 60s", "watch side --initial"] {
         let output = command(&old, "", parent).args(["--", "sh", "-c", &script]).run().stdout;
         assert_eq!(output, format!("{old_id}\nold\nnew\n"), "{parent}");
+    }
+}
+
+#[test]
+fn init_takes_neither_reverted_volumes_nor_a_half_done_restore_for_its_cluster() {
+    let mut cluster = prepare(2, &[]);
+    cluster.set_uses_join(true);
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let (endpoints, record, backup) = (cluster.endpoints(), path("record"), path("backup"));
+    let run = |arguments: &str| command(&endpoints, "", arguments).run();
+    let init = format!("init {} --record {record}", cluster.members(&[1, 2]));
+    let recorded = || fs::read_to_string(&record).expect("init has written it");
+    let start = |cluster: &mut TestCluster, id| {
+        cluster.start_node(id).expect("the node starts");
+        cluster.wait_for("the node answers", |cluster| cluster.status(id).is_some());
+    };
+    let empty = |cluster: &mut TestCluster, id| {
+        cluster.kill_node(id);
+        fs::remove_dir_all(cluster.data_dir(id)).expect("it has a directory");
+        cluster.data_dir(id).display().to_string()
+    };
+    let copy = |from: &str, to: &str| Command::new("cp").args(["-a", from, to]).run().ok();
+
+    for id in [1, 2] {
+        start(&mut cluster, id);
+        cluster.kill_node(id);
+        copy(&cluster.data_dir(id).display().to_string(), &path(&id.to_string()));
+        start(&mut cluster, id);
+    }
+    run(&init).shows(0, "the store is empty");
+    let first = recorded();
+    let directories = [1, 2].map(|id| (id, empty(&mut cluster, id)));
+    for (id, data) in &directories {
+        copy(&path(&id.to_string()), data);
+        start(&mut cluster, *id);
+    }
+    run(&init).shows(3, "records that cluster");
+    fs::remove_file(&record).expect("it exists");
+    run(&init).shows(0, "the store is empty");
+    assert_ne!(recorded(), first);
+
+    run("put color blue").ok();
+    run(&format!("backup {backup}")).ok();
+    for is_restored_already in [false, true] {
+        for id in [1, 2] {
+            let restore = format!("restore {backup} --data-dir {}", empty(&mut cluster, id));
+            run(&restore).ok();
+            run(&restore).ok(); // no node has started on the directory yet
+            start(&mut cluster, id);
+            run(&restore).shows(3, "it is the data directory of a node");
+            if id == 1 && is_restored_already {
+                run(&format!("{init} --restored")).shows(3, "n1 holds a backup, but n2 belongs to cluster");
+            }
+        }
+        run(&format!("{init} --restored")).shows(0, "is founded with nodes 1 2: the store is restored");
+        run("get color").shows(0, "blue");
+        run("put color red").ok();
     }
 }

@@ -1,7 +1,7 @@
 //! Runs whose nodes have `--join`, beside all other features and faults.
 //!
 //! An operator runs one `synod init`, whose requests keep arriving for the whole run: also after the founding, and at nodes
-//! that have lost their disks. A cluster that begins with older builds is founded by `--cluster` instead, and each node
+//! that have lost their disks. If a node restarts before it has the roster, the operator runs the command again. A cluster that begins with older builds is founded by `--cluster` instead, and each node
 //! switches to `--join` when it restarts with the newest build.
 //!
 //! Not here: several commands, and the loss of any disks (`founding`).
@@ -69,10 +69,11 @@ impl InitCommand {
 
     /// The command looks at the founders, and asks one of them once it has seen all.
     pub(super) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
-        let pause = PAUSES_US[usize::from(cluster.are_founders_founded())];
+        let is_founded = cluster.are_founders_founded();
+        let pause = PAUSES_US[usize::from(is_founded)];
         let InitCommand { rng, seen } = self;
         for (entry, node) in seen.iter_mut().zip(&cluster.nodes) {
-            *entry = entry.or_else(|| entry_of(node));
+            *entry = entry_of(node).filter(|_| !is_founded || entry.is_none()).or(*entry);
         }
         let (mut rng, roster): (_, Option<Vec<RosterEntry>>) = (rng.fork(), seen.iter().copied().collect());
         // Once the addresses are in the log, and the faults have ended, nothing depends on the command any more.

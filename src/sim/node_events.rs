@@ -36,7 +36,8 @@ impl Cluster {
         let now = self.now;
         let ending = self.nodes[node].start(now, seed, &self.shared)?;
         self.after_turn(node, ending)?;
-        self.take_users(node)
+        self.take_users(node)?;
+        super::disk_loss::foreign_backup::greet_from_foreign_replica(self, node, seed)
     }
 
     /// Something arrives at a node. The node runs a turn if it is idle.
