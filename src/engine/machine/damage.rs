@@ -8,11 +8,19 @@ use super::io::Directive;
 use super::machine::Machine;
 use super::translate;
 use synod_paxos::Slot;
+use synod_paxos::time::Time;
 
 impl Machine {
     /// Whether this node lost its durable state and has not recovered it from its peers.
     pub(crate) fn has_lost_memory(&self) -> bool {
         self.identity.lost_state().is_some()
+    }
+
+    /// No record will become durable again (`exit-keeps-data`): this node neither votes nor leads from now on.
+    pub(crate) fn strand(&mut self, now: Time, reason: String, directives: &mut Vec<Directive>) {
+        self.stranded = Some(reason);
+        self.replica.on_state_lost(now, &mut self.out);
+        self.after_step(now, directives);
     }
 
     /// Whether memory holds all promises and votes of this node: not while its acceptor is down.

@@ -69,6 +69,8 @@ pub struct Machine {
     pub(super) lag: Lag,
     /// An entry could not be applied: nothing is done any more.
     pub(super) is_halted: bool,
+    /// Why this node can store nothing any more.
+    pub(super) stranded: Option<String>,
     /// So many keys have expired in this turn that the next entries are left to the next one.
     pub(super) is_pausing: bool,
     /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
@@ -115,6 +117,7 @@ impl Machine {
             switched_at: Time::ZERO,
             has_caught_up: false,
             is_halted: false,
+            stranded: None,
             is_pausing: false,
             room_at_quorum: 0,
             expired_before: 0,
@@ -597,7 +600,7 @@ impl Machine {
             directives.push(Directive::Note(Note::LostMemory { reason }));
             self.replica.on_state_lost(now, &mut self.out);
         }
-        let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none();
+        let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none() && self.stranded.is_none();
         self.replica.set_may_vote(may_vote);
     }
 

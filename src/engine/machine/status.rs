@@ -260,7 +260,9 @@ impl Machine {
 
     pub(super) fn voter_reason(&self) -> String {
         let (own, newest) = (self.replica.membership(), self.identity.members.newest().number);
-        if !self.is_member() {
+        if let Some(reason) = &self.stranded {
+            reason.clone()
+        } else if !self.is_member() {
             format!("it is not a member in configuration {newest}")
         } else if self.identity.lost_state().is_some() {
             notices::durable_state(&self.replica, &self.identity)
