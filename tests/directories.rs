@@ -3,6 +3,8 @@
 //! This tests the table in docs/troubleshooting.md, "Wrong data directories". For each cell, a cluster of five nodes
 //! starts with such directories, and every node is asked for its data.
 
+mod accidents;
+
 use std::time::Duration;
 use synod::paxos::{NodeId, Slot};
 use synod::wire::transfer::OFFSET_OF_NO_BYTE;

@@ -7,6 +7,9 @@ use crate::machine::DamageFinding;
 /// Most findings that are kept. Further damage is counted and logged, but not shown and not counted as repaired.
 const FINDINGS_MAX: usize = 64;
 
+/// The kind of the finding by which a stranded node reports its directory (`exit-keeps-data`).
+pub const UNWRITABLE: &str = "unwritable";
+
 /// Findings of damage, with counts since the start.
 #[derive(Clone, Debug, Default)]
 pub struct DamageLog {
@@ -21,7 +24,7 @@ impl DamageLog {
         if self.findings.contains(&finding) {
             return false;
         }
-        if self.findings.len() < FINDINGS_MAX {
+        if self.findings.len() < FINDINGS_MAX || finding.kind == UNWRITABLE {
             self.findings.push(finding);
         }
         self.found += 1;

@@ -6,7 +6,7 @@ use std::{fmt, io};
 /// An error after which no further turn may follow. The process logs it and exits with a non-zero code.
 #[derive(Debug)]
 pub enum Fatal {
-    /// The disk failed, or no longer holds what was synced.
+    /// The disk failed. A turn ends with this only if a start can read the files back (`exit-keeps-data`).
     Storage(StorageError),
     /// The poll failed.
     Poll(io::Error),

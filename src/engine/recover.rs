@@ -6,7 +6,7 @@
 use super::turn::Turn;
 use crate::kv::HISTORY_BYTES;
 use crate::machine::{DamageFinding, Machine, Origin, Settings};
-use crate::storage::snapshot::{Header, snapshot_name};
+use crate::storage::snapshot::{Header, SnapshotReader, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
 use crate::voters_on_disk::is_only_voter;
@@ -127,8 +127,12 @@ fn recover_once<F: Files>(
     machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
     // Before the founding, only a restore writes a snapshot. Without it, the node would count as empty.
     let is_unfounded = machine.cluster_id() == 0 && !machine.has_lost_memory();
-    if is_unfounded && let Some((_, damage)) = restart.damaged.first() {
-        return Err(RecoverError::Directory(OpenError::DamagedRestore(damage.clone())));
+    if is_unfounded && let Some((slot, damage)) = restart.damaged.first() {
+        let reader = SnapshotReader::open(storage.files(), &snapshot_name(*slot));
+        return Err(RecoverError::Directory(match reader.map_or(0, |reader| reader.header().cluster_id) {
+            0 => OpenError::DamagedRestore(damage.clone()),
+            cluster_id => OpenError::StrayedSnapshot { file: damage.file.clone(), cluster_id },
+        }));
     }
     storage.check_reach(&restart).map_err(RecoverError::Directory)?;
     note_origin(&mut machine, &storage, restart.header.as_ref())?;

@@ -25,7 +25,7 @@
 //!
 //! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs
 //!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
-//!   more. `repair`: damage in files is repaired from memory.
+//!   more. `repair`: damage in files is repaired from memory. `from_memory`: a backup while that is impossible.
 //!
 //! `exchange` and `repair` extend `Snapshots` and import it: both take, retire and name snapshots as its own steps do.
 //!
@@ -33,6 +33,7 @@
 
 mod exchange;
 mod fetched_file;
+mod from_memory;
 mod info;
 mod pieces;
 mod repair;
@@ -46,11 +47,12 @@ use super::damage::DamageLog;
 use super::fatal::Fatal;
 use super::limits::{FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
 use crate::kv::State;
-use crate::kv::item::Summary;
+use crate::kv::item::{Mismatch, Summary};
 use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{Header, SnapshotWriter, publish};
 use crate::storage::unit::Position;
-use crate::storage::{Failure, Files, Storage, StorageError};
+use crate::storage::{Failure, Files, Storage, StorageError, unless_missing};
+use from_memory::MemoryBackup;
 use repair::Repair;
 use retired::RetiredFiles;
 use synod_paxos::Slot;
@@ -92,6 +94,7 @@ pub(super) struct Snapshots<Fs: Files> {
     has_log_files: bool,
     repair: Repair,
     damage: DamageLog,
+    from_memory: MemoryBackup,
     /// The last step removed something.
     has_removed: bool,
     /// Bytes appended to the log for which the snapshot that is being written has not advanced yet.
@@ -111,6 +114,19 @@ pub(super) struct TurnContext<'a, Fs: Files> {
 impl<Fs: Files> TurnContext<'_, Fs> {
     fn note(&mut self, note: Note) {
         self.directives.push(Directive::Note(note));
+    }
+
+    /// Begins a snapshot of the present state, and returns its header.
+    fn begin_snapshot(&mut self) -> Header {
+        let summary = self.machine.begin_snapshot(self.directives);
+        let membership = self.machine.replica().membership();
+        Header {
+            cluster_id: self.machine.cluster_id(),
+            summary,
+            config: membership.number,
+            members: membership.voters().to_vec(),
+            taken_unix_ms: 0,
+        }
     }
 
     fn transfer(&mut self) -> TransferContext<'_, Fs> {
@@ -157,6 +173,7 @@ impl<Fs: Files> Snapshots<Fs> {
             has_log_files: false,
             repair: Repair::default(),
             damage: DamageLog::default(),
+            from_memory: MemoryBackup::default(),
             has_removed: false,
             owed_bytes: 0,
         })
@@ -201,7 +218,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.has_removed = !self.has_removed && self.has_to_remove(context.storage);
         if self.has_removed {
             self.remove_next(context)?;
-        } else {
+        } else if self.from_memory.ends_at().is_none() {
             self.load_fetched(context)?;
             if let Some(write) = self.write.take() {
                 self.continue_write(write, context)?;
@@ -235,10 +252,11 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// What `status` shows of the snapshots.
     pub(super) fn view(&self, storage: &Storage<Fs>) -> SnapshotView {
-        let write = self.write.as_ref();
+        let written = self.write.as_ref().map(|write| (write.slot(), write.written_bytes(), write.expected_bytes()));
+        let encoded = self.from_memory.progress().map(|(slot, bytes)| (slot, bytes, bytes.max(self.newest_bytes())));
         SnapshotView {
             kept: self.kept.clone(),
-            under_way: write.map(|write| (write.slot(), write.written_bytes(), write.expected_bytes())),
+            under_way: written.or(encoded),
             log_bytes: storage.wal().bytes_from(self.since),
         }
     }
@@ -282,15 +300,7 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.make_room(context, expected_bytes);
         }
         let since = context.storage.wal().end().unwrap_or(self.since);
-        let summary = context.machine.begin_snapshot(context.directives);
-        let membership = context.machine.replica().membership();
-        let header = Header {
-            cluster_id: context.machine.cluster_id(),
-            summary,
-            config: membership.number,
-            members: membership.voters().to_vec(),
-            taken_unix_ms: 0,
-        };
+        let header = context.begin_snapshot();
         (self.is_requested, self.owed_bytes) = (false, 0);
         let files = context.storage.files();
         let writer = match self.retired.take_spare() {
@@ -303,7 +313,7 @@ impl<Fs: Files> Snapshots<Fs> {
                 self.write = Some(SnapshotWrite::new(writer, context.now, since, record, expected_bytes));
                 Ok(())
             }
-            Err(failure) => self.postpone(summary.slot, failure, context),
+            Err(failure) => self.postpone(header.summary.slot, failure, context),
         }
     }
 
@@ -357,10 +367,7 @@ impl<Fs: Files> Snapshots<Fs> {
                 drop(write);
                 return self.postpone(slot, failure, context);
             }
-            // No answer is better than a wrong one.
-            Err(WriteError::State(mismatch)) => {
-                return Err(Fatal::Halt(format!("the state in memory is broken: {mismatch}")));
-            }
+            Err(WriteError::State(mismatch)) => return Err(broken_state(mismatch)),
         }
         // `log-reaches-older-snapshot` may cost a log of one interval, and of one more while a snapshot is written.
         if self.kept.len() > 1 && context.storage.wal().bytes_from(write.since()) > self.interval() {
@@ -400,14 +407,18 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// A snapshot cannot be written. If the disk is full, it is postponed (`full-disk-never-ends-node`). Any other
-    /// failure is final, as for the log.
+    /// A snapshot cannot be written. If the disk is full, it is postponed (`full-disk-never-ends-node`). If its
+    /// file is gone, it is begun again. Any other failure is final, as for the log.
     fn postpone(&mut self, slot: Slot, failure: Failure, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
-        if !failure.is_no_space() {
+        if !failure.may_pass() {
             return Err(failed(failure));
         }
         log::warn!("the snapshot of slot {slot} is put off: {failure}");
         self.abandon(slot, context);
+        if failure.is_missing() {
+            self.request();
+            return Ok(());
+        }
         self.make_room(context, 0)
     }
 
@@ -430,7 +441,7 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Does one step of removing a retired snapshot, or else a segment that is no longer part of the log.
     fn remove_next(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         if !self.retired.is_empty() {
-            return self.retired.step(context.storage.files()).map_err(failed);
+            return unless_missing(self.retired.step(context.storage.files())).map(drop).map_err(failed);
         }
         if context.storage.wal().has_spares_to_drop() {
             return context.storage.wal_mut().drop_spare(FILE_CUT_BYTES).map_err(Fatal::Storage);
@@ -469,6 +480,11 @@ impl<Fs: Files> Snapshots<Fs> {
 /// Whether the log has files to be removed.
 fn has_log_files<Fs: Files>(storage: &Storage<Fs>) -> bool {
     storage.wal().can_remove() || storage.wal().has_spares_to_drop()
+}
+
+/// No answer is better than a wrong one.
+fn broken_state(mismatch: Mismatch) -> Fatal {
+    Fatal::Halt(format!("the state in memory is broken: {mismatch}"))
 }
 
 fn failed(failure: Failure) -> Fatal {

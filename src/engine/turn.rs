@@ -2,8 +2,9 @@
 //!
 //! This file connects the pure machine to everything outside it. The node and the simulator run the same code: sockets
 //! and clocks are an [`Environment`], files are the storage's `Files`. Invariants:
-//! * `halt-needs-cause`: The loop ends by itself only for a failed disk ([`Fatal::Storage`]), a broken invariant
-//!   ([`Fatal::Halt`]), or a snapshot that only a new process has the memory for ([`Fatal::NeedsRestart`]).
+//! * `halt-needs-cause`: The loop ends by itself only for a failed disk that still has the data ([`Fatal::Storage`]), a
+//!   broken invariant ([`Fatal::Halt`]), or a snapshot that only a new process has the memory for
+//!   ([`Fatal::NeedsRestart`]).
 //! * `deadlines-after-inputs`: A deadline counts only after everything was read that had arrived before it. So a node
 //!   that was blocked, by its disk or by the scheduler, first reads the heartbeats that wait in its sockets.
 //! * `apply-in-same-turn`: Chosen entries are applied in the same turn. Clients that wait for them are answered before
@@ -12,13 +13,14 @@
 //!
 //! Modules:
 //! * `sync`: the way of records to the disk. `unsynced`: those that wait. `file_work`: all other work on files.
-//! * `arrivals`: the size and the kind of what arrived. `finish`: the clean end.
+//! * `arrivals`: the size and the kind of what arrived. `finish`: the clean end. `stranded`: files that fail.
 //!
 //! Not here: the reaction to an input (the machine), frames and handshakes (the environment).
 
 mod arrivals;
 mod file_work;
 mod finish;
+mod stranded;
 mod sync;
 mod unsynced;
 
@@ -93,6 +95,10 @@ pub struct Turn<F: Files> {
     scrub: Scrubber<F>,
     /// Damage that was found at the start or by a read.
     damage: Vec<Damage>,
+    /// When missing files are looked for next, and how often that was done.
+    presence_at: Time,
+    presence_checks: u64,
+    stranded_by: Option<Fatal>,
 }
 
 /// How a turn ended.
@@ -140,6 +146,9 @@ impl<F: Files> Turn<F> {
             finished: false,
             scrub: Scrubber::new(Pace { bytes_per_second: 0, ..Pace::default() }),
             damage: Vec::new(),
+            presence_at: Time::ZERO,
+            presence_checks: 0,
+            stranded_by: None,
         })
     }
 
@@ -223,16 +232,17 @@ impl<F: Files> Turn<F> {
         }
         let syncs_on_loop = self.syncs_on_loop();
         if syncs_on_loop {
-            self.sync(env)?;
+            self.with_files(env, Self::sync)?;
         } else if self.syncing.is_none() {
-            self.work_on_files(now, env)?;
-            self.begin_sync(env)?;
+            self.with_files(env, |turn, env| turn.work_on_files(now, env))?;
+            self.with_files(env, Self::begin_sync)?;
         }
         env.flush(); // promises, votes, replies
         self.apply(env)?; // now that no peer waits for this turn
         self.report_changes(env)?;
-        if syncs_on_loop {
-            self.work_on_files(now, env)?;
+        self.serve_from_memory(now, env)?;
+        if syncs_on_loop && self.stranded_by.is_none() {
+            self.with_files(env, |turn, env| turn.work_on_files(now, env))?;
         } else {
             self.ended = env.now();
         }
@@ -325,13 +335,16 @@ impl<F: Files> Turn<F> {
     }
 
     fn after_gather(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
-        if let Some(synced) = self.end_sync(false, env)? {
-            self.inputs.insert(0, synced.into());
-            self.inputs.append(&mut self.after_sync);
-        }
+        self.with_files(env, |turn, env| {
+            if let Some(synced) = turn.end_sync(false, env)? {
+                turn.inputs.insert(0, synced.into());
+                turn.inputs.append(&mut turn.after_sync);
+            }
+            Ok(())
+        })?;
         let now = env.now();
         if self.syncing.is_none() {
-            self.report_free_space(now)?;
+            self.with_files(env, |turn, _| turn.report_free_space(now))?;
         }
         Ok(now)
     }
@@ -344,24 +357,27 @@ impl<F: Files> Turn<F> {
         if !self.inputs.is_empty() || has_work && !is_stuck {
             return Some(Duration::ZERO);
         }
-        let files = self.file_work_at(now).filter(|_| self.syncing.is_none());
+        let files = self.file_work_at(now).filter(|_| self.syncing.is_none() && self.stranded_by.is_none());
         let garbage = self.has_garbage.then(|| now + FREE_PAUSE);
-        let next = earliest([self.machine.deadline(), files, garbage]);
+        let next = earliest([self.machine.deadline(), files, garbage, self.snapshots.serves_from_memory_at(now)]);
         next.map(|at| at.since(now))
     }
 
     /// Hands each input to the machine, or to the part of the loop that it concerns.
     fn step_inputs(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
-        self.drop_entries_without_room()?;
+        self.drop_entries_without_room(now, env)?;
         let (clock, unix_ms) = (env.boottime(), env.unix_ms());
         self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.directives);
         let mut inputs = std::mem::take(&mut self.inputs);
         for input in inputs.drain(..) {
             match input {
                 TurnInput::Machine(input) => self.step_machine(now, input),
-                TurnInput::Transfer { from, transfer } => self.on_transfer(now, from, transfer)?,
+                TurnInput::Transfer { from, transfer } => self.on_transfer(now, from, transfer, env)?,
                 TurnInput::TakeSnapshot => self.snapshots.request(),
-                TurnInput::Scrub => self.scrub.begin_pass(now),
+                TurnInput::Scrub => {
+                    self.presence_at = now;
+                    self.scrub.begin_pass(now);
+                }
             }
         }
         self.inputs = inputs; // empty; keeps its allocation
@@ -460,6 +476,7 @@ impl<F: Files> Turn<F> {
         let mut directives = std::mem::take(&mut self.directives);
         for directive in directives.drain(..) {
             match directive {
+                Directive::Append(_) if self.stranded_by.is_some() => {}
                 Directive::Append(record) => {
                     env.requested(&record);
                     self.records.push(record);

@@ -95,9 +95,14 @@ impl Scenario {
 
     /// A copy of a node's directory, as a power failure would leave it.
     pub fn directory(&self, node: NodeId) -> SimDisk {
-        let copy = self.world.cluster.nodes[place(node)].disk.fork();
+        let copy = self.cached_directory(node);
         copy.crash();
         copy
+    }
+
+    /// A copy of a node's directory, as the end of its process would leave it.
+    pub fn cached_directory(&self, node: NodeId) -> SimDisk {
+        self.world.cluster.nodes[place(node)].disk.fork()
     }
 
     /// Kills a node, and replaces its directory.

@@ -131,7 +131,7 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     /// `full-disk-never-ends-node`: if the disk is full, the older snapshot is removed, and the fetch is tried again
-    /// later.
+    /// later. So it is if its file is gone.
     fn refuse_fetch(
         &mut self,
         from: NodeId,
@@ -139,13 +139,13 @@ impl<Fs: Files> Snapshots<Fs> {
         failure: Failure,
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
-        if !failure.is_no_space() {
+        if !failure.may_pass() {
             return Err(failed(failure));
         }
         let reason = failure.to_string();
         self.transfer.refuse(from, slot, reason, &mut context.transfer());
         self.retire_discarded(context.storage.files());
-        if self.kept.len() > 1 {
+        if failure.is_no_space() && self.kept.len() > 1 {
             self.retire_oldest(context);
         }
         Ok(())
@@ -154,19 +154,18 @@ impl<Fs: Files> Snapshots<Fs> {
     /// Does the next part of loading a fetched snapshot. Once it is complete and proven, its file gets its name, and
     /// its state replaces the machine's.
     pub(super) fn load_fetched(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        let bytes = self.transfer.view().map_or(0, |fetch| fetch.bytes);
         let loaded = self.transfer.load(&mut context.transfer())?;
         self.retire_discarded(context.storage.files());
         let Some((slot, state)) = loaded else { return Ok(()) };
-        publish(context.storage.files(), slot).map_err(failed)?;
+        if let Err(failure) = publish(context.storage.files(), slot) {
+            self.replaced.push(state);
+            return self.transfer.on_failure(slot, failure, &mut context.transfer());
+        }
         while !self.kept.is_empty() {
             self.retire_oldest(context);
         }
-        self.kept.push(SnapshotInfo {
-            slot,
-            bytes: context.storage.snapshot_bytes(slot).map_err(Fatal::Storage)?,
-            content: state.content(),
-            at: Some(context.now),
-        });
+        self.kept.push(SnapshotInfo { slot, bytes, content: state.content(), at: Some(context.now) });
         self.needed = slot;
         self.retire_damaged(slot, context);
         self.since = context.storage.wal().end().unwrap_or(self.since);

@@ -6,6 +6,9 @@
 //!   the promises. Then the log is truncated after the damage, as it is after any snapshot.
 //! * **`IDENTITY`** is written again.
 //!
+//! A missing file is repaired in the same way. While a repair waits for free space, the node accepts no entries, since
+//! no start could read them back, and backups come from memory.
+//!
 //! Invariants:
 //! * `repair-copies-before-removal`: Nothing that a start needs is removed before it is stored, synced, elsewhere. So
 //!   after a crash at any moment the directory is complete, or the start finds the damage too (`node::recover`).
@@ -14,16 +17,18 @@
 //!
 //! `docs/internals/safety.md`, "Damage", has the argument. Not here: finding it (`storage::scrub`).
 
+use super::from_memory::Request;
+use super::transfer::Remote;
 use super::{Snapshots, TurnContext};
-use crate::damage::DamageLog;
+use crate::damage::{DamageLog, UNWRITABLE};
 use crate::fatal::Fatal;
-use crate::limits::{REPAIR_RETRY_AFTER, REPAIR_TURN_BYTES};
+use crate::limits::{REPAIR_RETRY_AFTER, REPAIR_TURN_BYTES, SNAPSHOT_RETRY_AFTER};
 use crate::machine::{DamageFinding, Note};
 use crate::storage::scrub::{Finding, Place};
 use crate::storage::segment::segment_of;
 use crate::storage::snapshot::{SnapshotReader, snapshot_name, snapshot_of};
 use crate::storage::unreadable::Retry;
-use crate::storage::{DAMAGED_SUFFIX, Files, StorageError};
+use crate::storage::{DAMAGED_SUFFIX, Files, Storage, StorageError};
 use std::collections::BTreeSet;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
@@ -70,8 +75,8 @@ impl<Fs: Files> Snapshots<Fs> {
             Place::Identity => match context.storage.write_identity_again() {
                 Ok(()) => self.clear_damage(|found| found.file == file, context),
                 // `full-disk-never-ends-node`: the next pass of the scrub finds the damage again.
-                Err(StorageError::Failed(failure)) if failure.is_no_space() => {
-                    log::warn!("{failure}; the repair waits for free space");
+                Err(StorageError::Failed(failure)) if failure.may_pass() => {
+                    log::warn!("{failure}; the repair is tried again");
                 }
                 Err(error) => return Err(Fatal::Storage(error)),
             },
@@ -132,7 +137,39 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// When the repair needs a turn, if no other event causes one.
     pub(crate) fn repair_at(&self, now: Time) -> Option<Time> {
-        self.repair.segment.map(|_| now + REPAIR_RETRY_AFTER)
+        self.repair.is_under_way().then_some(now + REPAIR_RETRY_AFTER)
+    }
+
+    /// Whether a repair waits for free space, or for the end of a backup that began meanwhile.
+    pub(crate) fn is_repair_blocked(&self, now: Time, storage: &Storage<Fs>) -> bool {
+        // The next attempt at a snapshot is due at `not_before`, and moves it if it fails too.
+        let is_put_off = self.not_before != Time::ZERO && now < self.not_before + SNAPSHOT_RETRY_AFTER;
+        let lacks_room = self.write.is_none() && (is_put_off || storage.wal().is_refused());
+        self.repair.is_under_way() && lacks_room || self.from_memory.ends_at().is_some()
+    }
+
+    /// No file will be written again (`exit-keeps-data`).
+    pub(crate) fn strand(&mut self, cause: String, context: &mut TurnContext<'_, Fs>) {
+        if self.write.take().is_some() {
+            context.machine.end_snapshot();
+        }
+        let file = context.storage.files().directory();
+        self.damage.add(DamageFinding { file, offset: 0, kind: UNWRITABLE, what: cause });
+    }
+
+    /// Queues a client's request for a backup, for [`Snapshots::serve_from_memory`].
+    pub(crate) fn ask_memory(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
+        self.from_memory.push(Request { from, slot, offset, length });
+    }
+
+    /// Does the next part of a backup from memory. It touches no file.
+    pub(crate) fn serve_from_memory(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        self.from_memory.step(context)
+    }
+
+    /// When [`Snapshots::serve_from_memory`] has something to do.
+    pub(crate) fn serves_from_memory_at(&self, now: Time) -> Option<Time> {
+        if self.from_memory.is_busy() { Some(now) } else { self.from_memory.ends_at() }
     }
 
     /// Whether the repair needs a turn at once.
@@ -162,6 +199,9 @@ impl<Fs: Files> Snapshots<Fs> {
             return;
         }
         self.repair.obstacle = self.obstacle(context);
+        if !self.repair.snapshots.is_empty() && self.write.is_none() {
+            self.request(); // again, in case the last attempt was given up
+        }
         let Some(segment) = self.repair.segment else { return };
         if context.storage.wal().first_segment() > segment {
             self.repair.segment = None;

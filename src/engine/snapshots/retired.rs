@@ -92,7 +92,8 @@ impl<F: File> RetiredFiles<F> {
         self.queue.is_empty()
     }
 
-    /// Does the next step of removing the first file: takes its name, cuts it shorter, or removes it.
+    /// Does the next step of removing the first file: takes its name, cuts it shorter, or removes it. After a failure,
+    /// the file is forgotten.
     pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Failure> {
         let Some(mut file) = self.queue.pop_front() else {
             return Ok(());

@@ -25,7 +25,7 @@ use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
 use crate::machine::{Directive, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
 use crate::storage::unreadable::{self, RETRY_AFTER, Retry};
-use crate::storage::{Damage, Failure, File, Files, StorageError};
+use crate::storage::{Damage, Failure, File, Files, StorageError, unless_missing};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -186,7 +186,7 @@ impl<F: File> SnapshotTransfer<F> {
     /// wants a snapshot and none exists.
     ///
     /// # Errors
-    /// [`Fatal`]: a file cannot be opened or read, except for an unreadable block.
+    /// [`Fatal`]: a file cannot be opened or read, except for a missing file or an unreadable block.
     pub fn serve<Fs: Files<File = F>>(
         &mut self,
         kept: &[SnapshotInfo],
@@ -361,22 +361,37 @@ impl<F: File> SnapshotTransfer<F> {
         context: &mut TransferContext<'_, Fs>,
     ) -> Result<Option<(Slot, State)>, Fatal> {
         let Some(fetch) = &mut self.fetch else { return Ok(None) };
+        let slot = fetch.offer.slot;
         match fetch.file.step(context.files, context.machine) {
             Ok(None) => {}
-            Ok(Some(Proven::Checked)) => {
-                publish(context.files, fetch.offer.slot).map_err(failed)?;
-                return Err(Fatal::NeedsRestart);
-            }
+            Ok(Some(Proven::Checked)) => match publish(context.files, slot) {
+                Ok(()) => return Err(Fatal::NeedsRestart),
+                Err(failure) => self.on_failure(slot, failure, context)?,
+            },
             Ok(Some(Proven::Loaded(state))) => {
-                let slot = fetch.offer.slot;
                 self.fetch = None;
                 return Ok(Some((slot, *state)));
             }
-            Err(Defect::Failed(failure)) => return Err(failed(failure)),
+            Err(Defect::Failed(failure)) => self.on_failure(slot, failure, context)?,
             Err(Defect::Damaged { first, last, reason }) => self.on_damage(first, last, reason, context),
             Err(Defect::Wrong(reason)) => self.give_up(None, reason, context),
         }
         Ok(None)
+    }
+
+    /// The complete file of `slot` cannot be loaded or named. If somebody has deleted it, it is fetched again later.
+    pub(super) fn on_failure<Fs: Files>(
+        &mut self,
+        slot: Slot,
+        failure: Failure,
+        context: &mut TransferContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        if !failure.is_missing() {
+            return Err(failed(failure));
+        }
+        self.discard();
+        self.end((slot, None), None, failure.to_string(), context);
+        Ok(())
     }
 
     /// See [`FetchedFile::stop_loading`].
@@ -553,10 +568,12 @@ fn offer_of(kept: &SnapshotInfo) -> Transfer {
 /// Reads a piece of a snapshot. `None` if the file ends before it.
 fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Bytes>, Damage>, Fatal> {
     let name = snapshot_name(request.slot);
-    let op = |source| failed(Failure::new("read", files.path(&name), source));
-    let file = files.open(&name).map_err(op)?;
+    let op = |source| Failure::new("read", files.path(&name), source);
+    let Some(file) = unless_missing(files.open(&name).map_err(op)).map_err(failed)? else {
+        return Ok(Err(Damage::missing(files.path(&name))));
+    };
     let end = request.offset.saturating_add(request.length.into());
-    if file.length().map_err(op)? < end {
+    if file.length().map_err(op).map_err(failed)? < end {
         return Ok(Ok(None));
     }
     let mut bytes = vec![0; request.length as usize];

@@ -55,6 +55,8 @@ pub enum DamageKind {
     SnapshotTrailer,
     /// The disk returns an error instead of the bytes.
     Unreadable,
+    /// The file was deleted, renamed or replaced while the node was running.
+    Missing,
 }
 
 /// Why a data directory cannot be used. Only [`OpenError::Failed`] can leave a changed directory.
@@ -152,7 +154,7 @@ pub enum OpenError {
 /// Why the log cannot continue.
 #[derive(Debug)]
 pub enum StorageError {
-    /// A file operation failed. Final: the log refuses everything from now on, and the process must end.
+    /// A file operation failed. Final: the log refuses everything from now on.
     Failed(Failure),
     /// The log was used after a failure.
     Broken,
@@ -184,7 +186,20 @@ pub(super) fn is_unreadable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
+/// `missing-file-is-damage`: `None` if the operation has missed its file or the directory.
+pub(crate) fn unless_missing<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(failure) if failure.is_missing() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 impl Damage {
+    /// The report of the file at `path`, which is no longer there.
+    pub(crate) fn missing(path: String) -> Damage {
+        Damage { file: path, offset: 0, kind: DamageKind::Missing, what: "it was deleted or replaced".into() }
+    }
+
     /// The name of the file in its directory.
     pub(crate) fn file_name(&self) -> &str {
         self.file.rsplit('/').next().unwrap_or(&self.file)
@@ -195,6 +210,16 @@ impl Failure {
     /// Whether the only cause is a full disk.
     pub(crate) fn is_no_space(&self) -> bool {
         is_no_space(&self.source)
+    }
+
+    /// Whether the file or its directory does not exist.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.source.kind() == io::ErrorKind::NotFound
+    }
+
+    /// Whether the disk itself works, so that another attempt may succeed.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.is_no_space() || self.is_missing()
     }
 
     /// Whether the disk cannot read these bytes (EIO).
@@ -235,6 +260,7 @@ impl DamageKind {
             DamageKind::SnapshotBlock => "snapshot_block",
             DamageKind::SnapshotTrailer => "snapshot_trailer",
             DamageKind::Unreadable => "unreadable",
+            DamageKind::Missing => "missing",
         }
     }
 }

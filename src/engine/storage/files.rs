@@ -16,7 +16,7 @@ use super::error::{is_no_space, is_unreadable};
 use std::io::{self, IoSlice, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, fs};
 
@@ -69,6 +69,22 @@ pub trait Files: Clone + fmt::Debug {
     fn free_bytes(&self) -> io::Result<u64>;
     /// The name of the directory in errors and logs.
     fn directory(&self) -> String;
+
+    /// Whether `name` still refers to this open file. Somebody else may have deleted or replaced it. True if the disk
+    /// cannot tell at present.
+    fn is_named(&self, _name: &str, _file: &Self::File) -> bool {
+        true
+    }
+
+    /// Whether the lock still keeps other processes out of the directory at this path.
+    fn holds(&self, _lock: &Self::Lock) -> bool {
+        true
+    }
+
+    /// Whether the path still leads to the file system on which the directory was locked, even if the directory is gone.
+    fn is_on_same_disk(&self) -> bool {
+        true
+    }
 
     /// The name of a file in errors and logs.
     fn path(&self, name: &str) -> String {
@@ -155,6 +171,8 @@ pub struct Disk {
     directory: PathBuf,
     reserve: Arc<Reserve>,
     is_read_only: bool,
+    /// The device of the directory when it was first locked.
+    device: Arc<OnceLock<Option<u64>>>,
 }
 
 /// Reserves for moments in which the system is short of something.
@@ -168,7 +186,7 @@ struct Reserve {
 impl Disk {
     /// The directory at `path`, which need not exist yet.
     pub fn new(path: impl Into<PathBuf>) -> Disk {
-        Disk { directory: path.into(), reserve: Arc::default(), is_read_only: false }
+        Disk { directory: path.into(), reserve: Arc::default(), is_read_only: false, device: Arc::default() }
     }
 
     /// Like [`Disk::new`], but existing files are opened for reading only, which also works on a read-only mount.
@@ -178,6 +196,12 @@ impl Disk {
 
     fn join(&self, name: &str) -> PathBuf {
         self.directory.join(name)
+    }
+
+    /// The device on which the directory is, or would be created.
+    fn device(&self) -> Option<u64> {
+        let mut paths = self.directory.ancestors().chain([Path::new(".")]);
+        paths.find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
     }
 
     fn open_with(&self, name: &str, options: &fs::OpenOptions) -> io::Result<fs::File> {
@@ -190,7 +214,7 @@ impl Disk {
 
 impl Reserve {
     /// Closes descriptors of the reserve, one for each attempt, as long as the system has no other left.
-    fn open(&self, path: &Path, mut open: impl FnMut() -> io::Result<fs::File>) -> io::Result<fs::File> {
+    fn open<T>(&self, path: &Path, mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match open() {
                 Err(error) if is_out_of_descriptors(&error) => {
@@ -289,6 +313,7 @@ impl Files for Disk {
             }
             Err(fs::TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
+        self.device.get_or_init(|| self.device());
         // The next process that tries to lock the directory reads this id for its message. The lock itself belongs to
         // the kernel and ends with this process. The file is overwritten without being emptied first, since a full disk
         // might not give the block back.
@@ -319,10 +344,11 @@ impl Files for Disk {
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
+        for entry in self.reserve.open(&self.directory, || fs::read_dir(&self.directory))? {
             // Names that are not text belong to other programs.
             names.extend(entry?.file_name().into_string());
         }
+        self.reserve.fill(&self.directory);
         names.sort_unstable();
         Ok(names)
     }
@@ -340,6 +366,22 @@ impl Files for Disk {
 
     fn directory(&self) -> String {
         self.directory.display().to_string()
+    }
+
+    fn is_named(&self, name: &str, file: &fs::File) -> bool {
+        match (fs::metadata(self.join(name)), file.metadata()) {
+            (Ok(named), Ok(open)) => (named.dev(), named.ino()) == (open.dev(), open.ino()),
+            (Err(error), _) => !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
+            (Ok(_), Err(error)) => error.kind() != io::ErrorKind::StaleNetworkFileHandle,
+        }
+    }
+
+    fn holds(&self, lock: &fs::File) -> bool {
+        self.is_named(LOCK_NAME, lock)
+    }
+
+    fn is_on_same_disk(&self) -> bool {
+        self.device.get().is_none_or(|locked| *locked == self.device())
     }
 }
 
@@ -504,7 +546,7 @@ mod tests {
             });
             assert!(opened.is_ok(), "{code}: {opened:?}");
         }
-        let failed = disk.reserve.open(&disk.join("x"), || Err(codes[0].into()));
+        let failed = disk.reserve.open::<()>(&disk.join("x"), || Err(codes[0].into()));
         assert!(failed.is_err(), "with nothing in reserve it fails");
         disk.open("x").unwrap();
         assert_eq!(left(), RESERVED_DESCRIPTORS, "it is filled again");

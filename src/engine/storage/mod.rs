@@ -1,12 +1,12 @@
 //! The disk: a write-ahead log, snapshots and the identity of a data directory, over a small interface to files.
 //!
-//! A data directory contains `LOCK`, `IDENTITY`, the segments `wal-0000000001.log` … of the log, snapshots
+//! A data directory contains `LOCK`, `IDENTITY`, `SYNCED`, the segments `wal-0000000001.log` … of the log, snapshots
 //! `snap-….snap`, and unfinished files (`*.tmp`). `docs/internals/file-formats.md` describes every byte. Invariants:
 //! * `synced-records-survive`: Every later [`Storage::recover`] reads back what [`Wal::sync`] confirmed, or refuses the
 //!   start with the file, the offset and the next step. What was not confirmed is read back whole or not at all.
 //! * `one-process-per-directory`: An advisory lock on `LOCK` admits one process at a time.
-//! * `failed-sync-is-final`: After a failed write or sync nothing more is written, and the process ends. Only a write
-//!   that found no space is repeated.
+//! * `failed-sync-is-final`: After a failed write or sync nothing more is written. Only a write that found no space is
+//!   repeated.
 //! * `format-follows-version`: A directory gets format 4 when version 2 of the protocol is in force, and not before. So
 //!   an older build can open the directory until the upgrade is finished, and refuses it by name afterwards.
 //!
@@ -20,6 +20,7 @@
 //! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
 //! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
 //! * `wal`: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
+//! * `synced_mark`: how far the log was synced. `presence`: the search for files that somebody has deleted.
 //! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
 //! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one. [`restore`]: its directory.
@@ -35,6 +36,7 @@ mod format;
 pub mod identity;
 mod index;
 pub mod inspect;
+mod presence;
 pub(crate) mod read_only;
 mod reader;
 mod recovery;
@@ -45,6 +47,7 @@ pub mod segment;
 pub mod sim;
 pub mod snapshot;
 pub mod state_codec;
+mod synced_mark;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -54,6 +57,7 @@ mod unit_reader;
 pub(crate) mod unreadable;
 mod wal;
 
+pub(crate) use error::unless_missing;
 pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
 pub use file_names::DAMAGED_SUFFIX;
 pub use files::{Disk, File, Files};
@@ -64,6 +68,7 @@ pub use wal::Wal;
 
 use directory::{names, take_directory};
 use fastrand::Rng;
+use synced_mark::{SYNCED_NAME, SyncedMark};
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
 use synod_proto::wire::Record;
 use unreadable::Retry;
@@ -93,7 +98,10 @@ pub struct Storage<Fs: Files> {
     wal: Wal<Fs>,
     /// The content of `IDENTITY`.
     identity: Identity,
-    _lock: Fs::Lock,
+    mark: SyncedMark<Fs::File>,
+    /// Whether `IDENTITY.spare` was there at the last look.
+    has_spare: bool,
+    lock: Fs::Lock,
 }
 
 impl Options {
@@ -131,10 +139,11 @@ impl<Fs: Files> Storage<Fs> {
         };
         identity.format = identity.format.max(DISK_FORMAT_OF_VERSION_1);
         let wal = Wal::open(files.clone(), &identity, options.segment_bytes)?;
+        let mark = SyncedMark::read(&files, identity.log_id)?;
         identity.begin_start(rng.u64(..));
         // The sync of the directory also covers names that an earlier process may have created without a sync.
         identity.replace(&files)?;
-        let storage = Storage { files, wal, identity: identity.clone(), _lock: lock };
+        let storage = Storage { files, wal, identity: identity.clone(), mark, has_spare: true, lock };
         Ok((storage, identity))
     }
 
@@ -143,14 +152,26 @@ impl<Fs: Files> Storage<Fs> {
     ///
     /// # Errors
     /// [`OpenError::Damage`]. The records that were passed on must not be used then.
-    pub fn recover(&mut self, mut give: impl FnMut(Record)) -> Result<(), OpenError> {
-        self.wal.recover(Slot::ZERO, &mut give).map(|_| ())
+    pub fn recover(&mut self, give: impl FnMut(Record)) -> Result<(), OpenError> {
+        self.recover_over(Slot::ZERO, give).map(|_| ())
     }
 
     /// Like [`Storage::recover`], with a snapshot up to slot `covered`. Damaged bodies of entries up to there are not
     /// needed: their damage is returned, and the promise that an accepted entry implies is passed on instead.
     pub fn recover_over(&mut self, covered: Slot, mut give: impl FnMut(Record)) -> Result<Vec<Damage>, OpenError> {
-        self.wal.recover(covered, &mut give)
+        self.wal.recover(covered, self.mark.position(), &mut give)
+    }
+
+    /// `lost-end-is-damage`: notes in `SYNCED` how far the log is synced.
+    pub(crate) fn mark_synced(&mut self) -> Result<(), StorageError> {
+        let Some(extent) = self.wal.extent() else { return Ok(()) };
+        Ok(self.mark.advance(&self.files, extent.synced)?)
+    }
+
+    /// Like [`Storage::mark_synced`], and durably.
+    pub(crate) fn mark_end(&mut self) -> Result<(), StorageError> {
+        self.mark_synced()?;
+        Ok(self.mark.sync(&self.files)?)
     }
 
     /// `format-follows-version`: raises the directory to the format of this version of the protocol, unless it has that
@@ -172,7 +193,7 @@ impl<Fs: Files> Storage<Fs> {
         let raised = Identity { format, ..self.identity.clone() };
         match raised.replace(&self.files) {
             Ok(()) => {}
-            Err(failure) if failure.is_no_space() => return Ok(()),
+            Err(failure) if failure.may_pass() => return Ok(()),
             Err(failure) => return Err(failure.into()),
         }
         // A new cluster gets here moments after it is founded, and no older build has ever used its directories.
@@ -215,7 +236,7 @@ pub fn is_own_name(name: &str) -> bool {
     let suffixes = [file_names::TEMPORARY_SUFFIX, DAMAGED_SUFFIX];
     let base = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
     let base = base.unwrap_or(name);
-    [files::LOCK_NAME, restore::MARKER_NAME].contains(&name)
+    [files::LOCK_NAME, SYNCED_NAME, restore::MARKER_NAME].contains(&name)
         || name == replacement::spare_name(identity::IDENTITY_NAME)
         || base == identity::IDENTITY_NAME
         || segment::segment_of(base).is_some()

@@ -15,10 +15,10 @@
 //! a newer build wrote it, and the directory is not changed.
 //!
 //! Any bytes may follow the last unit: zeros, or units of an earlier use of the segment (segment.rs). Only a unit
-//! header is evidence, because it names its own position. Two cases cannot be distinguished: damage within the last
-//! unit from a torn write of it, and a lost header from a missing unit. The records of a lost unit also name their
-//! positions. So each start writes zeros after the end of the log, and no unit of this process contains records of an
-//! earlier one.
+//! header is evidence, because it names its own position. The log alone cannot tell damage within the last unit from
+//! a torn write of it, or a lost header from a missing unit; `SYNCED` can (synced_mark.rs). The records of a lost unit
+//! also name their positions. So each start writes zeros after the end of the log, and no unit of this process contains
+//! records of an earlier one.
 //!
 //! `unreadable-is-never-torn`: A crash leaves no unreadable block, so such a block is no evidence that a write was not
 //! synced. It is damage in the last unit, and in both places where the next unit could begin. Further on it is unused
@@ -29,6 +29,7 @@ use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::reader::{Found, LogReader, ReadAround, ReadError, Segments};
 use super::segment::{beginning_of, segment_name};
+use super::synced_mark::SYNCED_NAME;
 use super::unit::{Position, UNIT_HEADER_BYTES, UnitHeader};
 use super::unit_reader::{UnitReader, find_unit};
 use super::unreadable;
@@ -52,6 +53,8 @@ pub(super) struct Recovery<'a, Fs: Files> {
     pub(super) log_id: u64,
     /// A snapshot covers entries up to this slot, so a damaged body of one is not needed.
     pub(super) covered: Slot,
+    /// The position in `SYNCED`, if there is one.
+    pub(super) synced: Option<Position>,
     /// Nothing is written, and a torn tail stays where it is.
     pub(super) is_read_only: bool,
     /// The torn tail that a read-only run has ignored.
@@ -154,8 +157,11 @@ impl<Fs: Files> Recovery<'_, Fs> {
     fn refuse_if_lost(&mut self, end: Position) -> Result<(), OpenError> {
         let stray = match self.search(end)? {
             Rest::Unit(stray) => stray,
-            Rest::Unreadable(damage) => return self.refuse_unless_clean(end, damage),
-            Rest::Unused => return Ok(()),
+            Rest::Unreadable(damage) => {
+                self.refuse_unless_clean(end, damage)?;
+                return self.refuse_if_short(end);
+            }
+            Rest::Unused => return self.refuse_if_short(end),
         };
         // The missing unit began at `end` or at the beginning of the next segment. The header of the unit after it
         // shows which.
@@ -165,6 +171,15 @@ impl<Fs: Files> Recovery<'_, Fs> {
         let header = self.reader.header_at(at, self.segments[&at.segment], self.log_id)?;
         let what = header.map_or_else(|fault| fault.to_string(), |_| "a unit that does not continue the log".into());
         Err(self.reader.damage(at, DamageKind::UnitHeader, proven_by(stray, &what)).into())
+    }
+
+    /// `lost-end-is-damage`: refuses a log whose whole units end at `end`, if it was synced further.
+    fn refuse_if_short(&self, end: Position) -> Result<(), OpenError> {
+        let Some(synced) = self.synced.filter(|synced| end < *synced) else {
+            return Ok(());
+        };
+        let what = format!("the log ends here; yet {SYNCED_NAME} says that it was synced up to {synced}");
+        Err(self.reader.damage(end, DamageKind::UnitHeader, what).into())
     }
 
     /// `unreadable-is-never-torn`: refuses the log unless the places where a unit could continue it show that none did.
@@ -187,7 +202,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
         Ok(())
     }
 
-    /// Removes the last unit, which has a good header but is not whole, unless a later unit proves that it was synced.
+    /// Removes the last unit, which has a good header but is not whole, unless something proves that it was synced.
     /// Returns the end of the log.
     fn cut_off(&mut self, torn: UnitHeader, mut damage: Damage) -> Result<Position, OpenError> {
         match self.search(torn.end())? {
@@ -196,7 +211,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
                 return Err(damage.into());
             }
             Rest::Unreadable(block) => return Err(block.into()), // it may hide that later unit
-            Rest::Unused => {}
+            Rest::Unused => self.refuse_if_short(torn.at)?,
         }
         if self.is_read_only {
             self.torn_tail = Some(damage);

@@ -24,7 +24,7 @@ use super::unit::{Fault, Position, RECORD_PREFIX_BYTES, UNIT_HEADER_BYTES};
 use super::unit_reader::{BadPart, LogBytes, UnitReader, header_at};
 use super::unreadable::{self, Retry};
 use super::wal::Extent;
-use super::{OpenError, Storage, replacement};
+use super::{OpenError, Storage};
 use crc32fast::Hasher;
 use std::convert::Infallible;
 use std::io;
@@ -221,7 +221,7 @@ impl<Fs: Files> Storage<Fs> {
         let damage = match Identity::read_with(&self.files, Retry::NoWait) {
             Ok(Some(found)) if found == self.identity => None,
             Ok(Some(_)) => Some(damage("it is not what was written".into())),
-            Ok(None) => Some(damage("it is missing".into())),
+            Ok(None) => Some(Damage::missing(self.files.path(IDENTITY_NAME))),
             Err(OpenError::Damage(damage)) => Some(damage),
             Err(OpenError::Failed(failure)) if !failure.is_unreadable() => return Err(failure.into()),
             Err(OpenError::Failed(_)) => Some(unreadable::damage(&self.files.path(IDENTITY_NAME), 0)),
@@ -240,7 +240,7 @@ impl<Fs: Files> Storage<Fs> {
     /// # Errors
     /// [`StorageError::Failed`]: final.
     pub fn write_identity_again(&self) -> Result<(), StorageError> {
-        Ok(replacement::replace(&self.files, IDENTITY_NAME, &self.identity.encode())?)
+        Ok(self.identity.replace(&self.files)?)
     }
 }
 
@@ -284,11 +284,15 @@ impl<Fs: Files> LogScrub<Fs> {
         }
         let name = segment_name(self.at.segment);
         forget_cached(files, &name);
-        let (kind, what) = match check_header(files, self.at.segment, log_id, Retry::NoWait) {
-            Ok(_) => {
-                let file = files.open(&name);
-                self.file = Some(file.map_err(|source| Failure::new("open", files.path(&name), source))?);
+        let opened = check_header(files, self.at.segment, log_id, Retry::NoWait)
+            .and_then(|_| files.open(&name).map_err(|source| Failure::new("open", files.path(&name), source).into()));
+        let (kind, what) = match opened {
+            Ok(file) => {
+                self.file = Some(file);
                 return Ok(None);
+            }
+            Err(OpenError::Failed(failure)) if failure.is_missing() => {
+                (DamageKind::Missing, Damage::missing(failure.file).what)
             }
             Err(OpenError::Failed(failure)) if !failure.is_unreadable() => return Err(failure.into()),
             Err(OpenError::Failed(failure)) => (DamageKind::Unreadable, failure.to_string()),
@@ -506,10 +510,11 @@ fn scrub_snapshot<Fs: Files>(
 }
 
 fn found_in_snapshot<Fs: Files>(files: &Fs, slot: Slot, offset: u64, error: OpenError) -> Result<Step, StorageError> {
-    let is_gone = |source: &io::Error| matches!(source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound);
+    let is_cut = |failure: &Failure| failure.source.kind() == io::ErrorKind::UnexpectedEof;
     let damage = match error {
         OpenError::Damage(damage) => damage,
-        OpenError::Failed(failure) if !failure.is_unreadable() && !is_gone(&failure.source) => {
+        OpenError::Failed(failure) if failure.is_missing() => Damage::missing(failure.file),
+        OpenError::Failed(failure) if !failure.is_unreadable() && !is_cut(&failure) => {
             return Err(failure.into());
         }
         other => Damage {

@@ -253,7 +253,13 @@ impl<Fs: Files> Wal<Fs> {
         if let Some(refused) = self.refused {
             assert!(refused == attempt, "refused-write-repeats: {attempt:?} after {refused:?}");
         }
-        let mut next = self.open_next(at)?;
+        let mut next = None;
+        if at.segment != self.tip()?.end.segment {
+            next = self.open_ahead(at.segment)?;
+            if next.is_none() {
+                return Ok(false);
+            }
+        }
         let size = self.segments[&at.segment];
         let log_id = self.log_id;
         let tip = self.tip()?;
@@ -344,16 +350,41 @@ impl<Fs: Files> Wal<Fs> {
         Ok(Some(beginning_of(self.tip()?.end.segment + 1)))
     }
 
-    /// Opens the segment of `at`, unless it is the current one.
-    fn open_next(&mut self, at: Position) -> Result<Option<Fs::File>, StorageError> {
-        if at.segment == self.tip()?.end.segment {
-            return Ok(None);
-        }
-        let opened = self.files.open(&segment_name(at.segment));
-        match opened {
+    /// Opens the segment ahead. `None`: it is missing, and will be created again.
+    fn open_ahead(&mut self, segment: u32) -> Result<Option<Fs::File>, StorageError> {
+        match self.files.open(&segment_name(segment)) {
             Ok(file) => Ok(Some(file)),
-            Err(source) => Err(self.fail(at.segment, "open", source)),
+            Err(source) if source.kind() == std::io::ErrorKind::NotFound => {
+                self.segments.remove(&segment);
+                Ok(None)
+            }
+            Err(source) => Err(self.fail(segment, "open", source)),
         }
+    }
+
+    /// The last segment with units that is not there, or is the current one and was replaced or cut. The segment ahead
+    /// has no units, so it is simply created again.
+    pub(super) fn find_missing(&mut self, is_there: impl Fn(&String) -> bool) -> Option<u32> {
+        let State::Open(Tip { file: Some(file), end, .. }) = &self.state else { return None };
+        let (current, ahead) = (end.segment, end.segment + 1);
+        let has_size =
+            |file: &Fs::File, segment| !file.length().is_ok_and(|bytes| bytes != self.segments[&segment].into());
+        let is_current_there = self.files.is_named(&segment_name(current), file) && has_size(file, current);
+        let is_ahead_there = || match self.files.open(&segment_name(ahead)) {
+            Ok(file) => has_size(&file, ahead),
+            Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+        };
+        if self.has_segment(ahead) && !is_ahead_there() {
+            self.segments.remove(&ahead);
+        }
+        match is_current_there {
+            true => (self.first_segment()..current).rfind(|segment| !is_there(&segment_name(*segment))),
+            false => Some(current),
+        }
+    }
+
+    pub(super) fn has_segment(&self, segment: u32) -> bool {
+        self.segments.contains_key(&segment)
     }
 
     /// Records that segments up to `upto` are damaged. Returns whether no further record is written to them. The

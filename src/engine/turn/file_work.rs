@@ -14,12 +14,15 @@ use crate::machine::Input;
 use crate::snapshots::transfer::Remote;
 use crate::storage::scrub::Finding;
 use crate::storage::{DamageKind, Files, StorageError};
+use std::time::Duration;
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
 /// Maximum number of offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
 const TRANSFERS_WAITING_MAX: usize = 32;
+/// Interval between two searches for missing files.
+const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 
 /// A read that the machine has requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +65,10 @@ impl<F: Files> Turn<F> {
             "files-between-syncs: records up to {} are being synced",
             self.records.appended
         );
+        if now >= self.presence_at {
+            self.find_missing(now)?;
+        }
+        self.storage.mark_synced().map_err(Fatal::Storage)?;
         self.read(now)?;
         self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
         let now = self.advance_snapshots(env)?;
@@ -78,17 +85,62 @@ impl<F: Files> Turn<F> {
             self.snapshots.transfer_deadline(),
             self.snapshots.repair_at(now),
             self.scrub.next_at(),
+            Some(self.presence_at),
         ];
         earliest(deadlines)
     }
 
-    /// A message about a snapshot. One that would touch a file waits for the end of the sync.
-    pub(super) fn on_transfer(&mut self, now: Time, from: Remote, transfer: Transfer) -> Result<(), Fatal> {
-        if self.syncing.is_none() || matches!(transfer, Transfer::Ask { .. }) {
+    /// How often this process has looked for missing files.
+    pub fn presence_checks(&self) -> u64 {
+        self.presence_checks
+    }
+
+    /// `missing-file-is-damage`: begins to repair the files that are gone.
+    pub(super) fn find_missing(&mut self, now: Time) -> Result<(), Fatal> {
+        self.presence_at = now + PRESENCE_EVERY;
+        self.presence_checks += 1;
+        for finding in self.storage.find_missing(&self.snapshots.kept_slots()).map_err(Fatal::Storage)? {
             let (snapshots, mut context) = self.snapshots_at(now);
-            return snapshots.on_transfer(from, transfer, &mut context);
+            snapshots.on_damage(finding, &mut context)?;
         }
-        if self.after_sync.len() < TRANSFERS_WAITING_MAX {
+        Ok(())
+    }
+
+    /// Whether the files lack data of this node, and cannot be written again at present.
+    pub(super) fn has_only_memory(&self, now: Time) -> bool {
+        self.stranded_by.is_some() || self.snapshots.is_repair_blocked(now, &self.storage)
+    }
+
+    /// Does the next part of a backup from memory.
+    pub(super) fn serve_from_memory(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        if self.snapshots.serves_from_memory_at(now).is_none() {
+            return Ok(());
+        }
+        let (snapshots, mut context) = self.snapshots_at(now);
+        snapshots.serve_from_memory(&mut context)?;
+        self.carry_out(now, env)?;
+        env.flush();
+        Ok(())
+    }
+
+    /// A message about a snapshot. One that would touch a file waits for the end of the sync.
+    pub(super) fn on_transfer(
+        &mut self,
+        now: Time,
+        from: Remote,
+        transfer: Transfer,
+        env: &mut impl Environment<F::File>,
+    ) -> Result<(), Fatal> {
+        if let (Remote::Client(_), Transfer::Ask { slot, offset, length }) = (from, &transfer)
+            && self.has_only_memory(now)
+        {
+            self.snapshots.ask_memory(from, *slot, *offset, *length);
+        } else if self.syncing.is_none() || matches!(transfer, Transfer::Ask { .. }) {
+            self.with_files(env, |turn, _| {
+                let (snapshots, mut context) = turn.snapshots_at(now);
+                snapshots.on_transfer(from, transfer, &mut context)
+            })?;
+        } else if self.after_sync.len() < TRANSFERS_WAITING_MAX {
             self.after_sync.push(TurnInput::Transfer { from, transfer });
         }
         Ok(())

@@ -17,26 +17,38 @@ impl<F: Files> Turn<F> {
     /// are synced, unless the disk is full.
     ///
     /// # Errors
-    /// [`Fatal`], as in a turn.
+    /// [`Fatal`], as in a turn, and the failure that has stranded the node.
     pub fn finish(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
-        self.finish_repair(env)?;
+        self.with_files(env, |turn, env| {
+            turn.await_sync(env)?;
+            turn.find_missing(env.now())?;
+            turn.finish_repair(env)
+        })?;
+        if let Some(fatal) = self.stranded_by.take() {
+            return Err(fatal);
+        }
         let last = self.records.last();
-        if self.machine.replica().is_stalled(env.now()) {
-            log::warn!("delaying shutdown until the disk finishes a sync; a second signal ends the process at once");
-        }
-        if let Some(synced) = self.end_sync(true, env)? {
-            self.step_now(synced, env)?;
-        }
+        self.await_sync(env)?;
         while self.records.appended < last {
             self.sync(env)?;
             if self.records.retry_at().is_some() {
                 break;
             }
         }
-        Ok(())
+        self.storage.mark_end().map_err(Fatal::Storage)
     }
 
-    fn needs_repair(&self) -> bool {
+    fn await_sync(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        if self.syncing.is_some() && self.machine.replica().is_stalled(env.now()) {
+            log::warn!("delaying shutdown until the disk finishes a sync; a second signal ends the process at once");
+        }
+        match self.end_sync(true, env)? {
+            Some(synced) => self.step_now(synced, env),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn needs_repair(&self) -> bool {
         self.snapshots.is_repairing() || self.scrub.has_suspect()
     }
 
@@ -49,7 +61,7 @@ impl<F: Files> Turn<F> {
         let until = env.now() + REPAIR_BEFORE_END;
         for _ in 0..REPAIR_TURNS_MAX {
             self.run(env)?;
-            if !self.needs_repair() {
+            if !self.needs_repair() || self.stranded_by.is_some() {
                 return Ok(());
             }
             if self.snapshots.repair_waits_for().is_some() || env.now() >= until {

@@ -3,7 +3,7 @@
 //! A fast disk syncs on the loop, within the turn. Otherwise the environment syncs in the background, and turns go on.
 //! Either way the machine learns of it by [`Input::Synced`]. Invariants:
 //! * `sync-covers-its-unit`: `Synced` names the last record of the unit that was synced, not the newest record.
-//! * `failed-sync-is-final`: A failed write or sync ends the loop when it sees the failure, and nothing is retried. If the
+//! * `failed-sync-is-final`: A failed write or sync ends the loop or strands the node, and nothing is retried. If the
 //!   disk is full, however, the records wait, and with them everything that depends on them. They are written again
 //!   later; meanwhile, new entries are refused.
 
@@ -120,12 +120,20 @@ impl<F: Files> Turn<F> {
     }
 
     /// If the log has no room for this turn's entries, messages with entries are dropped, as if the network had lost
-    /// them. The room that is left is for promises and used ballots.
-    pub(super) fn drop_entries_without_room(&mut self) -> Result<(), Fatal> {
+    /// them. The room that is left is for promises and used ballots. A log that no start could read has no room.
+    pub(super) fn drop_entries_without_room(
+        &mut self,
+        now: Time,
+        env: &mut impl Environment<F::File>,
+    ) -> Result<(), Fatal> {
         let waiting = self.records.bytes();
         let needed = self.inputs.iter().map(entry_bytes).sum::<usize>() + waiting as usize;
-        let is_stuck = self.records.retry_at().is_some();
-        if is_stuck || !self.has_room_for(needed)? {
+        let is_stuck = self.records.retry_at().is_some() || self.has_only_memory(now);
+        let mut has_room = false;
+        if !is_stuck {
+            self.with_files(env, |turn, _| turn.has_room_for(needed).map(|fits| has_room = fits))?;
+        }
+        if !has_room {
             self.inputs.retain(|input| entry_bytes(input) == 0);
             // More may have arrived at once than a segment holds, although the disk has room. The next turn measures
             // it.

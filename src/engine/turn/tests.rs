@@ -22,6 +22,7 @@ use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Tran
 mod disk_faults;
 mod garbage;
 mod lost_log;
+mod missing_files;
 mod repairs;
 mod slow_disk;
 
@@ -37,6 +38,8 @@ struct RecordingEnvironment {
     /// The first gather of a turn leaves clients unread.
     postpones: bool,
     lines: Vec<String>,
+    /// Offers and pieces of snapshots for clients.
+    handed: Vec<Transfer>,
     /// The slot that opened the last session.
     opened: Slot,
     waits: Vec<Option<Duration>>,
@@ -114,6 +117,7 @@ impl Environment<SimFile> for RecordingEnvironment {
 
     fn hand(&mut self, connection: u64, transfer: Transfer) {
         self.lines.push(format!("hand {connection} {transfer}"));
+        self.handed.push(transfer);
     }
 
     fn refuse(&mut self, peer: NodeId, code: ErrorCode, _: &str) {

@@ -201,6 +201,15 @@ impl SimDisk {
         inner.drop_unnamed();
     }
 
+    /// Somebody else deletes a file, for good. A process that has it open loses its content at the next sync of the
+    /// directory.
+    pub fn delete(&self, name: &str) {
+        let mut inner = self.inner.borrow_mut();
+        inner.names.remove(name);
+        inner.names_durable = inner.names.clone();
+        inner.renames.clear();
+    }
+
     /// Drops the planned faults.
     pub fn spare(&self) {
         let mut inner = self.inner.borrow_mut();
@@ -432,6 +441,10 @@ impl Files for SimDisk {
     fn directory(&self) -> String {
         self.inner.borrow().name.clone()
     }
+
+    fn is_named(&self, name: &str, file: &SimFile) -> bool {
+        self.inner.borrow().names.get(name) == Some(&file.inode)
+    }
 }
 
 impl SimFile {
@@ -597,8 +610,7 @@ impl Inner {
         self.renames.push(change);
     }
 
-    /// Frees the sectors of files without a name. Open files without a name are not modelled, since no code here keeps
-    /// one.
+    /// Frees the sectors of files without a name. Unlike a real disk, it does so even while they are open.
     fn drop_unnamed(&mut self) {
         let mut is_named = vec![false; self.inodes.len()];
         for inode in self.names.values().chain(self.names_durable.values()) {

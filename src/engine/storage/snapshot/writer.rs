@@ -88,6 +88,10 @@ impl<F: File> SnapshotWriter<F> {
         Ok(writer)
     }
 
+    pub(crate) fn file_mut(&mut self) -> &mut F {
+        &mut self.file
+    }
+
     /// The last slot that the snapshot covers.
     pub fn slot(&self) -> Slot {
         self.slot

@@ -157,7 +157,7 @@ fn write_directory(format: u32) -> SimDisk {
     disk.remove(&segment_name(1)).unwrap();
     Wal::create(&disk, &identity, SEGMENT_BYTES, &[]).unwrap();
     let mut wal = Wal::open(disk.clone(), &identity, SEGMENT_BYTES).unwrap();
-    wal.recover(Slot::ZERO, &mut |_| {}).unwrap();
+    wal.recover(Slot::ZERO, None, &mut |_| {}).unwrap();
     for unit in units_of(format) {
         wal.append(&unit).unwrap();
         wal.sync().unwrap();

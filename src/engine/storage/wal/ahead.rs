@@ -116,6 +116,10 @@ impl<Fs: Files> Ahead<Fs> {
                 self.progress = Progress::NoSpace { turns };
                 Ok(None)
             }
+            Err(failure) if failure.is_missing() => {
+                self.progress = Progress::Idle; // the next attempt begins again
+                Ok(None)
+            }
             advanced => advanced,
         }
     }

@@ -35,16 +35,18 @@ pub(crate) struct Scan {
 
 impl<Fs: Files> Wal<Fs> {
     /// Reads the whole log back in bounded memory and passes on every record in order. These records are durable.
-    /// Returns the damage of bodies that are not needed, because a snapshot up to slot `covered` replaces them.
+    /// Returns the damage of bodies that are not needed, because a snapshot up to slot `covered` replaces them. The log
+    /// must reach `synced`.
     ///
     /// # Errors
     /// Any damage other than a torn tail. The records that were passed on must not be used then.
     pub(in crate::storage) fn recover(
         &mut self,
         covered: Slot,
+        synced: Option<Position>,
         give: &mut dyn FnMut(Record),
     ) -> Result<Vec<Damage>, OpenError> {
-        let Scan { end, outlived, .. } = self.scan(covered, false, give)?;
+        let Scan { end, outlived, .. } = self.scan(covered, synced, false, give)?;
         let name = segment_name(end.segment);
         let file = self.files.open(&name).map_err(|source| Failure::new("open", self.files.path(&name), source))?;
         let synced = end;
@@ -54,16 +56,23 @@ impl<Fs: Files> Wal<Fs> {
         Ok(outlived)
     }
 
-    /// Like [`Wal::recover`], but changes no file. The log can then be read, and not appended to.
+    /// Like [`Wal::recover`], but changes no file, and takes the log as far as it goes. The log can then be read, and
+    /// not appended to.
     pub(in crate::storage) fn read_back(
         &mut self,
         covered: Slot,
         give: &mut dyn FnMut(Record),
     ) -> Result<Scan, OpenError> {
-        self.scan(covered, true, give)
+        self.scan(covered, None, true, give)
     }
 
-    fn scan(&mut self, covered: Slot, is_read_only: bool, give: &mut dyn FnMut(Record)) -> Result<Scan, OpenError> {
+    fn scan(
+        &mut self,
+        covered: Slot,
+        synced: Option<Position>,
+        is_read_only: bool,
+        give: &mut dyn FnMut(Record),
+    ) -> Result<Scan, OpenError> {
         assert!(matches!(self.state, State::Unread), "the log is read back once");
         let (index, truncation) = (&mut self.index, &mut self.truncation);
         let first = *self.segments.keys().next().expect("a log has a segment");
@@ -73,6 +82,7 @@ impl<Fs: Files> Wal<Fs> {
             segments: &self.segments,
             log_id: self.log_id,
             covered,
+            synced,
             is_read_only,
             torn_tail: None,
         };
@@ -111,7 +121,10 @@ impl<Fs: Files> Wal<Fs> {
         last: Slot,
         bytes_max: usize,
     ) -> Result<Vec<Entry>, StorageError> {
-        self.read_chosen_with(first, last, bytes_max, Retry::NoWait)
+        match self.read_chosen_with(first, last, bytes_max, Retry::NoWait) {
+            Err(StorageError::Failed(failure)) if failure.is_missing() => Err(Damage::missing(failure.file).into()),
+            read => read,
+        }
     }
 
     /// Like [`Wal::read_chosen`], with a choice about unreadable blocks.
@@ -155,7 +168,7 @@ impl<Fs: Files> Wal<Fs> {
     /// for the restart of the acceptor, between two syncs.
     ///
     /// This is the only read of a running node that waits for an unreadable block, and so stops the loop for seconds.
-    /// The acceptor needs every record, so the alternative is to end the node at once.
+    /// The acceptor needs every record, so the alternative is to give up its files at once.
     ///
     /// # Errors
     /// [`StorageError::Damage`] if the disk does not return the synced bytes; [`StorageError::Failed`] if it returns

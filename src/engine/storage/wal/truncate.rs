@@ -9,7 +9,7 @@
 //!
 //! Not here: which snapshots exist (`snapshot`), and when to truncate (`node::snapshots`).
 
-use super::super::error::{Failure, OpenError, StorageError};
+use super::super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::super::files::{File, Files};
 use super::super::segment::{segment_name, temporary_name};
 use super::super::unit::Position;
@@ -128,6 +128,11 @@ impl<Fs: Files> Wal<Fs> {
         *self.segments.keys().next().expect("a log has a segment")
     }
 
+    /// The segments that no synced CHECKPOINT has given up.
+    pub(in crate::storage) fn needed_segments(&self) -> impl Iterator<Item = u32> {
+        self.segments.range(self.truncation.keep..).map(|(segment, _)| *segment)
+    }
+
     /// Bytes of all segments, including the one ahead.
     pub fn bytes(&self) -> u64 {
         self.segments.values().map(|size| u64::from(*size)).sum()
@@ -219,13 +224,14 @@ impl<Fs: Files> Wal<Fs> {
             *length -= bytes_max;
             let cut = self.files.open(&name).and_then(|mut file| file.truncate(*length));
             match cut.map_err(|source| Failure::new("cut", self.files.path(&name), source)) {
-                Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
+                Err(failure) if failure.may_pass() => {} // a copy-on-write disk can still remove the whole file
                 cut => return Ok(cut?),
             }
         }
         self.spares.to_delete.pop();
         let removed = self.files.remove(&name);
-        Ok(removed.map_err(|source| Failure::new("remove", self.files.path(&name), source))?)
+        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(&name), source)))?;
+        Ok(())
     }
 
     /// Removes the oldest segment, if that is allowed. Returns whether it was the last one that could be removed.
@@ -246,16 +252,16 @@ impl<Fs: Files> Wal<Fs> {
         let is_spare = self.is_reusable(first);
         self.reader.close();
         let taken = self.files.rename(&name, &temporary_name(first));
-        taken.map_err(|source| Failure::new("rename", self.files.path(&name), source))?;
+        let taken = unless_missing(taken.map_err(|source| Failure::new("rename", self.files.path(&name), source)))?;
         // A file may be overwritten only after the loss of its name is durable. Otherwise a crash could bring the name
         // back with other content.
         let synced = self.files.sync_directory();
-        synced.map_err(|source| Failure::new("sync", self.files.directory(), source))?;
+        unless_missing(synced.map_err(|source| Failure::new("sync", self.files.directory(), source)))?;
         let size = self.segments.remove(&first).unwrap_or_default();
-        if is_spare {
-            self.spares.segments.push(first);
-        } else {
-            self.spares.to_delete.push((first, size.into()));
+        match taken {
+            Some(()) if is_spare => self.spares.segments.push(first),
+            Some(()) => self.spares.to_delete.push((first, size.into())),
+            None => {}
         }
         let highest = self.truncation.highest.remove(&first).unwrap_or_default();
         self.index.forget(first, highest);

@@ -64,6 +64,12 @@ fn begin(disk: &SimDisk) -> Result<(Turn<SimDisk>, RecordingEnvironment), Recove
     Ok((turn, RecordingEnvironment::default()))
 }
 
+/// One turn. A simulated power failure only fails every file operation, which strands the node.
+fn run_while_powered(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment) -> Result<(), Fatal> {
+    turn.run(env)?;
+    turn.stranded_by.take().map_or(Ok(()), Err)
+}
+
 impl Writer {
     /// One run of the process with this number of writes. False if the power failed before its end.
     fn live(&mut self, disk: &SimDisk, puts: u64) -> bool {
@@ -84,12 +90,12 @@ impl Writer {
     fn work(&mut self, turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, puts: u64) -> Result<(), Fatal> {
         turn.start(env)?;
         while turn.machine().status(env.now).role != "leader" {
-            turn.run(env)?;
+            run_while_powered(turn, env)?;
             assert!(env.now < Time::from_millis(5000), "no leader: {:#?}", env.lines);
         }
         // Until what phase 1 found is applied.
         for _ in 0..3 {
-            turn.run(env)?;
+            run_while_powered(turn, env)?;
         }
         self.check(turn);
         self.ask(turn, env, open(1))?;
@@ -116,7 +122,7 @@ impl Writer {
         env.lines.clear();
         env.arrivals.push_back(vec![input]);
         for _ in 0..50 {
-            turn.run(env)?;
+            run_while_powered(turn, env)?;
             if env.lines.contains(&answer) {
                 return Ok(());
             }
@@ -287,7 +293,7 @@ fn with_a_snapshot_under_way(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnviron
 fn without_room_for_it_a_snapshot_is_put_off_and_nothing_else_happens() {
     let disk = SimDisk::new(6);
     let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
-    disk.fail(DiskOp::Write, 2, Fault::NoSpace); // the first is the log's
+    disk.fail(DiskOp::Write, 3, Fault::NoSpace); // after those of the log and of `SYNCED`
     turn.run(&mut env).unwrap();
     assert!(env.lines.iter().any(|line| line.contains("put off")), "{:#?}", env.lines);
     turn.run(&mut env).unwrap();
@@ -325,8 +331,8 @@ fn a_snapshot_for_which_there_is_no_room_is_not_begun_to_be_fetched() {
 
 #[test]
 fn any_other_failure_to_write_or_sync_or_name_a_snapshot_ends_the_process_and_names_the_file() {
-    // The first write and the first sync are the log's.
-    let first_of_snapshot = [(DiskOp::Write, 2), (DiskOp::Sync, 2), (DiskOp::Rename, 1), (DiskOp::SyncDirectory, 1)];
+    // The first write and the first sync are the log's, and the second write is that of `SYNCED`.
+    let first_of_snapshot = [(DiskOp::Write, 3), (DiskOp::Sync, 2), (DiskOp::Rename, 1), (DiskOp::SyncDirectory, 1)];
     for (op, nth) in first_of_snapshot {
         let disk = SimDisk::new(7);
         let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
@@ -380,7 +386,7 @@ fn a_snapshot_of_a_founded_cluster_alone_is_no_beginning_of_another() {
     assert!(Writer::default().live(&disk, 40));
     assert!(!snapshots(&disk).is_empty());
     disk.crash();
-    disk.remove("IDENTITY").unwrap();
+    ["IDENTITY", "SYNCED"].into_iter().for_each(|name| disk.delete(name));
     segments(&disk).iter().for_each(|name| disk.remove(name).unwrap());
     let Err(RecoverError::Directory(why)) = begin(&disk) else {
         panic!("it started on {:?}", disk.list());
