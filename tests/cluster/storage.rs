@@ -1,6 +1,7 @@
 //! Nodes that lose, damage or truncate their data: recovery from peers, snapshots, and repair.
 
 use super::{Writers, verify};
+use crate::support::run::Run;
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use std::os::unix::fs::FileExt;
 
@@ -183,6 +184,30 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     wait_until_it_votes(&mut cluster, victim, 2);
     cluster.wait_for_line(&[&format!("{path} is damaged at offset 4096 (unit_header)")]);
     verify(&cluster).ok();
+}
+
+#[test]
+fn the_only_node_writes_a_deleted_directory_again_but_leaves_another_one_alone_and_serves_a_backup() {
+    let mut cluster = start_cluster(1, &["--scrub-bytes-per-second", "0"]);
+    let directory = cluster.data_dir(1);
+    client(&cluster.addresses(), PATIENCE).put("color", "blue").expect("it serves");
+    // Renaming is atomic, while a removal could race with the repair.
+    std::fs::rename(&directory, directory.with_extension("first")).expect("it is there");
+    cluster.wait_for_line(&["repaired: the damage in", "wal-"]);
+    assert!(cluster.kill_node(1));
+    cluster.start_node(1).expect("it starts");
+    client(&cluster.addresses(), PATIENCE).put("size", "large").expect("it serves again");
+
+    // The first directory is an old copy by now. Without its lock file, it is as if it had replaced the second.
+    let identity = std::fs::read(directory.with_extension("first").join("IDENTITY")).expect("it was moved");
+    let (lock, own) = (directory.join("LOCK"), directory.join("IDENTITY"));
+    std::fs::write(&own, &identity).expect("it can be written");
+    std::fs::remove_file(lock).expect("it is there");
+    cluster.wait_for_status(1, |status| status["voter"] == false && status["damage"][0]["kind"] == "unwritable");
+    let file = directory.with_extension("snap").display().to_string();
+    let backup = cluster.synod(["--timeout", "2s", "backup", &file]).run();
+    backup.shows(0, "2 keys").reports(0, "the memory of node 1");
+    assert!(std::fs::read(own).expect("it stays") == identity);
 }
 
 /// Every write to `/dev/full` fails as on a full disk.

@@ -7,6 +7,9 @@
 //!    from any node that offers the same file: snapshots of the same slot have the same bytes on all nodes.
 //! 4. The file is verified against the digest that was offered, and only then gets its name (`backup_file`).
 //! 5. The node gets a receipt, so that its metric for the last backup counts only those that were stored.
+//!
+//! If the cluster is unavailable and a node is stranded, its memory may be the last copy of the data. The backup then has
+//! what that node has applied, and a warning says so.
 
 use super::backup_file::{self, BackupFile, FileError, Written};
 use super::{Global, Output, exit};
@@ -22,6 +25,7 @@ use synod_client::probe::look_up;
 use synod_client::source::Source;
 use synod_client::{Cause, End};
 use synod_command::text::escape;
+use synod_engine::damage::UNWRITABLE;
 use synod_engine::storage::{Failure, File};
 use synod_node::console::print_error;
 use synod_paxos::{NodeId, Slot};
@@ -68,6 +72,15 @@ struct Offer {
     content: u64,
 }
 
+/// The snapshots that will do.
+#[derive(Clone, Copy)]
+struct Wanted {
+    /// Their lowest slot.
+    floor: Slot,
+    /// Only that of this stranded node.
+    stranded: Option<NodeId>,
+}
+
 /// The file while it is incomplete.
 struct PartialFile {
     output: BackupFile,
@@ -89,22 +102,27 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
     let mut client = global.client()?;
     let end = last_slot(&mut client)?;
     client.close()?;
-    let End::Done(Served::Done(done)) = &end else {
-        print_error(&match end.failure().map(|failure| failure.cause) {
-            Some(Cause::Code(Code::Forbidden)) => {
-                format!("a backup contains all keys, so it requires the admin right: {end}")
-            }
-            Some(Cause::Protocol) => end.to_string(),
-            _ => format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}"),
-        });
-        return Ok(exit::of(&end));
+    let refuse = |words: String| {
+        print_error(&words);
+        Ok(exit::of(&end))
+    };
+    let wanted = match (&end, end.failure().map(|failure| failure.cause)) {
+        (End::Done(Served::Done(done)), _) => Wanted { floor: done.slot, stranded: None },
+        (_, Some(Cause::Code(Code::Forbidden))) => {
+            return refuse(format!("a backup contains all keys, so it requires the admin right: {end}"));
+        }
+        (_, Some(Cause::Protocol)) => return refuse(end.to_string()),
+        _ => match last_copy(&global.statuses(&global.endpoints, global.timeout).unwrap_or_default()) {
+            Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
+            None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
+        },
     };
     let mut copy = match BackupFile::create(target, args.force) {
         Ok(output) => PartialFile::new(output),
         Err(error) => return Ok(error.report()),
     };
     copy.output.remove_on_signal()?;
-    let (offer, endpoint) = match fetch(global, &mut copy, done.slot)? {
+    let (offer, endpoint) = match fetch(global, &mut copy, wanted)? {
         Ok(fetched) => fetched,
         Err(CopyError::Failed(failure)) => return Ok(FileError::from(failure).report()),
         Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
@@ -117,7 +135,12 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
         Ok(written) => written,
         Err(error) => return Ok(error.report()),
     };
-    if let Err(error) = send_receipt(global, &endpoint, offer.slot) {
+    if let Some(NodeId(id)) = wanted.stranded {
+        print_error(&format!(
+            "warning: the cluster is unavailable, so this is the memory of node {id}, which cannot write its files. \
+             Writes that only other nodes have applied are missing"
+        ));
+    } else if let Err(error) = send_receipt(global, &endpoint, offer.slot) {
         print_error(&format!(
             "warning: the backup is complete, but the metrics of {endpoint} may not show it: {error}"
         ));
@@ -147,6 +170,16 @@ fn last_slot(client: &mut Client) -> io::Result<End> {
     }
 }
 
+/// A stranded node, unless another node has applied more: `synod salvage` gets that from its directory.
+fn last_copy<E>(statuses: &[Result<Value, E>]) -> Option<NodeId> {
+    let is_stranded = |status: &Value| {
+        status["damage"].as_array().is_some_and(|damage| damage.iter().any(|found| found["kind"] == UNWRITABLE))
+    };
+    let best = statuses.iter().flatten().max_by_key(|status| (status["applied"].as_u64(), is_stranded(status)))?;
+    let id = best["id"].as_u64().filter(|_| is_stranded(best))?;
+    id.try_into().ok().map(NodeId)
+}
+
 /// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
 fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
     let mut source = Source::connect_with(endpoint, global.timeout, global.security()?)?;
@@ -156,14 +189,15 @@ fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
 }
 
 /// Copies the file from any node that has it; returns the offer, and the address of the last node.
-fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Result<(Offer, String), CopyError>> {
+fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<Result<(Offer, String), CopyError>> {
     let (mut reasons, mut unable) = (BTreeMap::new(), BTreeMap::new());
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
         let before = (copy.length, unable.len());
         let endpoints = sources(global)?;
         for address in endpoints.iter().flat_map(|endpoint| addresses(global, endpoint)) {
-            let mut source = match connect(global, &address, &unable) {
+            let is_able = |node| !unable.contains_key(&node) && wanted.stranded.is_none_or(|only| only == node);
+            let mut source = match connect(global, &address, is_able) {
                 Ok(Some(source)) => source,
                 Ok(None) => continue,
                 Err(error) => {
@@ -171,7 +205,7 @@ fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Res
                     continue;
                 }
             };
-            match copy_from(global, &mut source, copy, floor) {
+            match copy_from(global, &mut source, copy, wanted.floor) {
                 Ok(offer) => return Ok(Ok((offer, address))),
                 Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
                 Err(CopyError::Source(why)) => reasons.insert(address, why),
@@ -197,11 +231,11 @@ fn addresses(global: &Global, endpoint: &str) -> Vec<String> {
     }
 }
 
-/// Connects to a node that is not `unable`. Behind a load balancer, the next connection may reach one.
-fn connect(global: &Global, address: &str, unable: &BTreeMap<NodeId, String>) -> io::Result<Option<Source>> {
+/// Connects to a node that `is_able`. Behind a load balancer, the next connection may reach one.
+fn connect(global: &Global, address: &str, is_able: impl Fn(NodeId) -> bool) -> io::Result<Option<Source>> {
     for _ in 0..DIALS_MAX {
         let source = Source::connect_with(address, global.timeout, global.security()?)?;
-        if !unable.contains_key(&source.node_id()) {
+        if is_able(source.node_id()) {
             return Ok(Some(source));
         }
     }

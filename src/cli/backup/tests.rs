@@ -142,6 +142,17 @@ fn behind_a_load_balancer_each_node_is_judged_by_its_own_status() {
         }
     });
     let (_place, mut copy) = copy();
-    let fetched = fetch(&cli.global, &mut copy, Slot(7));
+    let fetched = fetch(&cli.global, &mut copy, Wanted { floor: Slot(7), stranded: None });
     assert!(matches!(fetched, Ok(Ok((Offer { content: 2, .. }, _)))));
+}
+
+#[test]
+fn a_stranded_node_is_the_last_copy_unless_another_has_applied_more() {
+    let status = |id: u16, applied: u64, kind: &str| {
+        Ok::<_, ()>(serde_json::json!({ "id": id, "applied": applied, "damage": [{ "kind": kind }] }))
+    };
+    let stranded = || status(2, 9, UNWRITABLE);
+    assert_eq!(last_copy(&[Err(()), status(1, 8, UNWRITABLE), stranded(), status(3, 9, "missing")]), Some(NodeId(2)));
+    assert_eq!(last_copy(&[stranded(), status(3, 10, "missing")]), None);
+    assert_eq!(last_copy(&[Err(())]), None);
 }
