@@ -66,6 +66,8 @@ const EVENTS: &[&str] = &[
     "dials the wrong node",
     "syncs in the background",
     "leads with a slow disk",
+    "files deleted",
+    "log zeroed",
 ];
 
 /// The new seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and

@@ -150,9 +150,9 @@ impl Cluster {
         checks.founders().iter().all(knew)
     }
 
-    /// How many of these nodes have no flipped bit.
-    pub(super) fn without_flipped_bits(&self, nodes: &[NodeId]) -> usize {
-        let is_whole = |node: &&NodeId| self.nodes[usize::from(node.0) - 1].flipped_bit.is_none();
+    /// How many of these nodes have no damaged or missing file.
+    pub(super) fn with_whole_files(&self, nodes: &[NodeId]) -> usize {
+        let is_whole = |node: &&NodeId| self.nodes[usize::from(node.0) - 1].has_whole_files();
         nodes.iter().filter(is_whole).count()
     }
 

@@ -1,4 +1,4 @@
-//! Faults that destroy durable state: lost directories, flipped bits, and restored old copies.
+//! Faults that destroy durable state: lost directories, deleted files, zeroed logs, flipped bits, and restored old copies.
 //!
 //! A node with such a fault must recover before its votes count. A majority of the voters keeps its durable state at every
 //! moment, because nothing could be recovered without it.
@@ -35,12 +35,12 @@ const APART_US: u64 = 1_500_000;
 /// Whether one more node may lose its durable state.
 fn may_lose_disk(cluster: &Cluster, node: usize) -> bool {
     let checks = cluster.shared.checks.borrow();
-    let SimNode { id, flipped_bit, .. } = &cluster.nodes[node];
+    let SimNode { id, .. } = &cluster.nodes[node];
     let keeps_majority = |(voters, mut intact): (Vec<NodeId>, Vec<NodeId>)| {
         intact.retain(|voter| voter != id);
-        !voters.contains(id) || 2 * cluster.without_flipped_bits(&intact) > voters.len()
+        !voters.contains(id) || 2 * cluster.with_whole_files(&intact) > voters.len()
     };
-    let is_well = flipped_bit.is_none() && !checks.has_lost_state(*id) && checks.is_founded(*id);
+    let is_well = cluster.nodes[node].has_whole_files() && !checks.has_lost_state(*id) && checks.is_founded(*id);
     is_well && cluster.are_founders_founded() && checks.intact_voters().into_iter().all(keeps_majority)
 }
 
@@ -93,6 +93,53 @@ pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     };
     sim_node.flipped_bit = Some(FlippedBit { name: name.clone(), offset, byte, passes: sim_node.scrub_passes() });
     cluster.fault(Fault::BitRot);
+}
+
+/// Deletes files under a running node: all of them, or the oldest segments and any others. A log that loses its last
+/// segments and `SYNCED` just before a crash looks complete (`docs/guarantees.md`, "Lost files").
+pub(super) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    if !may_lose_disk(cluster, node) {
+        return;
+    }
+    let sim_node = &mut cluster.nodes[node];
+    let Some(process) = &sim_node.process else { return };
+    let names = sim_node.disk.list().unwrap_or_default();
+    let (mut log, mut others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| segment_of(name).is_some());
+    if rng.u8(0..4) > 0 {
+        log.truncate(rng.usize(0..=log.len()));
+        others.retain(|_| rng.bool());
+    }
+    log.iter().chain(&others).for_each(|name| sim_node.disk.delete(name));
+    sim_node.deleted_after = Some(process.turn.presence_checks());
+    sim_node.has_lost_block = true; // a deleted file of the simulated disk cannot be read to its end
+    cluster.log_at(Host::Node(node), || format!("loses {log:?} and {others:?}"));
+    cluster.shared.counts.borrow_mut().mark("files deleted");
+    cluster.fault(Fault::BitRot);
+}
+
+/// Kills the process, and overwrites its log with zeros from the beginning or the end of its oldest segment on.
+pub(super) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
+    // On a full disk, `SYNCED` may be behind.
+    if !may_lose_disk(cluster, node) || cluster.nodes[node].is_full {
+        return;
+    }
+    cluster.fault(Fault::EmptyDirectory);
+    cluster.stop_process(node, StopCause::Killed);
+    let SimNode { id, disk, .. } = &cluster.nodes[node];
+    let names = disk.list().unwrap_or_default();
+    // The system writes `SYNCED` out while the node is down.
+    disk.overwrite("SYNCED", 0, &[]);
+    disk.sync_directory().expect("a killed process leaves no fault behind");
+    for (index, (segment, name)) in names.iter().filter_map(|name| Some((segment_of(name)?, name))).enumerate() {
+        let contents = disk.contents(name).unwrap_or_default();
+        // The last unit may not be synced, so the one before it is lost as well.
+        let before_last = last_unit(segment, &contents[..last_unit(segment, &contents)]);
+        let from = if index == 0 && rng.bool() { before_last.max(UNITS_BEGIN) } else { UNITS_BEGIN };
+        disk.overwrite(name, from as u64, &vec![0; contents.len() - from]);
+    }
+    cluster.shared.checks.borrow_mut().on_disk_loss(*id);
+    cluster.shared.counts.borrow_mut().mark("log zeroed");
+    cluster.log_at(Host::Node(node), || "has a log that ends in zeros".into());
 }
 
 /// Removes the directory.

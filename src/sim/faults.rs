@@ -61,9 +61,9 @@ pub enum Fault {
     ShortWrite,
     /// A disk is full.
     DiskFull,
-    /// A bit flips in a log or snapshot at rest. The node must detect it.
+    /// A bit flips in a log or snapshot at rest, or files are deleted under a running node. The node must detect it.
     BitRot,
-    /// A node restarts with an empty directory. It must recover before it votes.
+    /// A node restarts with an empty directory, or a log that ends in zeros. It must recover before it votes.
     EmptyDirectory,
     /// A node restarts with an old copy of its directory. It must recover before it votes.
     OldCopy,

@@ -70,7 +70,7 @@ fn draw_majority(cluster: &Cluster, rng: &mut Rng) -> Vec<usize> {
     }
     let checks = cluster.shared.checks.borrow();
     let has_lost_state = |node: &usize| checks.has_lost_state(cluster.nodes[*node].id);
-    let can_vote = |node: &usize| cluster.nodes[*node].flipped_bit.is_none() && !has_lost_state(node);
+    let can_vote = |node: &usize| cluster.nodes[*node].has_whole_files() && !has_lost_state(node);
     let mut able: Vec<usize> = (0..cluster.nodes.len()).filter(can_vote).collect();
     rng.shuffle(&mut able);
     let quorum = cluster.nodes.len() / 2 + 1;

@@ -279,7 +279,9 @@ fn inject_into_node(
             sim_node.disk.set_capacity(sim_node.disk.used_bytes() + free);
             cluster.queue.push(until, Event::FaultEnds(FaultEnd::FullDisk(node)));
         }
+        Fault::BitRot if rng.u8(0..3) == 0 => disk_loss::delete_files(cluster, node, rng),
         Fault::BitRot => disk_loss::flip_bit_at_rest(cluster, node, rng),
+        Fault::EmptyDirectory if rng.u8(0..3) == 0 => disk_loss::zero_log(cluster, node, rng),
         Fault::EmptyDirectory => disk_loss::wipe(cluster, node),
         Fault::OldCopy => disk_loss::restore_copy(cluster, node),
         Fault::ForeignDirectory => foreign_backup::restore_foreign_directory(cluster, node, until, rng),

@@ -20,6 +20,7 @@ use synod_engine::env::StorageStatus;
 use synod_engine::fatal::Fatal;
 use synod_engine::machine::{Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress, RecoverError};
+use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp, SimDisk};
 use synod_engine::storage::{DamageKind, OpenError, Options, StorageError};
@@ -97,6 +98,8 @@ pub(super) struct SimNode {
     pub copy: Option<DirectoryCopy>,
     /// A flipped bit in one of its files.
     pub flipped_bit: Option<FlippedBit>,
+    /// Files were deleted after this many searches of its process for missing ones, and may not be written again yet.
+    pub deleted_after: Option<u64>,
     /// Whether a block of its disk has ever become unreadable for good.
     pub has_lost_block: bool,
     /// Its directory holds the data of another cluster.
@@ -139,18 +142,24 @@ pub(super) struct FlippedBit {
 pub(super) struct DirectoryCopy {
     disk: SimDisk,
     flipped_bit: Option<FlippedBit>,
+    deleted_after: Option<u64>,
     pub start: Start,
 }
 
 impl DirectoryCopy {
     pub(super) fn of(node: &SimNode) -> DirectoryCopy {
-        DirectoryCopy { disk: node.disk.fork(), flipped_bit: node.flipped_bit.clone(), start: node.start }
+        DirectoryCopy {
+            disk: node.disk.fork(),
+            flipped_bit: node.flipped_bit.clone(),
+            deleted_after: node.deleted_after,
+            start: node.start,
+        }
     }
 
     /// Restores the copy. The capacity of the disk stays as it is.
     pub(super) fn restore_into(self, node: &mut SimNode) {
         self.disk.set_capacity(node.disk.capacity());
-        (node.disk, node.flipped_bit) = (self.disk, self.flipped_bit);
+        (node.disk, node.flipped_bit, node.deleted_after) = (self.disk, self.flipped_bit, self.deleted_after);
     }
 }
 
@@ -224,6 +233,7 @@ impl SimNode {
             may_join: false,
             copy: None,
             flipped_bit: None,
+            deleted_after: None,
             has_lost_block: false,
             has_foreign_data: false,
             is_killed_in_operation: false,
@@ -247,6 +257,11 @@ impl SimNode {
     /// Whether its process runs.
     pub(super) fn is_up(&self) -> bool {
         self.process.is_some()
+    }
+
+    /// Whether no file is damaged or missing.
+    pub(super) fn has_whole_files(&self) -> bool {
+        self.flipped_bit.is_none() && self.deleted_after.is_none()
     }
 
     /// Complete passes of its scrub since it started; 0 while it is down.
@@ -365,6 +380,11 @@ impl SimNode {
             (settings.nodes, settings.addresses) = Default::default();
         }
         self.failed_before = (self.failures(DiskOp::Sync), self.failures(DiskOp::Write));
+        if self.deleted_after.is_some() && self.disk.contents(IDENTITY_NAME).is_none() {
+            // The node would refuse what is left, so its operator empties the directory.
+            self.disk.wipe();
+            shared.checks.borrow_mut().on_disk_loss(self.id);
+        }
         let mut records = Vec::new();
         let history_bytes = [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize];
         let opened =
@@ -384,6 +404,7 @@ impl SimNode {
                 self.started_with = if joins { usize::MAX } else { self.settings.nodes.len() };
                 shared.checks.borrow_mut().on_directory(self.id, identity.incarnation);
                 self.check_new_log(&records, shared)?;
+                self.deleted_after = None;
                 self.forget_repaired_bit();
                 if let Some(flipped_bit) = &mut self.flipped_bit {
                     flipped_bit.passes = 0; // and it does without what rotted, for the time being
@@ -466,6 +487,11 @@ impl SimNode {
         {
             flipped_bit.passes = process.turn.storage_status().scrub.passes;
         }
+        if self.deleted_after.is_some_and(|checks| process.turn.presence_checks() > checks)
+            && process.turn.storage_status().damage.findings().is_empty()
+        {
+            self.deleted_after = None;
+        }
         let ended = match ran {
             Ok(Flow::Go) => None,
             Ok(Flow::Finished) => match process.turn.finish(&mut process.env) {
@@ -476,6 +502,10 @@ impl SimNode {
         };
         self.busy_until = process.env.now;
         self.was_founded |= process.turn.machine().is_founded();
+        let stranded_by = self.process.as_ref().and_then(|process| process.turn.stranded_by());
+        if let Some(fatal) = stranded_by {
+            return self.exit_of(fatal).map(Some); // its operator restarts it at once
+        }
         match ended {
             None if self.is_outdated() => Ok(Some(Exit::Outdated)),
             None => Ok(None),
@@ -587,7 +617,7 @@ impl SimNode {
             return Ok(());
         }
         let flipped_bit = self.flipped_bit.take();
-        let is_explained = flipped_bit.is_some();
+        let is_explained = flipped_bit.is_some() || self.deleted_after.is_some();
         self.flipped_bit = flipped_bit.filter(|flipped_bit| !flipped_bit.name.ends_with(".log"));
         if shared.checks.borrow().has_lost_state(self.id) {
             return Ok(()); // perhaps as it began the new log in an earlier start
@@ -623,12 +653,18 @@ impl SimNode {
         }
     }
 
+    fn is_acceptor_down(&self) -> bool {
+        self.machine().is_some_and(|machine| machine.replica().acceptor().is_none())
+    }
+
     fn exit_of(&self, fatal: &Fatal) -> Result<Exit, Violation> {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);
         }
         match (fatal, self.failed_disk_operation()) {
             (Fatal::Storage(StorageError::Damage(_)), _) if self.flipped_bit.is_some() => Ok(Exit::Damaged),
+            // An acceptor that restarts has only the log.
+            (Fatal::Storage(_), None) if self.deleted_after.is_some() && self.is_acceptor_down() => Ok(Exit::Damaged),
             (Fatal::Storage(_), _) if self.is_full => Ok(Exit::NoSpace),
             (Fatal::Storage(_), Some(ending)) => Ok(ending),
             (Fatal::NeedsRestart, _) if self.process.as_ref().is_some_and(|process| process.env.heap.is_some()) => {

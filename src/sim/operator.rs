@@ -101,7 +101,7 @@ pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
 /// was intact, but a later configuration may have fewer voters, or name an incarnation that is gone.
 pub(super) fn has_lost_majority(cluster: &Cluster) -> bool {
     let is_lost =
-        |(voters, intact): &(Vec<NodeId>, Vec<NodeId>)| cluster.without_flipped_bits(intact) < voters.len().div_ceil(2);
+        |(voters, intact): &(Vec<NodeId>, Vec<NodeId>)| cluster.with_whole_files(intact) < voters.len().div_ceil(2);
     (cluster.operator_rng.is_some() || cluster.options.uses_join())
         && cluster.shared.checks.borrow().intact_voters().iter().any(is_lost)
 }

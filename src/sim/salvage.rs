@@ -53,7 +53,7 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
     let intact = world.cluster.nodes.iter().filter(|node| {
         checks.is_founded(node.id)
             && !checks.has_lost_state(node.id)
-            && node.flipped_bit.is_none()
+            && node.has_whole_files()
             && !node.has_foreign_data
     });
     let mut copies: Vec<(NodeId, SimDisk)> = intact.map(|node| (node.id, node.disk.fork())).collect();
