@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use synod_client::probe::{NoStatus, NodeStatus};
+use synod_engine::damage::UNWRITABLE;
 use synod_engine::machine::{has_lost_state, is_id_in_use, is_superseded};
 use synod_paxos::NodeId;
 
@@ -10,9 +11,6 @@ const DISK_RESERVE_DEFAULT: u64 = 16 << 20;
 
 /// How the `voter_reason` of a node describes a log that it has renamed.
 const SET_ASIDE: &str = "set aside";
-
-/// The kind of damage by which a node reports that it has given up its files.
-const UNWRITABLE: &str = "unwritable";
 
 /// An endpoint, or a member that is none of the endpoints.
 #[derive(Clone, Debug)]

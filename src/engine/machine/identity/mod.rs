@@ -673,7 +673,6 @@ impl Identity {
         }
         let is_voter = founder.is_some() || self.members.newest().voters.contains(&self.info.node);
         if is_voter && self.founding.roster().is_empty() && !self.info.past_starts.is_empty() {
-            self.foreign_roster = roster.to_vec();
             self.state_loss.lose(format!("{from} knows this node as a voter, but its log is blank"), 0);
             return Records::new();
         }
