@@ -27,8 +27,12 @@ use synod_node::console::print_error;
 
 /// Size limit for hex on standard input, which is read into memory.
 const HEX_BYTES_MAX: u64 = 256 << 20;
-/// Suffixes of files that have no useful contents, with the reason.
-const LEFTOVERS: [(&str, &str); 3] = [
+/// Suffixes of files whose contents are not shown, with the reason.
+const LEFTOVERS: [(&str, &str); 4] = [
+    (
+        "SYNCED",
+        "how far the log was synced. A start refuses a log that ends earlier, which this command does not check",
+    ),
     (".spare", "disk space reserved for the next start"),
     (".tmp", "incomplete; the next start removes it"),
     (".damaged", "set aside as damaged by an earlier start"),

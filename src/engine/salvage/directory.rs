@@ -225,6 +225,8 @@ impl<Fs: Files> Directory<Fs> {
         let is_entitled = *named == Some(self.incarnation()) || self.records.recovered_in == Some(voters.config);
         if self.log.is_none() {
             Some("its log is damaged")
+        } else if self.log.as_ref().is_some_and(|log| log.has_lost_end) {
+            Some("its log has lost its end")
         } else if !is_entitled || self.records.has_lost_state || !self.records.is_founded {
             Some("its node had lost its data, and had not recovered yet")
         } else if all.iter().any(|other| other.knows_later_start_of(self)) {

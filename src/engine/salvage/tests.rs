@@ -282,6 +282,36 @@ fn directories_without_their_rosters_must_know_a_common_node() {
 }
 
 #[test]
+fn a_log_that_has_lost_its_end_adds_entries_but_is_no_voter() {
+    let (one, two) = (directory(1, &[]), directory(2, &[vote(1, 1, "a")]));
+    let shorter = two.contents(&segment_name(1)).unwrap();
+    append(&two, ("test", 2), &[vote(2, 1, "b")]);
+    let (mut storage, _) = Storage::open(two.clone(), &storage::Options::new(NodeId(2), "test", 2)).unwrap();
+    storage.recover(|_| {}).unwrap();
+    storage.mark_synced().unwrap();
+    assert!(run(&[&one, &two]).coverage.is_complete());
+    two.overwrite(&segment_name(1), 0, &shorter);
+    let salvaged = run(&[&one, &two]);
+    assert_eq!((values(&salvaged).as_str(), salvaged.sources[1].lost_state), ("a", Some("its log has lost its end")));
+    assert!(!salvaged.coverage.is_complete());
+}
+
+#[test]
+fn a_log_that_is_set_aside_overwrites_no_earlier_one() {
+    let disk = directory(1, &[vote(1, 1, "a")]);
+    let first = [segment_name(1), "IDENTITY".into()].map(|name| disk.contents(&name).unwrap());
+    for seed in [98, 99] {
+        storage::set_log_aside(&disk, &storage::Options::new(NodeId(1), "test", seed)).unwrap();
+    }
+    let names = disk.list().unwrap();
+    assert!(names.iter().all(|name| storage::is_own_name(name)), "{names:?}");
+    assert!(
+        first.iter().all(|bytes| names.iter().any(|name| disk.contents(name).as_ref() == Some(bytes))),
+        "{names:?}"
+    );
+}
+
+#[test]
 fn only_the_log_that_was_set_aside_last_is_read() {
     let (one, earlier) = (directory(1, &[vote(1, 1, "a")]), directory(2, &[vote(2, 1, "foreign")]));
     set_aside(&one, 1);

@@ -53,6 +53,17 @@ pub fn snapshot_of(name: &str) -> Option<Slot> {
     (snapshot_name(slot) == name).then_some(slot)
 }
 
+/// The name under which a file is set aside for good, with an `id` that no other file of its name gets.
+pub(super) fn archived_name(name: &str, id: u64) -> String {
+    format!("{name}.{id:016x}{DAMAGED_SUFFIX}")
+}
+
+/// The name that a file had before it got its [`archived_name`].
+pub(super) fn before_archiving(name: &str) -> Option<&str> {
+    let (before, id) = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit_once('.')?;
+    (archived_name(before, u64::from_str_radix(id, 16).ok()?) == name).then_some(before)
+}
+
 /// The name of a snapshot that is being written, fetched or removed.
 pub fn temporary_name(slot: Slot) -> String {
     format!("{}{TEMPORARY_SUFFIX}", snapshot_name(slot))

@@ -102,9 +102,14 @@ impl Identity {
 
     /// Like [`Identity::read`], with a choice about unreadable blocks.
     pub(super) fn read_with<Fs: Files>(files: &Fs, retry: Retry) -> Result<Option<Identity>, OpenError> {
-        let path = files.path(IDENTITY_NAME);
+        Identity::read_from(files, IDENTITY_NAME, retry)
+    }
+
+    /// The same for a file of any name.
+    pub(super) fn read_from<Fs: Files>(files: &Fs, name: &str, retry: Retry) -> Result<Option<Identity>, OpenError> {
+        let path = files.path(name);
         let failed = |source| Failure::new("read", path.clone(), source);
-        let file = match files.open(IDENTITY_NAME) {
+        let file = match files.open(name) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error).into()),

@@ -235,7 +235,7 @@ impl<Fs: Files> Storage<Fs> {
 pub fn is_own_name(name: &str) -> bool {
     let suffixes = [file_names::TEMPORARY_SUFFIX, DAMAGED_SUFFIX];
     let base = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
-    let base = base.unwrap_or(name);
+    let base = file_names::before_archiving(name).or(base).unwrap_or(name);
     [files::LOCK_NAME, SYNCED_NAME, restore::MARKER_NAME].contains(&name)
         || name == replacement::spare_name(identity::IDENTITY_NAME)
         || base == identity::IDENTITY_NAME
@@ -265,6 +265,7 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     log.retain(|name| segment::segment_of(name).is_some());
     // Without a log, an earlier start may have crashed after it replaced the identity. Its copy is the right one.
     if !log.is_empty() {
+        archive_earlier_log(files, identity.log_id)?;
         identity.write_as(files, &format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME))?;
     }
     for name in log {
@@ -279,6 +280,27 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     // No real start has this counter. It means that no peer had to report the loss.
     let mark = Record::Peer { node: identity.node, incarnation: identity.incarnation, start: Start::default() };
     Wal::create(files, &identity, options.segment_bytes, &[mark])
+}
+
+/// Renames a log that was set aside before the log `log_id`. It may be the only copy, if its node has not recovered since.
+fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenError> {
+    let aside = format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME);
+    match Identity::read_from(files, &aside, Retry::Wait) {
+        Ok(Some(found)) if found.log_id == log_id => return Ok(()), // a start has crashed halfway
+        Err(OpenError::Failed(failure)) => return Err(failure.into()),
+        _ => {}
+    }
+    let mut earlier = names(files)?;
+    let is_of_log = |name: &str| name == identity::IDENTITY_NAME || segment::segment_of(name).is_some();
+    earlier.retain(|name| name.strip_suffix(DAMAGED_SUFFIX).is_some_and(is_of_log));
+    for name in &earlier {
+        let renamed = files.rename(name, &file_names::archived_name(name.trim_end_matches(DAMAGED_SUFFIX), log_id));
+        renamed.map_err(|source| Failure::new("rename", files.path(name), source))?;
+    }
+    if !earlier.is_empty() {
+        files.sync_directory().map_err(|source| Failure::new("sync", files.directory(), source))?;
+    }
+    Ok(())
 }
 
 fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) -> Result<(), OpenError> {

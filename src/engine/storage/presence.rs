@@ -1,15 +1,15 @@
 //! Whether the files of a running node are still there: somebody may delete, rename or replace them, or the directory.
 //!
-//! An open file keeps working without its name, and a pass of the scrub can take hours. So the names are checked
-//! separately, which reads no data. Invariant:
+//! An open file keeps working without its name, and a pass of the scrub can take hours. So the names and headers
+//! are checked separately. Invariant:
 //! * `missing-file-is-damage`: A file that has lost its name is reported like any other damage. An operation that misses
 //!   its file is given up or repeated, and is no failure of the disk.
 //!
 //! Not here: when the check runs (`turn::file_work`), and the repair (`snapshots::repair`).
 
 use super::directory::{names, take_directory};
-use super::error::{Damage, Failure, StorageError, unless_missing};
-use super::file_names::{DAMAGED_SUFFIX, IDENTITY_NAME};
+use super::error::{Damage, DamageKind, Failure, OpenError, StorageError, unless_missing};
+use super::file_names::{DAMAGED_SUFFIX, IDENTITY_NAME, archived_name};
 use super::files::{File, Files};
 use super::identity::Identity;
 use super::scrub::Finding;
@@ -43,7 +43,23 @@ impl<Fs: Files> Storage<Fs> {
         }
         let others = snapshots.iter().map(|slot| snapshot_name(*slot)).chain([IDENTITY_NAME.into()]);
         let missing = others.filter(|name| !is_there(name)).chain(self.wal.find_missing(is_there).map(segment_name));
-        Ok(missing.filter_map(|name| Finding::of(Damage::missing(self.files.path(&name)))).collect())
+        let mut found = Vec::from_iter(missing.map(|name| Damage::missing(self.files.path(&name))));
+        if found.is_empty() {
+            found.extend(self.find_replaced(snapshots));
+        }
+        Ok(found.into_iter().filter_map(Finding::of).collect())
+    }
+
+    /// A file whose header shows that something else has taken its name. Read errors are left to the scrub.
+    fn find_replaced(&self, snapshots: &[Slot]) -> Option<Damage> {
+        let (files, retry) = (&self.files, Retry::NoWait);
+        let segments = self.wal.needed_segments().map(|it| check_header(files, it, self.identity.log_id, retry).err());
+        let snapshots =
+            snapshots.iter().map(|slot| SnapshotReader::open_with(files, &snapshot_name(*slot), retry).err());
+        segments.chain(snapshots).chain([Identity::read_with(files, retry).err()]).find_map(|error| match error? {
+            OpenError::Damage(damage) if damage.kind != DamageKind::Unreadable => Some(damage),
+            _ => None,
+        })
     }
 
     /// Whether a start would find `IDENTITY`, the log and these snapshots, as far as their headers on the disk show.
@@ -60,10 +76,12 @@ impl<Fs: Files> Storage<Fs> {
             && snapshots.iter().map(|slot| snapshot_name(*slot)).all(has_snapshot)
     }
 
-    /// Whether `IDENTITY` is that of this start; `None` if there is no such file.
+    /// Whether `IDENTITY` is that of this start; `None` if the file is missing or damaged, and so shows nothing.
     fn has_own_identity(&self) -> Option<bool> {
-        let found = Identity::read_with(&self.files, Retry::NoWait).transpose()?;
-        Some(found.is_ok_and(|found| found.starts == self.identity.starts))
+        match Identity::read_with(&self.files, Retry::NoWait) {
+            Ok(None) | Err(OpenError::Damage(_)) => None,
+            found => Some(found.is_ok_and(|found| found.is_some_and(|found| found.starts == self.identity.starts))),
+        }
     }
 
     /// `one-process-per-directory`: the lock was lost with its file. Data that somebody has put at this path, such as a
@@ -93,7 +111,7 @@ impl<Fs: Files> Storage<Fs> {
     fn set_strays_aside(&self, names: &[String]) -> Result<(), Failure> {
         let is_stray = |name: &&String| segment_of(name).is_some_and(|segment| segment < self.wal.first_segment());
         for name in names.iter().filter(is_stray) {
-            let renamed = self.files.rename(name, &format!("{name}{DAMAGED_SUFFIX}"));
+            let renamed = self.files.rename(name, &archived_name(name, self.identity.start().token));
             let path = self.files.path(name);
             unless_missing(renamed.map_err(|source| Failure::new("rename", &path, source)))?;
             log::warn!("{path} is no longer part of the log, and is kept as *{DAMAGED_SUFFIX}");

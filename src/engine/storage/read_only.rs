@@ -11,6 +11,7 @@ use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
 use super::reader::SLICE_BYTES;
 use super::segment::segment_of;
+use super::synced_mark::SyncedMark;
 use super::unreadable::{self, Retry, confirm, confirmed, read_around};
 use super::wal::{SEGMENT_BYTES, Scan, Wal};
 use synod_paxos::{Entry, Slot};
@@ -21,6 +22,8 @@ use synod_proto::wire::Record;
 pub(crate) struct ReadOnlyLog<Fs: Files> {
     files: Fs,
     wal: Wal<Fs>,
+    /// It ends before the position in `SYNCED`, so it lacks records that its node has answered for.
+    pub(crate) has_lost_end: bool,
 }
 
 impl<Fs: Files> ReadOnlyLog<Fs> {
@@ -31,11 +34,13 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
         covered: Slot,
         give: &mut dyn FnMut(Record),
     ) -> Result<(ReadOnlyLog<Fs>, Scan), OpenError> {
+        // Before the log, which a running node may extend meanwhile.
+        let synced = SyncedMark::read(files, identity.log_id)?.position();
         let mut wal = confirmed(files, Wal::open(files.clone(), identity, SEGMENT_BYTES))?;
         let scan = confirmed(files, wal.read_back(covered, give))?;
         scan.outlived.iter().try_for_each(|damage| confirm(files, damage))?;
-        let files = files.clone();
-        Ok((ReadOnlyLog { files, wal }, scan))
+        let has_lost_end = synced.is_some_and(|synced| scan.end < synced);
+        Ok((ReadOnlyLog { files: files.clone(), wal, has_lost_end }, scan))
     }
 
     /// The log may lack entries up to this slot, so it needs a snapshot of it or of a later one.

@@ -16,6 +16,7 @@ use super::file_names::{TEMPORARY_SUFFIX, segment_of};
 use super::files::{File, Files, LOCK_NAME};
 use super::identity::IDENTITY_NAME;
 use super::snapshot::snapshot_of;
+use super::synced_mark::SYNCED_NAME;
 use std::{fmt, io};
 
 /// The empty file that marks an unfinished restore.
@@ -152,7 +153,7 @@ fn content<Fs: Files>(files: &Fs) -> Result<Content, RestoreError> {
         Err(failure) if failure.source.kind() == io::ErrorKind::NotFound => Vec::new(),
         names => names?,
     };
-    names.retain(|name| name != OF_NEW_VOLUME && name != LOCK_NAME);
+    names.retain(|name| name != OF_NEW_VOLUME && name != LOCK_NAME && name != SYNCED_NAME);
     let is_marked = names.iter().any(|name| name == MARKER_NAME);
     let is_left_over = |name: &String| is_temporary_snapshot(name) || (is_marked && is_of_restore(name));
     match names.as_slice() {

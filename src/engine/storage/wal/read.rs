@@ -26,7 +26,7 @@ pub(super) struct Reread {
 /// The result of reading a whole log.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    end: Position,
+    pub(in crate::storage) end: Position,
     /// Damaged bodies of entries that a snapshot covers.
     pub(crate) outlived: Vec<Damage>,
     /// An incomplete last unit that is still there.

@@ -151,6 +151,28 @@ fn a_file_that_is_renamed_or_replaced_is_written_again_before_a_clean_end() {
 }
 
 #[test]
+fn a_file_that_another_one_replaces_is_written_again_also_if_the_lock_is_gone() {
+    let names = Node::with_writes(50).disk.list().unwrap();
+    for (name, is_lock_gone) in names.iter().flat_map(|name| [(name, false), (name, true)]) {
+        let mut node = Node::with_writes(50);
+        node.run_for(1);
+        if node.disk.contents(name).is_none() {
+            continue;
+        }
+        node.disk.delete(name);
+        node.disk.create(name).unwrap();
+        node.disk.overwrite(name, 0, b"something else");
+        if is_lock_gone {
+            node.delete("LOCK");
+        }
+        node.run_for(3);
+        let case = format!("{name}, lock gone: {is_lock_gone}");
+        assert_eq!(node.write(), "done", "{case}");
+        node.assert_kept(&case);
+    }
+}
+
+#[test]
 fn a_segment_that_is_put_back_after_the_repair_does_not_spoil_the_log() {
     let mut node = Node::with_writes(20);
     let first = "wal-0000000001.log";
