@@ -650,12 +650,10 @@ impl Identity {
     }
 
     /// Takes the roster of a founded peer, if it lists the present incarnation of this node, or if this node is a later
-    /// member. If it lists another incarnation, this node has lost its state. So has a voter whose earlier start left no
-    /// roster: it had one before it first voted.
+    /// member. If it lists another incarnation, this node has lost its state.
     fn adopt(&mut self, from: NodeId, roster: &[RosterEntry], written: u64) -> Records {
         let own = self.info.incarnation;
-        let founder = roster.iter().find(|entry| entry.node == self.info.node);
-        let named = match founder {
+        let named = match roster.iter().find(|entry| entry.node == self.info.node) {
             Some(founder) => founder.incarnation,
             None if self.members.newest().number > 1 && self.is_member() => own,
             None => return Records::new(),
@@ -669,11 +667,6 @@ impl Identity {
                  was lost or replaced"
             );
             self.state_loss.lose(reason, 0);
-            return Records::new();
-        }
-        let is_voter = founder.is_some() || self.members.newest().voters.contains(&self.info.node);
-        if is_voter && self.founding.roster().is_empty() && !self.info.past_starts.is_empty() {
-            self.state_loss.lose(format!("{from} knows this node as a voter, but its log is blank"), 0);
             return Records::new();
         }
         self.adopt_roster(roster.to_vec(), written)
