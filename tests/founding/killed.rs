@@ -86,7 +86,7 @@ fn kill_and_repeat(held: Step, restarted: &[u16]) {
     let recorded = fs::read_to_string(&record).ok();
     match held {
         Step::Trial(_) => assert_eq!(recorded, None),
-        Step::Roster(node) => assert!(node < 3 || recorded.is_some(), "the last request may found the cluster"),
+        Step::Roster(node) => assert_eq!(recorded.is_some(), node == 3, "the last request may found the cluster"),
         Step::Count => assert_eq!(stores(&cluster).first(), Some(&recorded.clone().expect("it is recorded"))),
     }
     for id in restarted {

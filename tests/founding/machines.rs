@@ -66,6 +66,10 @@ impl Node {
         settings.past_starts.push(settings.start);
         settings.start.counter += 1;
         settings.start.token += 1 << 8;
+        // `one-id-one-store`, which a real node applies while it reads its directory.
+        if !self.durable().any(|record| matches!(record, Record::Roster(_) | Record::Peer { .. })) {
+            settings.incarnation.token = settings.start.token;
+        }
         Node::start(settings, self.origin, self.durable().cloned().collect())
     }
 

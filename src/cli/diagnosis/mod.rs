@@ -59,7 +59,8 @@ pub(super) enum Diagnosis {
     /// All nodes answer, and none has the cluster's log.
     AllDataLost { copies: Copies },
     /// Too few voters have their data, even if the silent ones do.
-    LostMajority { lost: Vec<NodeId>, copies: Copies },
+    /// With `has_backups`, all of `lost` are restored, as in the middle of a restore of one node after the other.
+    LostMajority { lost: Vec<NodeId>, copies: Copies, has_backups: bool },
     /// The cluster needs `silent` voters. `salvage`: the other copies, if they are too few for empty nodes to recover.
     NoMajority { silent: Vec<NodeId>, salvage: Option<Copies> },
     /// Members without data, which have enough peers to recover from.

@@ -313,10 +313,11 @@ impl<'a> Founded<'a> {
                 reason: "the cluster still has a quorum, so the node that answers may not be the member".into(),
             });
         }
+        let has_backups = self.voters_with(|state| matches!(state.holds, Holds::Backup { .. })) == lost;
         let copies = self.copies_without(&[]);
         Some(match copies == Copies::default() {
             true => Diagnosis::AllDataLost { copies },
-            false => Diagnosis::LostMajority { lost, copies },
+            false => Diagnosis::LostMajority { lost, copies, has_backups },
         })
     }
 

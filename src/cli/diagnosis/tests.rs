@@ -164,6 +164,7 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Down, Intact], "no_majority", "gone for good, start with an empty directory"),
         (&[Closed, Closed, Intact], "unreachable", "n1"),
         (&[Down, Intact, Intact], "node_down", "start n1"),
+        (&[Restored, Restored, Intact], "lost_majority", "n1 and n2 hold, restore it on the other nodes too"),
         (&[Restored, Intact, Intact], "stray_backup", "stop n1, move"),
         (&[Restored, Down, Intact], "no_majority", "start n2"),
         (&[OtherCluster, OtherCluster, Intact], "wrong_directory", "it may be the one with fewer nodes"),

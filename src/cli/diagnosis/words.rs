@@ -78,7 +78,7 @@ impl Diagnosis {
                 format!("the nodes hold different backups: {}", Vec::from_iter(backups).join("; "))
             }
             Diagnosis::AllDataLost { copies } => format!("no node has an intact log of the cluster{}", copies.places()),
-            Diagnosis::LostMajority { lost, copies } => format!(
+            Diagnosis::LostMajority { lost, copies, .. } => format!(
                 "the majority is lost: the cluster's data is missing on {}, and too few voters are left to recover it{}",
                 and(lost),
                 copies.places()
@@ -204,7 +204,14 @@ impl Diagnosis {
                 "if a read replica or a former member still has its directory, start it. Otherwise {}",
                 copies.last_resort()
             ),
-            Diagnosis::LostMajority { lost, copies } => format!(
+            Diagnosis::LostMajority { lost, copies, has_backups: true } => format!(
+                "to go back to the backup that {} hold, restore it on the other nodes too {}. To keep the later writes \
+                 instead, start with the old data if it still exists. Otherwise {}",
+                and(lost),
+                see("Restoring"),
+                copies.last_resort()
+            ),
+            Diagnosis::LostMajority { lost, copies, .. } => format!(
                 "if the old data of {} still exists, start with that. Otherwise {}",
                 and(lost),
                 copies.last_resort()

@@ -6,9 +6,10 @@
 //! are merely empty show nothing: their volumes may be copies from before the founding.
 
 use super::plan::Cluster;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use synod_node::file_replace::Replacement;
+use synod_node::file_replace::{Replacement, directory_of};
 use synod_proto::wire::hello::{Hello, HelloKind};
 
 /// The path of the file. Errors are messages for the operator.
@@ -35,8 +36,18 @@ impl Record {
     pub(super) fn write_or_hold_back(&self, id: u64, hellos: &[Hello]) -> Result<Option<usize>, String> {
         match held_back(id, hellos) {
             None => self.write(id).map(|()| None),
-            index => Ok(index),
+            index => self.forget_failed_founding(id, hellos).map(|()| index),
         }
+    }
+
+    /// Removes the record of another founding that was interrupted. The new roster is about to replace the proof of that.
+    fn forget_failed_founding(&self, id: u64, hellos: &[Hello]) -> Result<(), String> {
+        if !self.read()?.is_some_and(|recorded| recorded != text(id) && has_never_served(&recorded, id, hellos)) {
+            return Ok(());
+        }
+        let path = fs::canonicalize(&self.0).map_err(|error| self.cannot_write(&error))?;
+        let removed = fs::remove_file(&path).and_then(|()| File::open(directory_of(&path))?.sync_all());
+        removed.map_err(|error| self.cannot_write(&error))
     }
 
     /// Records a cluster that exists. Only a restored one may take the place of another.
@@ -55,7 +66,7 @@ impl Record {
 
     /// `None`: there is no file.
     fn read(&self) -> Result<Option<String>, String> {
-        match std::fs::read(&self.0) {
+        match fs::read(&self.0) {
             Ok(bytes) => {
                 let text = String::from_utf8_lossy(&bytes);
                 Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
@@ -147,6 +158,10 @@ mod tests {
             assert_eq!(record.check_founding(id, &holding(held), true), Ok(()), "a restore replaces any cluster");
         }
         assert_eq!(record.read(), Ok(Some(text(FIRST))));
+        // A restore keeps the record of a cluster that may have served. A second attempt at a founding does not.
+        for (held, left) in [([0, 0, 0], Some(text(FIRST))), ([FIRST, FIRST, 0], None)] {
+            assert_eq!((record.write_or_hold_back(SECOND, &holding(&held)), record.read()), (Ok(Some(2)), Ok(left)));
+        }
     }
 
     #[test]

@@ -45,8 +45,8 @@ impl Machine {
         }
         for peer in self.identity.take_unwanted_peers() {
             let detail = format!(
-                "nodes of two clusters list {}, which joins the one that has more voters running: stop the nodes of the old \
-                 cluster",
+                "nodes of two clusters list {}, which tries the other one for now: `synod status` shows the id of the cluster \
+                 that serves; stop the nodes that have another id",
                 self.settings.node
             );
             directives.push(Directive::Refuse { peer, code: ErrorCode::WrongCluster, detail });
