@@ -285,7 +285,7 @@ fn documented_limits_and_cluster_id_match_the_code() {
         ("| frame length before HELLO | 4 KiB = 4,096 |", frame::HELLO_BYTES_MAX),
         ("| frame length after HELLO | 4 MiB = 4,194,304 |", FRAME_BYTES_MAX),
         ("| key | 1..=1,024 |", synod::kv::command::KEY_BYTES_MAX),
-        ("| REQUEST and REPLY in version 4 | 36 MiB = 37,748,736 |", frame::LONG_FRAME_BYTES_MAX),
+        ("| REQUEST and REPLY from version 4 on | 36 MiB = 37,748,736 |", frame::LONG_FRAME_BYTES_MAX),
         ("| value | 0..=16 MiB = 16,777,216 |", synod::kv::command::VALUE_BYTES_MAX),
         ("| entry body | 3 MiB = 3,145,728.", body::BODY_BYTES_MAX),
         ("| slots in one ACCEPTED | 65,536 |", frame::ACCEPTED_SLOTS_MAX as usize),

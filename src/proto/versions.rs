@@ -69,6 +69,8 @@ capabilities! {
     4 Chains "changes that exceed one entry",
     4 LongForwards "writes that nodes forward in parts",
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
+
+    5 Authors "writes that name their user",
 }
 
 impl Capability {

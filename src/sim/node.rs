@@ -49,12 +49,16 @@ const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1)
 /// The feature bits of 0.3.0.
 const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
 
+/// The feature bits of 0.4.0.
+const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
+
 /// The newest build, then each release with its version of the protocol as its index.
-const BUILDS: [Build; 4] = [
+const BUILDS: [Build; 5] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
     Build { version: 2, features: FEATURES_OF_VERSION_2 },
     Build { version: 3, features: FEATURES_OF_VERSION_3 },
+    Build { version: 4, features: FEATURES_OF_VERSION_4 },
 ];
 
 /// One node.

@@ -48,6 +48,12 @@ fn a_cluster_of_0aa015b_is_upgraded_under_load() {
 }
 
 #[test]
+fn a_cluster_of_7ee8605_is_upgraded_under_load() {
+    let (commit, protocol) = ("7ee8605", 4);
+    upgrade(Release { commit, protocol });
+}
+
+#[test]
 fn old_reads_pass_over_a_node_of_the_last_release() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let (release, present) = (Build::release(Release { commit: "0aa015b", protocol: 3 }), Build::present());

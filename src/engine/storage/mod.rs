@@ -164,7 +164,8 @@ impl<Fs: Files> Storage<Fs> {
             ..=1 => DISK_FORMAT_OF_VERSION_1,
             2 => DISK_FORMAT_OF_VERSION_2,
             3 => format::DISK_FORMAT_OF_VERSION_3,
-            4.. => DISK_FORMAT,
+            4 => format::DISK_FORMAT_OF_VERSION_4,
+            5.. => DISK_FORMAT,
         };
         if self.identity.format >= format {
             return Ok(());

@@ -80,7 +80,7 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageRes
             ("lists", count) => settings.nodes = first_nodes(count)?,
             ("cache_bytes", bytes) => settings.cache_bytes = number(bytes, 0..=1 << 30)? as usize,
             ("read_lease", span) => settings.read_lease = duration(span)?,
-            ("version", version) => settings.version = number(version, 1..=4)? as u16,
+            ("version", version) => settings.version = number(version, 1..=5)? as u16,
             ("name", name) => settings.cluster_name = name.into(),
             ("reports", "on") => settings.features |= FEATURE_PROGRESS,
             ("count_downtime", "off") => settings.count_downtime = false,

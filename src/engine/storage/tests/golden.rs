@@ -1,7 +1,7 @@
 //! Files of every disk format that this build reads. They are in `tests/golden/`, in hex, so that a diff shows a
 //! changed byte.
 //!
-//! The tests compare the files of the formats that this build writes byte for byte: 3 to 5, as the version of the
+//! The tests compare the files of the formats that this build writes byte for byte: 3 to 7, as the version of the
 //! protocol demands. `RECORD=1` writes them again: only after a deliberate change of the format, and with a new format
 //! number if old bytes get another meaning. Files of older formats never change: a build reads them or refuses them by
 //! name. Format 1 had the first eight kinds of records and no snapshots. Format 2 had zeros after the last unit of every
@@ -134,16 +134,22 @@ fn unit_of_version_4() -> Vec<Record> {
     (14..).zip(entries).map(accepted).collect()
 }
 
+/// The entries that the seventh format added.
+fn unit_of_version_5(first: Slot) -> Vec<Record> {
+    let entries = [body::version(LogTime(16), 5)];
+    let accepted = |(slot, entry)| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
+    (first.0..).zip(entries).map(accepted).collect()
+}
+
 /// The records of a golden directory, unit by unit.
 fn units_of(format: u32) -> Vec<Vec<Record>> {
     let [first, second] = units();
-    match format {
-        1 => vec![first],
-        2 | 3 => vec![first, second],
-        4 => vec![first, second, unit_of_version_2()],
-        5 => vec![first, second, unit_of_version_2(), unit_of_version_3()],
-        _ => vec![first, second, unit_of_version_2(), unit_of_version_3(), unit_of_version_4()],
-    }
+    let chain = unit_of_version_4();
+    let after_chain = chain.iter().filter_map(super::super::unit::slot_of).max().unwrap().next();
+    let all = [first, second, unit_of_version_2(), unit_of_version_3(), chain, unit_of_version_5(after_chain)];
+    // The third format added no record.
+    let count = if format < 3 { format } else { format - 1 };
+    all.into_iter().take(count as usize).collect()
 }
 
 /// A directory at its first start, with a log that has this format from its beginning and the records of [`units_of`].
@@ -202,12 +208,13 @@ fn this_build_writes_the_present_formats_byte_for_byte() {
 }
 
 /// The states in the golden snapshots.
-fn snapshots() -> [(u32, State); 4] {
+fn snapshots() -> [(u32, State); 5] {
     [
         (1, snapshot::tests::state(3, 20)),
         (2, snapshot::tests::state_of_version_2(3, 20)),
         (3, snapshot::tests::state_of_version_3(3, 20)),
-        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_4(3, 20)),
+        (4, snapshot::tests::state_of_version_4(3, 20)),
+        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_5(3, 20)),
     ]
 }
 
@@ -323,5 +330,5 @@ fn every_golden_file_is_shown_without_damage() {
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
-    assert_eq!(shown, 16, "files in tests/golden");
+    assert_eq!(shown, 19, "files in tests/golden");
 }
