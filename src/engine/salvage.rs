@@ -331,6 +331,7 @@ fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageErro
     let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
     // The entry that raised the version may be missing or skipped, and an older snapshot format cannot hold the new data.
     let needs = match content {
+        EntryContent::Authored { .. } => Capability::Authors,
         EntryContent::Part(_) => Capability::Chains,
         _ if stamp.ballot != Ballot::ZERO => Capability::Timeline,
         EntryContent::Commands { unix_ms: Some(_), .. } => Capability::DatedEntries,

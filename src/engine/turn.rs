@@ -458,6 +458,7 @@ impl<F: Files> Turn<F> {
             return Ok(());
         }
         let mut directives = std::mem::take(&mut self.directives);
+        let mut principal = Vec::new();
         for directive in directives.drain(..) {
             match directive {
                 Directive::Append(record) => {
@@ -467,9 +468,10 @@ impl<F: Files> Turn<F> {
                 Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
+                Directive::AuthorOfForward(author) => principal = author.to_principal(),
                 Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
-                    let principal = Vec::new();
+                    let principal = std::mem::take(&mut principal);
                     env.send(to, relay, Frame::Forward { principal, request, heartbeat });
                 }
                 Directive::ForwardReply { to, relay, reply } => {

@@ -15,12 +15,11 @@ use crate::redis::session::ClientInfo;
 use crate::rights;
 use crate::shared::Shared;
 use bytes::Bytes;
-use foldhash::fast::FixedState;
-use std::hash::BuildHasher;
 use std::time::Duration;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::kv::Author;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 /// Output up to this size is copied to the end of the queue, so that many small replies need one write.
@@ -78,26 +77,27 @@ impl Context<'_> {
             (cost.reply_bytes, cost.reserved_bytes) = (cost.reply_bytes + bytes, cost.reserved_bytes + bytes);
         }
         if self.accept(request_id, &request.op, cost) {
-            let id = self.request_id(request_id);
-            if let Some(user) = self.writing_user(&request.op) {
-                self.shared.inputs.push(Input::UserOfWrite { id, user }.into());
-            }
-            self.shared.inputs.push(Input::Client { id, request }.into());
+            self.pass_on(request_id, request);
         }
     }
 
     /// Passes on the release of a local client's replies. It frees memory and has no reply, so only rights can stop it.
     pub(crate) fn release(&mut self, release: Option<Request>) {
         if let Some(request) = release.filter(|request| self.authorize_request(&request.op).is_ok()) {
-            let id = self.request_id(RELEASE_ID);
-            self.shared.inputs.push(Input::Client { id, request }.into());
+            self.pass_on(RELEASE_ID, request);
         }
     }
 
-    /// A number for the client's user, if there are users and `op` is a write.
-    fn writing_user(&self, op: &RequestOp) -> Option<u64> {
-        let users = self.shared.users.as_ref().filter(|_| op.write().is_some())?;
-        Some(FixedState::default().hash_one(&users.user(&self.client.identity)?.name))
+    /// Hands a request to the machine. A write names its user, if there are users.
+    #[inline]
+    fn pass_on(&mut self, request_id: u64, request: Request) {
+        let id = self.request_id(request_id);
+        let users = self.shared.users.as_ref().filter(|_| request.op.write().is_some());
+        if let Some(user) = users.and_then(|users| users.user(&self.client.identity)) {
+            let author = Author::Name(user.name.as_str().into());
+            self.shared.inputs.push(Input::AuthorOfWrite { id, author }.into());
+        }
+        self.shared.inputs.push(Input::Client { id, request }.into());
     }
 
     /// Admits a request that the gateway answers itself.

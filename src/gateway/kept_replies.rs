@@ -89,7 +89,7 @@ mod tests {
     use synod_engine::kv::State;
     use synod_engine::kv::testing::put;
     use synod_engine::machine::Input;
-    use synod_proto::kv::{Applied, Command, Refusal};
+    use synod_proto::kv::{Applied, Author, Command, Refusal};
     use synod_proto::wire::{Frame, frame};
 
     const USERS: &str = "ann no-secret write=k\nbob no-secret write=k\n";
@@ -134,18 +134,19 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_learns_which_writes_are_of_the_same_user() {
+    fn the_machine_learns_the_user_of_each_write() {
         let mut bench = Bench::new(Some(USERS));
-        let users = ["ann", "bob", "ann"].map(|name| {
+        for name in ["ann", "bob", "ann"] {
             let client = bench.connect(Port::Binary, name);
             bench.send(client, &frame::encode_to_bytes(&Frame::Request(write(1, 1)), 1));
             let inputs = std::mem::take(bench.gateway.inputs());
             match Vec::from_iter(inputs.iter().filter_map(TurnInput::as_machine))[..] {
-                [Input::UserOfWrite { id, user }, Input::Client { id: next, .. }] if id == next => *user,
+                [Input::AuthorOfWrite { id, author }, Input::Client { id: next, .. }] if id == next => {
+                    assert_eq!(*author, Author::Name(name.into()));
+                }
                 ref other => panic!("{other:?}"),
             }
-        });
-        assert!(users[0] == users[2] && users[0] != users[1]);
+        }
     }
 
     #[test]

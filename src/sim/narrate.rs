@@ -100,7 +100,7 @@ fn slots(first: Slot, last: Slot) -> String {
 /// The contents of an entry.
 pub(super) fn entry(entry: &Entry) -> String {
     match (entry.kind, body::content(entry)) {
-        (EntryKind::Batch, Ok(EntryContent::Commands { commands: held, .. })) => commands(&held),
+        (EntryKind::Batch, Ok(content)) => commands(content.commands()),
         (_, Ok(EntryContent::Config(next))) => next.announcement().to_string(),
         (_, Ok(EntryContent::Part(part))) => format!("a part of the chain in slots {} to {}", part.first, part.last),
         _ => entry.to_string(),

@@ -302,10 +302,13 @@ fn describe_entry(bytes: &[u8]) -> String {
             assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::Part(Part { first, last, bytes })));
             format!("a part{}", if joined.is_ok() { " with a whole batch" } else { "" })
         }
-        Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
-            let is_batch = entry.kind == EntryKind::Batch;
-            let mut again = body::Batch::new(stamp, unix_ms, 0);
-            commands.iter().for_each(|command| again.push(command));
+        Ok((stamp, content @ (EntryContent::Commands { .. } | EntryContent::Authored { .. }))) => {
+            let (is_batch, commands) = (entry.kind == EntryKind::Batch, content.commands());
+            let mut again = body::Batch::new(stamp, content.unix_ms(), 0);
+            for (index, command) in commands.iter().enumerate() {
+                again.push(command);
+                content.authors().get(index).into_iter().for_each(|author| again.set_author(author));
+            }
             assert!(!is_batch || is_same_but_clamped(&again.seal().body, bytes), "{commands:?} say other bytes");
             format!("{:?} of {}", entry.kind, commands.len())
         }

@@ -8,6 +8,7 @@ use crate::snapshots::transfer::Remote;
 use bytes::{Bytes, BytesMut};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::kv::Author;
 use synod_proto::name::Name;
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HELLO_BYTES_MAX, Header};
@@ -125,8 +126,11 @@ impl Role {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });
             }
-            (Role::From(from), Frame::Forward { request, heartbeat, .. }) => {
-                Input::Forward { from, relay, request, heartbeat }
+            (Role::From(from), Frame::Forward { principal, request, heartbeat }) => {
+                match Author::of_principal(&principal) {
+                    None => Input::Forward { from, relay, request, heartbeat },
+                    Some(author) => Input::AuthoredForward { from, relay, request: request.into(), heartbeat, author },
+                }
             }
             (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
             _ => return None,

@@ -22,16 +22,20 @@ mod keyed;
 
 use super::command::{Command, Done, Op, Refusal, Writer};
 use super::digest;
+use super::holdings::Holdings;
 use super::item::{ClientHead, ItemRef};
 use super::records::{Record, Records};
-use super::replies::{Mark, Replies, is_in_span, reply_bytes};
+use super::replies::{Mark, Replies, is_in_span};
 use super::session::{Admission, Admitted, changed};
 use std::collections::BTreeSet;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
+use synod_proto::kv::UserNumber;
 
 /// Most clients at once. Further ones are refused until records expire: nobody is evicted.
 pub const CLIENTS_MAX: usize = 262_144;
+/// The same for a write under an idempotency key. Each takes a record for long, so they leave half of the table to others.
+pub(crate) const KEYED_CLIENTS_MAX: usize = CLIENTS_MAX / 2;
 /// Most bytes of all kept replies. Beyond it, writes are refused.
 pub const REPLIES_BYTES_MAX: u64 = 256 << 20;
 /// A record stays for this time after its last write could run, in milliseconds of log time.
@@ -59,8 +63,7 @@ pub struct ClientRecords {
     records: Records<Client>,
     /// Clients by the group of their `until`.
     by_end: BTreeSet<(u64, u128)>,
-    /// Bytes of all kept replies.
-    bytes: u64,
+    holdings: Holdings,
 }
 
 impl ClientRecords {
@@ -81,12 +84,16 @@ impl ClientRecords {
 
     /// Bytes of all kept replies.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.holdings.bytes()
+    }
+
+    pub(super) fn holdings(&self) -> &Holdings {
+        &self.holdings
     }
 
     /// Whether a new client would be refused.
     pub fn is_full(&self) -> bool {
-        self.records.len() >= CLIENTS_MAX || self.bytes >= REPLIES_BYTES_MAX
+        self.records.len() >= CLIENTS_MAX || self.bytes() >= REPLIES_BYTES_MAX
     }
 
     /// The digest of the table, whatever its history.
@@ -115,7 +122,7 @@ impl ClientRecords {
         if command.is_keyed() {
             return self.admit_keyed((id, until), command.number, slot, now, rules);
         }
-        let is_full = self.bytes >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
+        let is_full = self.bytes() >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
         let refusal = late(now, until).or(is_full.then_some(Refusal::Busy));
         let mut place = self.records.find(id);
         if place.is_none() {
@@ -133,7 +140,7 @@ impl ClientRecords {
         let (head_before, bytes_before) = (client.head_digest(id), client.replies.bytes());
         client.changed_in = slot;
         let dropped = client.replies.raise_low(command.low);
-        self.bytes -= (bytes_before - client.replies.bytes()) as u64;
+        self.holdings.subtract(client.replies.owner(), bytes_before - client.replies.bytes());
         let settled = client.settled(command.number, until, refusal, rules);
         if settled.is_none() && until > client.until {
             move_group(&mut self.by_end, id, client.until, until);
@@ -147,7 +154,7 @@ impl ClientRecords {
                 id,
                 replies: &mut client.replies,
                 content,
-                bytes: &mut self.bytes,
+                holdings: &mut self.holdings,
                 mark: Mark::ValidUntil(until),
             }),
         }
@@ -164,13 +171,17 @@ impl ClientRecords {
         self.replies_of(id).is_some_and(|replies| replies.find(number).is_some())
     }
 
+    pub(crate) fn has_record(&self, id: u128) -> bool {
+        self.records.get(id).is_some()
+    }
+
     pub(super) fn replies_of(&self, id: u128) -> Option<&Replies> {
         self.records.get(id).map(Record::replies)
     }
 
     /// Whether the table has a place for a write of client `id`.
     pub(crate) fn has_place_for(&self, id: u128) -> bool {
-        self.bytes < REPLIES_BYTES_MAX && (self.records.len() < CLIENTS_MAX || self.records.get(id).is_some())
+        self.bytes() < REPLIES_BYTES_MAX && (self.records.len() < CLIENTS_MAX || self.has_record(id))
     }
 
     fn insert(&mut self, id: u128, until: LogTime, slot: Slot) {
@@ -198,13 +209,13 @@ impl ClientRecords {
                 client.until.0,
                 now.0
             );
-            self.bytes -= client.replies.bytes() as u64;
+            self.holdings.subtract_record(&client.replies);
             removed.push(id);
         }
         assert!(
-            !self.is_empty() || self.bytes == 0,
+            !self.is_empty() || self.bytes() == 0,
             "totals-match-contents: {} bytes without a client record",
-            self.bytes
+            self.bytes()
         );
         removed
     }
@@ -238,8 +249,11 @@ impl ClientRecords {
 
     /// Loads a kept reply of client `id`. Returns false if the client cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, until: LogTime, done: Done) -> bool {
-        self.bytes += reply_bytes(&done) as u64;
-        self.records.load_reply(id, number, Mark::ValidUntil(until), done)
+        self.records.load_reply(id, number, (Mark::ValidUntil(until), done), &mut self.holdings)
+    }
+
+    pub(super) fn load_owner(&mut self, id: u128, owner: UserNumber) {
+        self.records.load_owner(id, owner, &mut self.holdings);
     }
 
     /// Frees a part of a table that is no longer used. Returns whether anything is left.

@@ -17,6 +17,7 @@ use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, S
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};
+use synod_proto::kv::UserNumber;
 use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::{self, Field};
 
@@ -106,6 +107,12 @@ impl Digest {
         self.word(u64::MAX - 6);
         self.word(of_configuration(next));
         self.word(takes_effect.into());
+    }
+
+    /// Adds the author of the next command.
+    pub(crate) fn author(&mut self, author: UserNumber) {
+        self.word(u64::MAX - 8);
+        self.word(author.0.into());
     }
 
     /// Adds an entry that is void.
@@ -404,7 +411,7 @@ pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
     digest.value()
 }
 
-/// Computes the parts of the leases, keys and elements of a snapshot, in its order.
+/// Computes the parts of the users, leases, keys and elements of a snapshot, in its order.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DataParts {
     /// The part of the last collection without its elements.
@@ -422,7 +429,12 @@ impl DataParts {
                 self.factor
             }
             ItemRef::Element { subkey, value } => self.factor.wrapping_mul(of_element(subkey, value)),
-            ItemRef::Configuration(_) | ItemRef::Session(_) | ItemRef::Client(_) | ItemRef::Reply { .. } => 0,
+            ItemRef::User { number, name } => of_user(number, name),
+            ItemRef::Configuration(_)
+            | ItemRef::Session(_)
+            | ItemRef::Client(_)
+            | ItemRef::Owner(_)
+            | ItemRef::Reply { .. } => 0,
         }
     }
 }
@@ -454,6 +466,25 @@ pub(crate) fn of_client(head: &ClientHead) -> u64 {
     digest.id(head.id);
     digest.word(head.until.0);
     digest.word(head.low);
+    digest.value()
+}
+
+/// The part of a user in the table of names.
+pub(super) fn of_user(number: UserNumber, name: &str) -> u64 {
+    let mut digest = Digest::default();
+    digest.author(number);
+    digest.bytes(name.as_bytes());
+    digest.value()
+}
+
+/// The part of the owner of a session or client; 0 without one, as before there were owners.
+pub(super) fn of_owner(id: u128, owner: UserNumber) -> u64 {
+    if owner == UserNumber::NOBODY {
+        return 0;
+    }
+    let mut digest = Digest::default();
+    digest.id(id);
+    digest.author(owner);
     digest.value()
 }
 

@@ -1,4 +1,4 @@
-//! The items of a snapshot: configurations, sessions, clients, their kept replies, leases, keys and elements; and
+//! The items of a snapshot: configurations, users, sessions, clients, their kept replies, leases, keys and elements; and
 //! the summary of a snapshot.
 //!
 //! Not here: how a state is cut into items ([`super::state`]) and loaded from them ([`super::snapshot`]).
@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
+use synod_proto::kv::UserNumber;
 
 /// The position of a command in the log: its slot, and its index in the slot's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,6 +184,15 @@ pub enum ItemRef<'a> {
         /// Its value.
         value: &'a [u8],
     },
+    /// A user who has written, in the order of the numbers.
+    User {
+        /// Its number.
+        number: UserNumber,
+        /// Its name.
+        name: &'a str,
+    },
+    /// The user to whom the preceding session or client belongs.
+    Owner(UserNumber),
 }
 
 /// One item of a state that is loaded.
@@ -233,6 +243,15 @@ pub enum Item {
         /// Its value.
         value: Box<[u8]>,
     },
+    /// See [`ItemRef::User`].
+    User {
+        /// Its number.
+        number: UserNumber,
+        /// Its name.
+        name: Box<str>,
+    },
+    /// See [`ItemRef::Owner`].
+    Owner(UserNumber),
 }
 
 /// The digest of the content differs from the stated one.
@@ -245,9 +264,12 @@ pub struct Mismatch {
 }
 
 impl Item {
-    /// Whether it is a lease or a part of the map, which a restore keeps.
+    /// Whether it is a user, a lease or a part of the map, which a restore keeps.
     pub fn is_data(&self) -> bool {
-        matches!(self, Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. })
+        matches!(
+            self,
+            Item::User { .. } | Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. }
+        )
     }
 
     /// Borrows the item.
@@ -256,6 +278,8 @@ impl Item {
             Item::Configuration(configuration) => ItemRef::Configuration(configuration),
             Item::Session(head) => ItemRef::Session(*head),
             Item::Client(head) => ItemRef::Client(*head),
+            Item::User { number, name } => ItemRef::User { number: *number, name },
+            Item::Owner(owner) => ItemRef::Owner(*owner),
             Item::Reply { number, valid_until, done } => {
                 ItemRef::Reply { number: *number, valid_until: *valid_until, done }
             }
@@ -274,6 +298,8 @@ impl ItemRef<'_> {
             ItemRef::Configuration(configuration) => Item::Configuration(Arc::new(configuration.clone())),
             ItemRef::Session(head) => Item::Session(head),
             ItemRef::Client(head) => Item::Client(head),
+            ItemRef::User { number, name } => Item::User { number, name: name.into() },
+            ItemRef::Owner(owner) => Item::Owner(owner),
             ItemRef::Reply { number, valid_until, done } => Item::Reply { number, valid_until, done: done.clone() },
             ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },

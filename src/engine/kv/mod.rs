@@ -17,6 +17,7 @@
 //!   `journal`: what they have replaced.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
+//! * `users`: the numbers of the users who have written. `holdings`: the kept replies of each.
 //! * [`state`]: all of this, applied entry by entry. `write`: the steps of one write. `chain`: a batch in several entries.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
 //! * `tree`: the elements of a collection.
@@ -38,6 +39,7 @@ mod draft;
 mod expiry;
 mod footprint;
 mod headroom;
+mod holdings;
 pub mod item;
 mod journal;
 mod key;
@@ -67,6 +69,7 @@ mod timeline;
 mod tree;
 mod unit_keys;
 mod usage;
+mod users;
 mod write;
 
 #[cfg(test)]
@@ -83,10 +86,13 @@ mod serial_tests;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod user_tests;
 
 pub use changes::Recorded;
 pub use collection::{Collection, HoldsCollection};
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
+pub(crate) use holdings::Held;
 pub use key::Key;
 pub use notices::{Notice, What};
 pub(crate) use old_read::OldRead;

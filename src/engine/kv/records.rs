@@ -6,12 +6,14 @@
 
 use super::command::Done;
 use super::digest;
+use super::holdings::Holdings;
 use super::item::ItemRef;
 use super::map::{OrderedMap, Place};
-use super::replies::{Kept, Mark, Replies};
+use super::replies::{Kept, Mark, Replies, reply_bytes};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::ids::Slot;
+use synod_proto::kv::UserNumber;
 
 /// Tables up to this size are not prefetched. Larger ones leave the cache between entries if processes share the core.
 const CACHED_RECORDS: usize = 8;
@@ -145,16 +147,30 @@ impl<R: Record> Records<R> {
     }
 
     /// Loads a kept reply of record `id`. Returns false if the record cannot have it.
-    pub(super) fn load_reply(&mut self, id: u128, number: u64, mark: Mark, done: Done) -> bool {
+    pub(super) fn load_reply(
+        &mut self,
+        id: u128,
+        number: u64,
+        (mark, done): (Mark, Done),
+        holdings: &mut Holdings,
+    ) -> bool {
         let Some(record) = self.by_id.get_mut(&id) else {
             return false;
         };
         let part = digest::of_reply(id, number, mark.valid_until(), &done);
+        holdings.add(record.replies().owner(), reply_bytes(&done));
         if !record.replies_mut().load(number, mark, done, part) {
             return false;
         }
         self.content = self.content.wrapping_add(part);
         true
+    }
+
+    /// Loads the owner of record `id`.
+    pub(super) fn load_owner(&mut self, id: u128, owner: UserNumber, holdings: &mut Holdings) {
+        if let Some(record) = self.by_id.get_mut(&id) {
+            change_owner((id, record.replies_mut()), owner, holdings, &mut self.content);
+        }
     }
 
     /// Frees a part of a table that is no longer used. Returns whether anything is left.
@@ -179,7 +195,7 @@ impl<R: Record> Records<R> {
         self.cut = Some(Cut { slot, passed: None, kept: BTreeMap::new(), writing: None });
     }
 
-    /// Passes the next records of the snapshot to `give`, each followed by its replies, until the sizes that it returns
+    /// Passes the next records of the snapshot to `give`, each followed by its owner and replies, until the sizes that it returns
     /// reach `bytes_max`. Adds their digests to `content`. Returns whether there are more.
     pub(super) fn next_of_cut(
         &mut self,
@@ -208,6 +224,11 @@ impl<R: Record> Records<R> {
             };
             *content = content.wrapping_add(record.head_digest(id));
             bytes += give(record.head(id));
+            let owner = record.replies().owner();
+            if owner != UserNumber::NOBODY {
+                *content = content.wrapping_add(digest::of_owner(id, owner));
+                bytes += give(ItemRef::Owner(owner));
+            }
             (cut.passed, cut.writing) = (Some(id), Some((id, record, 0)));
         }
         true
@@ -217,6 +238,19 @@ impl<R: Record> Records<R> {
     pub(super) fn end_cut(&mut self) {
         self.cut = None;
     }
+}
+
+/// Gives record `id` to another user. `holdings` and `content` are those of its table.
+pub(super) fn change_owner(
+    (id, replies): (u128, &mut Replies),
+    owner: UserNumber,
+    holdings: &mut Holdings,
+    content: &mut u64,
+) {
+    *content = content.wrapping_sub(digest::of_owner(id, replies.owner())).wrapping_add(digest::of_owner(id, owner));
+    holdings.subtract_record(replies);
+    replies.set_owner(owner);
+    holdings.add_record(replies);
 }
 
 impl<R: Record> Cut<R> {

@@ -15,6 +15,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
+use synod_proto::kv::UserNumber;
 
 /// Most bytes of kept replies of one session. Beyond it: [`Refusal::Busy`].
 pub const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -50,6 +51,8 @@ pub(super) struct Replies {
     /// Kept replies, ascending by number.
     kept: VecDeque<Kept>,
     bytes: usize,
+    /// The user in whose share they count.
+    owner: UserNumber,
 }
 
 /// The reply of a write that ran, for repeats of the write.
@@ -85,7 +88,16 @@ pub(super) enum Verdict {
 impl Replies {
     /// No replies, with space for `count`.
     pub(super) fn new(low: u64, count: usize) -> Replies {
-        Replies { low, kept: VecDeque::with_capacity(count), bytes: 0 }
+        Replies { low, kept: VecDeque::with_capacity(count), bytes: 0, owner: UserNumber::NOBODY }
+    }
+
+    pub(super) fn owner(&self) -> UserNumber {
+        self.owner
+    }
+
+    /// Only `records::change_owner` keeps the sums and the digest right.
+    pub(super) fn set_owner(&mut self, owner: UserNumber) {
+        self.owner = owner;
     }
 
     /// The lowest number that the client has not settled.
@@ -205,9 +217,9 @@ impl Replies {
         true
     }
 
-    /// The replies' part in the digest of the content.
+    /// The part of the replies and their owner in the digest of the content.
     pub(super) fn digest(&self, id: u128) -> u64 {
-        self.kept.iter().fold(0, |sum, kept| sum.wrapping_add(kept.digest(id)))
+        self.kept.iter().fold(digest::of_owner(id, self.owner), |sum, kept| sum.wrapping_add(kept.digest(id)))
     }
 }
 

@@ -18,12 +18,14 @@ pub use super::replies::KEPT_BYTES_MAX;
 
 use super::command::{Answer, Command, Done, Refusal, SessionRef, Writer};
 use super::digest;
+use super::holdings::Holdings;
 use super::item::{ItemRef, Position, SessionHead};
-use super::records::{Record, Records};
-use super::replies::{Mark, Replies, Verdict, fingerprint, reply_bytes};
+use super::records::{Record, Records, change_owner};
+use super::replies::{Mark, Replies, Verdict, fingerprint};
 use std::collections::BTreeMap;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
+use synod_proto::kv::UserNumber;
 
 /// Most sessions at once. A new one beyond that evicts the session whose last command is earliest in the log.
 pub(crate) const SESSIONS_MAX: usize = 65_536;
@@ -50,8 +52,7 @@ pub struct Sessions {
     records: Records<Session>,
     /// Sessions by one of their commands (`session-indexed-once`), with the log time there.
     by_age: BTreeMap<Position, (LogTime, u128)>,
-    /// Bytes of all kept replies.
-    bytes: u64,
+    holdings: Holdings,
 }
 
 /// A client that may run a write, but has not reserved space for its reply.
@@ -61,8 +62,8 @@ pub struct Admitted<'a> {
     pub(super) replies: &'a mut Replies,
     /// The digest of the client's table.
     pub(super) content: &'a mut u64,
-    /// Bytes of all kept replies of that table.
-    pub(super) bytes: &'a mut u64,
+    /// The sums of that table.
+    pub(super) holdings: &'a mut Holdings,
     pub(super) mark: Mark,
 }
 
@@ -102,9 +103,8 @@ impl Sessions {
         Sessions { records: Records::seeded(seed), ..Sessions::default() }
     }
 
-    /// Bytes of all kept replies.
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
+    pub(super) fn holdings(&self) -> &Holdings {
+        &self.holdings
     }
 
     /// Number of open sessions.
@@ -203,14 +203,14 @@ impl Sessions {
         session.touch(at, now);
         let bytes_before = session.replies.bytes();
         let dropped = session.replies.raise_low(command.low);
-        self.bytes -= (bytes_before - session.replies.bytes()) as u64;
+        self.holdings.subtract(session.replies.owner(), bytes_before - session.replies.bytes());
         *content = changed(*content, before, session.head_digest(id)).wrapping_sub(dropped);
         match session.replies.verdict(command.number, fingerprint, rules) {
             Verdict::New => Admission::Run(Admitted {
                 id,
                 replies: &mut session.replies,
                 content,
-                bytes: &mut self.bytes,
+                holdings: &mut self.holdings,
                 mark: Mark::Fingerprint(Some(fingerprint)),
             }),
             Verdict::Repeat(done) => Admission::Repeat(done),
@@ -254,7 +254,7 @@ impl Sessions {
 
     fn remove(&mut self, id: u128) -> SessionRef {
         let session = self.records.remove(id).expect("only living sessions are removed");
-        self.bytes -= session.replies.bytes() as u64;
+        self.holdings.subtract_record(&session.replies);
         let indexed = self.by_age.remove(&session.indexed).map(|(_, id)| id);
         assert_eq!(indexed, Some(id), "session-indexed-once: this session is not at {:?}", session.indexed);
         SessionRef { id, opened: session.opened }
@@ -296,8 +296,11 @@ impl Sessions {
 
     /// Loads a kept reply of session `id`. Returns false if the session cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
-        self.bytes += reply_bytes(&done) as u64;
-        self.records.load_reply(id, number, Mark::Fingerprint(None), done)
+        self.records.load_reply(id, number, (Mark::Fingerprint(None), done), &mut self.holdings)
+    }
+
+    pub(super) fn load_owner(&mut self, id: u128, owner: UserNumber) {
+        self.records.load_owner(id, owner, &mut self.holdings);
     }
 
     /// Frees a part of a table that is no longer used. Returns whether anything is left.
@@ -313,6 +316,14 @@ pub(super) fn changed(sum: u64, before: u64, after: u64) -> u64 {
 }
 
 impl Admitted<'_> {
+    /// Gives the record to the author of the write.
+    #[inline]
+    pub(super) fn set_owner(&mut self, author: UserNumber) {
+        if self.replies.owner() != author {
+            change_owner((self.id, self.replies), author, self.holdings, self.content);
+        }
+    }
+
     /// Whether [`Admitted::keep`] takes a reply of this size.
     pub(super) fn has_space(&self, number: u64, done: &Done) -> bool {
         self.replies.has_space(number, self.mark, done)
@@ -325,7 +336,7 @@ impl Admitted<'_> {
     pub fn keep(self, number: u64, done: &Done) -> Result<(), Refusal> {
         let part = digest::of_reply(self.id, number, self.mark.valid_until(), done);
         let kept = self.replies.keep(number, self.mark, done, part)?;
-        *self.bytes += kept as u64;
+        self.holdings.add(self.replies.owner(), kept);
         *self.content = self.content.wrapping_add(part);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
-//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, sessions by id,
-//! each with its replies, then clients in the same way, then leases, then keys, each collection with its elements.
+//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, users, sessions by id,
+//! each with its owner and replies, then clients in the same way, then leases, then keys, each collection with its elements.
 //! `super::store` and [`super::session`] keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
@@ -21,12 +21,14 @@ use super::session::Sessions;
 use super::state::State;
 use super::store::{Store, stored};
 use super::stored::Stored;
+use super::users::Users;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
 use synod_paxos::{Configuration, Configurations};
+use synod_proto::kv::UserNumber;
 
 /// Keys that are inserted together.
 const KEYS_TOGETHER: usize = 256;
@@ -51,7 +53,7 @@ pub enum LoadError {
 
 /// The session or client that replies belong to, in the order of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Owner {
+enum RecordId {
     Session(u128),
     Client(u128),
 }
@@ -64,8 +66,9 @@ pub struct Loader {
     sessions: Sessions,
     clients: ClientRecords,
     configurations: Configurations,
+    users: Users,
     /// The last session or client, and the number of its replies that are missing.
-    open: Option<(Owner, usize)>,
+    open: Option<(RecordId, usize)>,
     /// Keys that are not inserted yet.
     keys: Vec<(Key, Stored)>,
     /// The last collection, while elements are missing.
@@ -81,12 +84,13 @@ pub struct Checker {
     summary: Summary,
     sum: u64,
     configurations: Configurations,
+    users: Users,
     keys: u64,
     sessions: u64,
     clients: u64,
     bytes: u64,
     /// The last session or client, the number of its replies that are missing, and the number of its last reply.
-    open: Option<(Owner, usize, Option<u64>)>,
+    open: Option<(RecordId, usize, Option<u64>)>,
     last_key: Option<Box<[u8]>>,
     /// The numbers of the leases, ascending.
     leases: Vec<LeaseNumber>,
@@ -106,6 +110,7 @@ impl Loader {
             sessions,
             clients,
             configurations: Configurations::default(),
+            users: Users::default(),
             open: None,
             keys: Vec::new(),
             collection: None,
@@ -139,6 +144,8 @@ impl Loader {
                 self.close_collection()
             }
             Item::Configuration(configuration) => self.add_configuration(configuration),
+            Item::User { number, name } => self.add_user(number, &name),
+            Item::Owner(owner) => self.add_owner(owner),
             Item::Session(head) => self.add_session(&head),
             Item::Client(head) => self.add_client(&head),
             Item::Reply { number, valid_until, done } => self.add_reply(number, valid_until, done),
@@ -153,37 +160,51 @@ impl Loader {
         if is_loaded { Ok(()) } else { Err(LoadError::Order) }
     }
 
+    fn add_user(&mut self, number: UserNumber, name: &str) -> Result<(), LoadError> {
+        let is_loaded = self.open.is_none() && !self.has_data() && self.users.load(number, name);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_owner(&mut self, owner: UserNumber) -> Result<(), LoadError> {
+        match self.open.filter(|_| self.users.name(owner).is_some() && !self.has_data()) {
+            Some((RecordId::Session(id), _)) => self.sessions.load_owner(id, owner),
+            Some((RecordId::Client(id), _)) => self.clients.load_owner(id, owner),
+            None => return Err(LoadError::Order),
+        }
+        Ok(())
+    }
+
     fn add_session(&mut self, head: &SessionHead) -> Result<(), LoadError> {
-        self.open(Owner::Session(head.session.id), head.replies)?;
+        self.open(RecordId::Session(head.session.id), head.replies)?;
         self.sessions.load(head);
         Ok(())
     }
 
     fn add_client(&mut self, head: &ClientHead) -> Result<(), LoadError> {
-        self.open(Owner::Client(head.id), head.replies)?;
+        self.open(RecordId::Client(head.id), head.replies)?;
         self.clients.load(head, self.summary.slot);
         Ok(())
     }
 
     /// Begins the replies of a session or client.
-    fn open(&mut self, owner: Owner, replies: usize) -> Result<(), LoadError> {
+    fn open(&mut self, record: RecordId, replies: usize) -> Result<(), LoadError> {
         let last = self.open.map(|(last, _)| last);
         self.close_replies()?;
-        if self.has_data() || last.is_some_and(|last| owner <= last) {
+        if self.has_data() || last.is_some_and(|last| record <= last) {
             return Err(LoadError::Order);
         }
-        self.open = Some((owner, replies));
+        self.open = Some((record, replies));
         Ok(())
     }
 
     fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: Done) -> Result<(), LoadError> {
-        let Some((owner, left)) = self.open.as_mut().filter(|(_, left)| *left > 0) else {
+        let Some((record, left)) = self.open.as_mut().filter(|(_, left)| *left > 0) else {
             return Err(LoadError::Order);
         };
         *left -= 1;
-        let is_loaded = match (*owner, valid_until) {
-            (Owner::Session(id), None) => self.sessions.load_reply(id, number, done),
-            (Owner::Client(id), Some(until)) => self.clients.load_reply(id, number, until, done),
+        let is_loaded = match (*record, valid_until) {
+            (RecordId::Session(id), None) => self.sessions.load_reply(id, number, done),
+            (RecordId::Client(id), Some(until)) => self.clients.load_reply(id, number, until, done),
             _ => false,
         };
         if is_loaded { Ok(()) } else { Err(LoadError::Order) }
@@ -277,8 +298,14 @@ impl Loader {
             }
         }
         let stated = self.summary.content;
-        let state =
-            State::loaded(&self.summary, self.store, self.sessions, self.clients, self.configurations, self.rules);
+        let state = State::loaded(
+            &self.summary,
+            self.store,
+            self.sessions,
+            self.clients,
+            (self.configurations, self.users),
+            self.rules,
+        );
         match state.content() {
             found if found == stated => Ok(state),
             found => Err(LoadError::Content(Mismatch { stated, found })),
@@ -293,6 +320,7 @@ impl Checker {
             summary,
             sum: 0,
             configurations: Configurations::default(),
+            users: Users::default(),
             keys: 0,
             sessions: 0,
             clients: 0,
@@ -321,16 +349,18 @@ impl Checker {
             }
             Item::Configuration(configuration) => {
                 self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
-                let is_first = self.open.is_none() && self.last_key.is_none() && self.leases.is_empty();
+                let is_first = self.open.is_none() && !self.has_data();
                 is_first && self.configurations.load(self.summary.slot, Arc::clone(configuration))
             }
+            Item::User { number, name } => self.open.is_none() && !self.has_data() && self.users.load(*number, name),
+            Item::Owner(owner) => self.add_owner(*owner),
             Item::Session(head) => {
                 self.sessions += 1;
-                self.open(Owner::Session(head.session.id), head.replies, digest::of_session(head))
+                self.open(RecordId::Session(head.session.id), head.replies, digest::of_session(head))
             }
             Item::Client(head) => {
                 self.clients += 1;
-                self.open(Owner::Client(head.id), head.replies, digest::of_client(head))
+                self.open(RecordId::Client(head.id), head.replies, digest::of_client(head))
             }
             Item::Reply { number, valid_until, done } => self.add_reply(*number, *valid_until, done),
             Item::Lease { id, head } => self.add_lease(id, head.number),
@@ -341,11 +371,23 @@ impl Checker {
         if is_in_place { Ok(()) } else { Err(LoadError::Order) }
     }
 
-    fn open(&mut self, owner: Owner, replies: usize, digest: u64) -> bool {
-        let is_behind = self.open.is_none_or(|(last, left, _)| left == 0 && last < owner);
-        self.open = Some((owner, replies, None));
+    fn open(&mut self, record: RecordId, replies: usize, digest: u64) -> bool {
+        let is_behind = self.open.is_none_or(|(last, left, _)| left == 0 && last < record);
+        self.open = Some((record, replies, None));
         self.sum = self.sum.wrapping_add(digest);
-        is_behind && self.last_key.is_none() && self.leases.is_empty()
+        is_behind && !self.has_data()
+    }
+
+    fn has_data(&self) -> bool {
+        self.last_key.is_some() || !self.leases.is_empty()
+    }
+
+    fn add_owner(&mut self, owner: UserNumber) -> bool {
+        let Some((RecordId::Session(id) | RecordId::Client(id), ..)) = self.open else {
+            return false;
+        };
+        self.sum = self.sum.wrapping_add(digest::of_owner(id, owner));
+        self.users.name(owner).is_some() && !self.has_data()
     }
 
     fn add_lease(&mut self, id: &[u8], number: LeaseNumber) -> bool {
@@ -361,17 +403,17 @@ impl Checker {
     }
 
     fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: &Done) -> bool {
-        let Some((owner, left, last)) = self.open.as_mut().filter(|(_, left, _)| *left > 0) else {
+        let Some((record, left, last)) = self.open.as_mut().filter(|(_, left, _)| *left > 0) else {
             return false;
         };
         *left -= 1;
         let is_behind = last.replace(number).is_none_or(|last| last < number);
-        let (id, is_of_owner) = match *owner {
-            Owner::Session(id) => (id, valid_until.is_none()),
-            Owner::Client(id) => (id, valid_until.is_some()),
+        let (id, is_of_record) = match *record {
+            RecordId::Session(id) => (id, valid_until.is_none()),
+            RecordId::Client(id) => (id, valid_until.is_some()),
         };
         self.sum = self.sum.wrapping_add(digest::of_reply(id, number, valid_until, done));
-        is_behind && is_of_owner && self.last_key.is_none()
+        is_behind && is_of_record && self.last_key.is_none()
     }
 
     fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> bool {

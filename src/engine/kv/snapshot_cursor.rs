@@ -7,7 +7,10 @@ use super::digest::{self, DataParts, content_of};
 use super::item::{ItemRef, Mismatch, Summary};
 use super::session::Sessions;
 use super::store::Store;
+use super::users::Users;
+use std::ops::Range;
 use synod_paxos::Configurations;
+use synod_proto::kv::UserNumber;
 
 /// A snapshot that is being read.
 #[derive(Clone, Debug)]
@@ -15,17 +18,47 @@ pub(super) struct SnapshotCursor {
     summary: Summary,
     /// The first items of the snapshot; empty once they were read.
     configurations: Configurations,
+    /// The numbers of the users that are left to read. Their table only grows, so it needs no copy.
+    users: Range<u16>,
     /// Sum of the digests of all items read so far.
     sum: u64,
     parts: DataParts,
 }
 
 impl SnapshotCursor {
-    pub(super) fn new(summary: Summary, configurations: Configurations) -> SnapshotCursor {
-        SnapshotCursor { summary, configurations, sum: 0, parts: DataParts::default() }
+    pub(super) fn new(summary: Summary, configurations: Configurations, users: usize) -> SnapshotCursor {
+        SnapshotCursor { summary, configurations, users: 1..users as u16 + 1, sum: 0, parts: DataParts::default() }
     }
 
-    /// Passes the next items to `give`, until the sizes that it returns reach `bytes_max`. Returns whether there are more.
+    /// Passes the configurations to `give`, once. Returns whether it took any bytes.
+    pub(super) fn advance_configurations(&mut self, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
+        let mut given = 0;
+        for configuration in std::mem::take(&mut self.configurations).iter() {
+            self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
+            given += give(ItemRef::Configuration(configuration));
+        }
+        given > 0
+    }
+
+    /// The same for the next users, until the sizes that `give` returns reach `bytes_max`.
+    pub(super) fn advance_users(
+        &mut self,
+        users: &Users,
+        bytes_max: usize,
+        give: &mut dyn FnMut(ItemRef<'_>) -> usize,
+    ) -> bool {
+        let mut given = 0;
+        while given < bytes_max
+            && let Some(number) = self.users.next().map(UserNumber)
+        {
+            let name = users.name(number).expect("user-numbers-are-final: the table only grows");
+            self.sum = self.sum.wrapping_add(digest::of_user(number, name));
+            given += give(ItemRef::User { number, name });
+        }
+        given > 0
+    }
+
+    /// Passes the next of all other items to `give`, up to `bytes_max` too. Returns whether there are more.
     pub(super) fn advance(
         &mut self,
         sessions: &mut Sessions,
@@ -34,14 +67,6 @@ impl SnapshotCursor {
         bytes_max: usize,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> bool {
-        let mut given = 0;
-        for configuration in std::mem::take(&mut self.configurations).iter() {
-            self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
-            given += give(ItemRef::Configuration(configuration));
-        }
-        if given > 0 {
-            return true;
-        }
         if sessions.next_of_cut(bytes_max, &mut self.sum, give) || clients.next_of_cut(bytes_max, &mut self.sum, give) {
             return true;
         }

@@ -26,6 +26,7 @@ use super::command::{
 };
 use super::digest::Digest;
 use super::effect::Effects;
+use super::holdings::Held;
 use super::item::Position;
 use super::notices::{Notice, Notices};
 use super::replies::{Replies, shared_copy};
@@ -34,12 +35,14 @@ use super::snapshot_cursor::SnapshotCursor;
 use super::store::Store;
 use super::stored::Stored;
 use super::timeline::{Timeline, revision_after_restore};
+use super::users::Users;
 use super::write::{PendingChange, admit, expire_keys_of};
 use bytes::Bytes;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{Configurations, Entry, EntryKind};
+use synod_proto::kv::{Author, UserNumber};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{DecodeError, body};
 
@@ -57,6 +60,7 @@ pub struct State {
     store: Store,
     sessions: Sessions,
     clients: ClientRecords,
+    users: Users,
     /// The version of the protocol in force.
     version: u16,
     applied: Slot,
@@ -94,6 +98,7 @@ impl State {
             store: Store::seeded(seed),
             sessions: Sessions::seeded(seed),
             clients: ClientRecords::seeded(seed),
+            users: Users::default(),
             version: 1,
             applied: Slot::ZERO,
             log_time: LogTime(0),
@@ -125,7 +130,7 @@ impl State {
         commands: &[Command<B>],
         applied: &mut Vec<Applied>,
     ) {
-        self.apply_at(slot, stamp.into(), 0, commands, applied);
+        self.apply_at(slot, stamp.into(), 0, (commands, &[]), applied);
     }
 
     /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
@@ -147,7 +152,10 @@ impl State {
         }
         match content {
             EntryContent::Commands { unix_ms, commands } => {
-                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), commands, applied);
+                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), (commands, &[]), applied);
+            }
+            EntryContent::Authored { unix_ms, commands, authors } => {
+                self.apply_at(slot, stamp, *unix_ms, (commands, authors), applied);
             }
             EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
             EntryContent::Config(next) => {
@@ -214,7 +222,7 @@ impl State {
         slot: Slot,
         stamp: Stamp,
         unix_ms: u64,
-        commands: &[Command<B>],
+        (commands, authors): (&[Command<B>], &[Author]),
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
@@ -228,13 +236,20 @@ impl State {
         for together in commands.chunks(PREFETCHED_COMMANDS) {
             self.prefetch(together);
             for command in together {
-                let (effect, refusal) = self.run(command, Position { slot, index }, clock);
+                let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
+                let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
                 self.digest.command(command);
                 self.digest.applied(&effect);
                 applied.push(refusal.map_or(effect, Applied::Refused));
                 index += 1;
             }
         }
+    }
+
+    fn enter_author(&mut self, author: &Author) -> UserNumber {
+        let number = self.users.enter(author);
+        self.digest.author(number);
+        number
     }
 
     /// A lower version than the present one changes nothing.
@@ -541,7 +556,21 @@ impl State {
 
     /// Bytes of the replies that are kept for sessions and clients.
     pub(crate) fn kept_reply_bytes(&self) -> u64 {
-        self.sessions.bytes() + self.clients.bytes()
+        self.sessions.holdings().bytes() + self.clients.bytes()
+    }
+
+    /// The part of them that belongs to `user`, and the number of its client records.
+    pub(crate) fn held_by(&self, user: UserNumber) -> Held {
+        self.clients.holdings().of(user) + Held { records: 0, ..self.sessions.holdings().of(user) }
+    }
+
+    pub(crate) fn users(&self) -> &Users {
+        &self.users
+    }
+
+    /// How a write names the user with this name.
+    pub(crate) fn author(&self, name: &str) -> Author {
+        self.users.author(name)
     }
 
     /// Changes the state without the log, like a memory error (fault injection). Every later change has another
@@ -553,7 +582,12 @@ impl State {
     /// Runs a command. Returns its effect, which goes into the digest, and the refusal that the client gets instead if
     /// it used a number twice. A node that started from a snapshot may not notice such a reuse, so the effect must not
     /// depend on it.
-    fn run<B: AsRef<[u8]>>(&mut self, command: &Command<B>, at: Position, clock: Clock) -> (Applied, Option<Refusal>) {
+    fn run<B: AsRef<[u8]>>(
+        &mut self,
+        (command, author): (&Command<B>, UserNumber),
+        at: Position,
+        clock: Clock,
+    ) -> (Applied, Option<Refusal>) {
         let effect = match (&command.op, command.writer) {
             (Op::Open, writer) => {
                 let revision = self.store.revision();
@@ -569,9 +603,9 @@ impl State {
             }
             (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
             (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
-                return self.write(command, at, clock);
+                return self.write((command, author), at, clock);
             }
-            (Op::Effects(effects), _) => self.run_effects(command, effects, at, clock),
+            (Op::Effects(effects), _) => self.run_effects((command, author), effects, at, clock),
             (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
         };
         (effect, None)
@@ -580,7 +614,7 @@ impl State {
     /// `effects-need-their-base`. The client's record decides first, so a repeat gets the kept reply.
     fn run_effects<B: AsRef<[u8]>>(
         &mut self,
-        command: &Command<B>,
+        (command, author): (&Command<B>, UserNumber),
         effects: &Effects<B>,
         at: Position,
         clock: Clock,
@@ -599,7 +633,7 @@ impl State {
                 None => Answer::ReplyLost,
             },
         };
-        let admitted = admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules);
+        let admitted = admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules);
         let client = match admitted {
             Ok(client) if is_valid && client.has_space(command.number, &done) => client,
             not_run => {
@@ -624,7 +658,7 @@ impl State {
 
     fn write<B: AsRef<[u8]>>(
         &mut self,
-        command: &Command<B>,
+        (command, author): (&Command<B>, UserNumber),
         at: Position,
         clock: Clock,
     ) -> (Applied, Option<Refusal>) {
@@ -632,7 +666,7 @@ impl State {
             self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
         let has_timeline = self.has(Capability::Timeline);
-        let client = match admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules) {
+        let client = match admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules) {
             Ok(client) => client,
             Err(not_run) => return not_run,
         };

@@ -13,6 +13,7 @@ use super::store::{Change, Store};
 use super::timeline::Timeline;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
+use synod_proto::kv::UserNumber;
 
 /// The change of the map that a write has decided on. It is committed only after the reply was kept.
 pub(super) enum PendingChange<'a, B> {
@@ -77,7 +78,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
 pub(super) fn admit<'r, B: AsRef<[u8]>>(
     sessions: &'r mut Sessions,
     clients: &'r mut ClientRecords,
-    command: &Command<B>,
+    (command, author): (&Command<B>, UserNumber),
     at: Position,
     clock: Clock,
     rules: Rules,
@@ -87,7 +88,10 @@ pub(super) fn admit<'r, B: AsRef<[u8]>>(
         Writer::Client { id, valid_until } => clients.admit((id, valid_until), command, at.slot, clock.log_time, rules),
     };
     match admission {
-        Admission::Run(client) => Ok(client),
+        Admission::Run(mut client) => {
+            client.set_owner(author);
+            Ok(client)
+        }
         Admission::Repeat(done) => Err((Applied::Done(done), None)),
         Admission::Reuse(done) => Err((Applied::Done(done), Some(Refusal::SessionExpired))),
         Admission::Refused(refusal) => Err((Applied::Refused(refusal), None)),

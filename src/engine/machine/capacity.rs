@@ -91,8 +91,7 @@ impl Machine {
     }
 
     pub(super) fn reply_room(&self) -> ReplyRoom {
-        let members = self.replica.membership();
-        let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
+        let room = ReplyRoom::new(self.quota_limit().0);
         room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
     }
 

@@ -16,6 +16,7 @@ use synod_paxos::replica::{BACKLOG_BYTES, Config, PART_BYTES};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Boottime;
 use synod_paxos::{self as paxos, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
+use synod_proto::kv::Author;
 use synod_proto::units::round_size;
 use synod_proto::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
 use synod_proto::wire::transfer::CHUNK_BYTES;
@@ -93,7 +94,11 @@ pub enum Input {
     /// A client's request. Never STATUS, which the loop answers.
     Client { id: RequestId, request: Request },
     /// The write `id`, which is the next input, is of this user. Without users, there is no such input.
+    AuthorOfWrite { id: RequestId, author: Author },
+    /// The same for a user who is known only by a number. Its hexadecimal digits serve as the name.
     UserOfWrite { id: RequestId, user: u64 },
+    /// As [`Input::Forward`], for a write that names its user.
+    AuthoredForward { from: NodeId, relay: u64, request: Box<Request>, heartbeat: Option<HeartbeatId>, author: Author },
     /// The connection of a client that has watched something is closed.
     ClientGone { connection: u64 },
     /// This watch shows what this node applies, and stays even if the node is cut off.
@@ -164,6 +169,8 @@ pub enum Directive {
         /// The last heartbeat that this node has received; `None` if the leader runs an older build.
         heartbeat: Option<HeartbeatId>,
     },
+    /// The next directive is a [`Directive::Forward`] of a write of this user.
+    AuthorOfForward(Author),
     /// Reply to a request that a peer forwarded.
     ForwardReply { to: NodeId, relay: u64, reply: Reply },
     /// Reply to a client. The reply is dropped if the connection is closed.

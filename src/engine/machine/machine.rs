@@ -30,6 +30,7 @@ use std::time::Duration;
 use synod_paxos::rules::Basics;
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_proto::kv::Author;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::{FEATURE_PAUSE, HelloKind};
 use synod_proto::wire::message::ErrorCode;
@@ -216,12 +217,22 @@ impl Machine {
         match input {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
-                return self.on_request(now, Requester::Client(id), request, directives);
+                let author = self.clients.take_author(id);
+                return self.on_request(now, Requester::Client(id), (request, author), directives);
             }
-            Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
+            Input::AuthorOfWrite { id, author } => {
+                return self.clients.expect_author(id, self.state.users().shortened(&author));
+            }
+            Input::UserOfWrite { id, user } => {
+                return self.clients.expect_author(id, self.state.author(&format!("{user:x}")));
+            }
             Input::Forward { from, relay, request, heartbeat } => {
                 self.on_frame(from, true, directives);
-                self.on_forward(now, (from, relay), request, heartbeat, directives);
+                self.on_forward(now, (from, relay), (request, Author::NOBODY), heartbeat, directives);
+            }
+            Input::AuthoredForward { from, relay, request, heartbeat, author } => {
+                self.on_frame(from, true, directives);
+                self.on_forward(now, (from, relay), (*request, author), heartbeat, directives);
             }
             Input::ForwardReply { from, relay, reply } => {
                 self.on_frame(from, true, directives);

@@ -4,13 +4,16 @@
 //! Otherwise the write is `busy`: clients release their replies, or the replies expire. Large replies and those of
 //! idempotency keys cannot take the last of the room, so ordinary writes go on.
 //!
+//! `one-user-leaves-room`: One user may fill three quarters of what is open to such a reply, and of the client records. This
+//! needs writes that name their user. Without users, or before the upgrade to that version, there are no shares.
+//!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
 use super::clients::refuse;
 use super::memory::is_quota_lowered;
 use super::quota::Quota;
-use crate::kv::clients::REPLIES_BYTES_MAX;
-use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, State};
+use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
+use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
 use synod_proto::units::round_size;
 use synod_proto::wire::request::REPLIES_DETAIL;
 use synod_proto::wire::{Code, Outcome};
@@ -23,10 +26,8 @@ pub(super) const OTHERS_DETAIL: &str = "too many replies are kept for clients";
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
 const LOWERED_QUOTA_PER_ROOM: u64 = 16;
-/// With this much for each member, the largest reply fits a user's share at any node.
-const ROOM_PER_MEMBER_BYTES_MIN: u64 = 4 << 20;
-/// With this much, it fits beside that of another user.
-const ROOM_BYTES_MIN: u64 = 8 << 20;
+/// With this much, the largest reply fits beside another user's full share.
+const ROOM_BYTES_MIN: u64 = 12 << 20;
 /// A client's replies above its lowest number fit into the smallest share beside the largest reply, up to this size.
 const LATER_BYTES_FREE: u64 = 128 << 10;
 /// Beyond this, the state machine refuses new idempotency keys.
@@ -36,24 +37,20 @@ const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyRoom {
     bytes: u64,
-    /// Nodes that serve clients. A node cannot know the users at the others, so each has its part of a user's share.
-    members: u64,
     /// Bytes of kept replies that count against no limit, because a larger room admitted them. Otherwise a falling quota
     /// would stop even deletes until they expire.
     carried_bytes: u64,
 }
 
 impl ReplyRoom {
-    pub(super) fn new(quota_bytes: u64, members: usize) -> ReplyRoom {
-        let members = members.max(1) as u64;
-        let least = ROOM_BYTES_MIN.max(members * ROOM_PER_MEMBER_BYTES_MIN);
-        let part = |fraction: u64| (quota_bytes / fraction).min(ROOM_BYTES_MAX).max(least);
+    pub(super) fn new(quota_bytes: u64) -> ReplyRoom {
+        let part = |fraction: u64| (quota_bytes / fraction).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
         let bytes = match quota_bytes {
             bytes if bytes == Quota::NONE.bytes => bytes,
             bytes if is_quota_lowered(bytes) => part(LOWERED_QUOTA_PER_ROOM),
             _ => part(QUOTA_PER_ROOM),
         };
-        ReplyRoom { bytes, members, carried_bytes: 0 }
+        ReplyRoom { bytes, carried_bytes: 0 }
     }
 
     /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
@@ -63,24 +60,37 @@ impl ReplyRoom {
         (command, bytes): (&Command, u64),
         used: u64,
     ) -> Result<(), Outcome> {
-        let limit = self.bytes / 16 * sixteenths(command, bytes).0 + self.carried_bytes;
-        check(state, (command, bytes, 0), (used, limit), "in the cluster")
+        check(state, (command, bytes), (used, self.open_to(command, bytes) + self.carried_bytes), "in the cluster")
     }
 
-    /// The same beside the `used` bytes of its user at this node. `unapplied`: the bytes expected for the client's other writes.
+    /// `one-user-leaves-room`: the same beside what the author of `command` holds.
     pub(super) fn check_share(
         self,
         state: &State,
-        (command, bytes, unapplied): (&Command, u64, u64),
-        used: u64,
+        (command, bytes): (&Command, u64),
+        held: Held,
     ) -> Result<(), Outcome> {
-        let limit = self.share_bytes(command, bytes);
-        check(state, (command, bytes, unapplied), (used, limit), "by this user at this node")
+        let records = share_of(if command.is_keyed() { KEYED_CLIENTS_MAX } else { CLIENTS_MAX } as u64);
+        if held.records >= records
+            && let Writer::Client { id, .. } = command.writer
+            && !state.clients().has_record(id)
+            && !state.keeps_no_reply_for(command)
+        {
+            let words = "of this user's clients and idempotency keys have written recently; each is forgotten after about a minute";
+            return Err(refuse(Code::Busy, format!("{OTHERS_DETAIL}: {records} {words}")));
+        }
+        let limit = share_of(self.open_to(command, bytes)) + self.carried_bytes;
+        check(state, (command, bytes), (held.bytes, limit), "by this user")
     }
 
-    /// What one user may hold at this node after a reply of `bytes` to `command`.
-    pub(super) fn share_bytes<B>(self, command: &Command<B>, bytes: u64) -> u64 {
-        self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes
+    /// How much of the room may be in use after a reply of `bytes` to `command`.
+    fn open_to(self, command: &Command, bytes: u64) -> u64 {
+        let eighths = match bytes > SMALL_REPLY_BYTES {
+            true => 6,
+            false if command.is_keyed() => 7,
+            false => 8,
+        };
+        self.bytes / 8 * eighths
     }
 
     /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
@@ -93,30 +103,21 @@ impl ReplyRoom {
         self.bytes + self.carried_bytes
     }
 
-    /// Whether replies of `kept_bytes` fill more than a quarter of one member's part. Small amounts never do, so `room` is
-    /// rarely computed.
+    /// Whether replies of `kept_bytes` fill more than a quarter of the room. Small amounts never do, so `room` is rarely
+    /// computed.
     pub(super) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
-        kept_bytes > ROOM_PER_MEMBER_BYTES_MIN / 4 && {
-            let room = room();
-            kept_bytes > room.bytes / room.members / 4
-        }
+        kept_bytes > ROOM_BYTES_MIN / 4 && kept_bytes > room().bytes / 4
     }
 }
 
-/// How much of the room may be in use after this reply: by all users, and by one.
-fn sixteenths<B>(command: &Command<B>, bytes: u64) -> (u64, u64) {
-    if bytes > SMALL_REPLY_BYTES {
-        (12, 9)
-    } else if command.is_keyed() {
-        (14, 10)
-    } else {
-        (16, 11)
-    }
+/// One user's part of a limit.
+fn share_of(limit: u64) -> u64 {
+    limit / 4 * 3
 }
 
 fn check(
     state: &State,
-    (command, bytes, unapplied): (&Command, u64, u64),
+    (command, bytes): (&Command, u64),
     (used, limit): (u64, u64),
     whose: &str,
 ) -> Result<(), Outcome> {
@@ -124,7 +125,7 @@ fn check(
     // Many large ones leave space for it, and a small one may pass them.
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
     let is_later = is_large && command.number > command.low && !command.is_keyed();
-    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + unapplied + bytes;
+    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + bytes;
     let whole_limit = limit;
     let limit = match is_later && later_bytes() > LATER_BYTES_FREE {
         true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),

@@ -14,6 +14,7 @@ use super::quota::QuotaCheck;
 use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::Author;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Machine {
@@ -23,7 +24,7 @@ impl Machine {
         &mut self,
         now: Time,
         (node, relay): (NodeId, u64),
-        request: Request,
+        (request, author): (Request, Author),
         heartbeat: Option<HeartbeatId>,
         directives: &mut Vec<Directive>,
     ) {
@@ -36,14 +37,14 @@ impl Machine {
         if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
             return reply(requester, delayed_forward(), &agreement, directives);
         }
-        self.on_request(now, requester, request, directives);
+        self.on_request(now, requester, (request, author), directives);
     }
 
     pub(super) fn on_request(
         &mut self,
         now: Time,
         requester: Requester,
-        request: Request,
+        (request, author): (Request, Author),
         directives: &mut Vec<Directive>,
     ) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
@@ -76,14 +77,6 @@ impl Machine {
             self.after_step(now, directives);
             return self.clients.split_long_replies(now, &mut directives[earlier..]);
         }
-        if let Requester::Client(id) = requester
-            && let Some(user) = self.clients.shares.take_user(id)
-        {
-            let room = self.reply_room();
-            if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
-                return reply(requester, refusal, &agreement, directives);
-            }
-        }
         if let Some(bytes) = self.clients.disk_space_needed(&request)
             && bytes > self.room_at_quorum
         {
@@ -95,7 +88,7 @@ impl Machine {
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
-        self.clients.on_request(now, requester, request, &agreement, &self.state, directives);
+        self.clients.on_request(now, requester, (request, author), &agreement, &self.state, directives);
         if is_stale {
             self.answer_stale_reads(now, directives);
         }
@@ -284,6 +277,7 @@ impl Machine {
                 times: &times,
                 quota: QuotaCheck { state, limit },
                 reply_room: self.reply_room(),
+                held: None,
                 replica: &self.replica,
                 disk_reserve: self.clients.disk_space_for_data(),
             };

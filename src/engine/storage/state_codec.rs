@@ -2,16 +2,18 @@
 //!
 //! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, a lease, a key
 //! with its value, a collection, or an element of the preceding one. The order is that of [`crate::kv::snapshot`].
-//! Format 1 of snapshots has no clients and no keys that expire, and only format 3 has collections and leases.
+//! Format 1 of snapshots has no clients and no keys that expire, collections and leases begin with format 3, and
+//! users and owners with format 5.
 //!
 //! Not here: blocks, header and trailer of the file ([`crate::storage::snapshot`]).
 
+use crate::kv::author::USER_NAME_BYTES_MAX;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::ELEMENT_BYTES_MAX;
 use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, LeaseHead, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Done, Expiry, LeaseNumber, SessionRef};
+use crate::kv::{Done, Expiry, LeaseNumber, SessionRef, UserNumber};
 use synod_paxos::{Configuration, LogTime, Slot};
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
@@ -26,6 +28,8 @@ const KIND_CONFIGURATION: u8 = 7;
 const KIND_COLLECTION: u8 = 8;
 const KIND_ELEMENT: u8 = 9;
 const KIND_LEASE: u8 = 10;
+const KIND_USER: u8 = 11;
+const KIND_OWNER: u8 = 12;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -46,6 +50,15 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         ItemRef::Configuration(configuration) => {
             out.u8(KIND_CONFIGURATION);
             configuration.put(&mut out);
+        }
+        ItemRef::User { number, name } => {
+            out.u8(KIND_USER);
+            out.u16(number.0);
+            out.text8(name);
+        }
+        ItemRef::Owner(owner) => {
+            out.u8(KIND_OWNER);
+            out.u16(owner.0);
         }
         ItemRef::Session(head) => put_session(&head, &mut out),
         ItemRef::Client(head) => {
@@ -127,6 +140,11 @@ fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
 pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
     match from.u8("item kind")? {
         KIND_CONFIGURATION => Ok(Item::Configuration(Configuration::take(from, "configuration")?.into())),
+        KIND_USER => Ok(Item::User {
+            number: UserNumber(from.u16("user number")?),
+            name: from.str8(USER_NAME_BYTES_MAX, "user name")?.into(),
+        }),
+        KIND_OWNER => Ok(Item::Owner(UserNumber(from.u16("owner")?))),
         KIND_SESSION => take_session(from).map(Item::Session),
         KIND_CLIENT => take_client(from).map(Item::Client),
         KIND_REPLY => take_reply(from, false),

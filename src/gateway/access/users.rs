@@ -13,7 +13,7 @@ use synod_command::lexer::{self, Word};
 use synod_proto::wire::Secret;
 
 /// Longest name of a user, bytes.
-const NAME_BYTES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = synod_proto::kv::author::USER_NAME_BYTES_MAX;
 /// What a hash begins with in the file.
 const HASH_BEGINNING: &str = "sha256:";
 /// What a user without a secret has in place of the hash.

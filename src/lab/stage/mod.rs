@@ -481,6 +481,7 @@ impl Stage {
                 Effect::SendProgress { to, progress } => {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
+                Effect::AuthorOfForward(_) => unreachable!("the clients of a stage name no user"),
                 Effect::Forward { to, relay, request, heartbeat, .. } => {
                     let input = Input::Forward { from: id, relay, request, heartbeat };
                     self.send(id, to, "FORWARD", input.into(), first_line);

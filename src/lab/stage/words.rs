@@ -196,7 +196,7 @@ impl Stage {
             _ if entry.is_unstamped() && (has_ballot || self.barriers.contains(&slot)) => "barrier".into(),
             _ if entry.is_unstamped() => "noop".into(),
             _ if entry.kind == EntryKind::Noop => format!("noop time={}ms", stamp.time.0),
-            EntryContent::Commands { commands, .. } => {
+            EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
                 let commands: Vec<String> = commands.iter().map(|command| of_op(&command.op)).collect();
                 commands.join(", ")
             }
@@ -239,7 +239,7 @@ pub(super) fn value_of(entry: &Entry) -> String {
         EntryContent::Part(_) => "a part".into(),
         EntryContent::Config(next) => format!("members {}", next.number),
         EntryContent::Commands { commands, .. } if commands.is_empty() => "no-op".into(),
-        EntryContent::Commands { commands, .. } => {
+        EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
             let commands = commands.iter().map(|command| of_op(&command.op));
             let short = commands.map(|text| text.strip_prefix("put ").unwrap_or(&text).to_owned());
             Vec::from_iter(short).join(", ")

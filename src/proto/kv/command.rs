@@ -1,5 +1,6 @@
 //! Commands of clients, and their answers.
 
+use super::author::Author;
 use super::effect::Effects;
 use super::elements::{ElementPage, Load};
 use super::query::Page;
@@ -98,6 +99,15 @@ pub enum EntryContent<B = Bytes> {
     Config(Arc<Configuration>),
     /// Version 4: a part of a batch that is too large for one entry.
     Part(Part<B>),
+    /// Version 5: as [`EntryContent::Commands`], if any command names its user.
+    Authored {
+        /// A Unix time in milliseconds that the wall clocks of a majority have reached.
+        unix_ms: u64,
+        /// The commands.
+        commands: Vec<Command<B>>,
+        /// One for each command.
+        authors: Vec<Author>,
+    },
 }
 
 /// One entry of a *chain*: a batch whose body is cut into parts, in consecutive slots. `B`: as in [`Command`].
@@ -130,8 +140,25 @@ impl<B> EntryContent<B> {
     /// The commands, in order.
     pub fn commands(&self) -> &[Command<B>] {
         match self {
-            EntryContent::Commands { commands, .. } => commands,
+            EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => commands,
             EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => &[],
+        }
+    }
+
+    /// The authors of the commands; empty if none names its user.
+    pub fn authors(&self) -> &[Author] {
+        match self {
+            EntryContent::Authored { authors, .. } => authors,
+            _ => &[],
+        }
+    }
+
+    /// The Unix time that the commands see, in milliseconds, if the entry has one.
+    pub fn unix_ms(&self) -> Option<u64> {
+        match self {
+            EntryContent::Commands { unix_ms, .. } => *unix_ms,
+            EntryContent::Authored { unix_ms, .. } => Some(*unix_ms),
+            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => None,
         }
     }
 }

@@ -3,9 +3,11 @@
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
 //!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types. [`history`]: old values.
+//! * [`author`]: the user of a write.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
+pub mod author;
 mod builders;
 pub mod command;
 pub mod decimal;
@@ -18,6 +20,7 @@ pub mod query;
 pub mod txn;
 pub mod typed;
 
+pub use author::{Author, UserNumber};
 pub use command::{
     Answer, Applied, Command, Done, EntryContent, Expect, Op, Part, Previous, Refusal, SessionRef, Stamp,
     TIMELINE_VERSION, ValueRef, Versioned, Writer,

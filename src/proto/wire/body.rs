@@ -4,8 +4,10 @@
 //! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
 //! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. A
 //! configuration has those fields too, followed by its members (`configuration`), and so has a part of a chain,
-//! followed by `first slot | last slot | bytes`. All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
-//! apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored beside it.
+//! followed by `first slot | last slot | bytes`. A batch of format 4 is one of format 3 that ends with an author for
+//! each command. All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an
+//! entry of an unknown kind. It cannot apply one. The CRC-32 of a body is computed once, with the body, and is sent and
+//! stored beside it.
 //!
 //! Not here: the layout of a command (`command`); the messages and records that contain bodies (`agreement`,
 //! [`super::record`]).
@@ -13,7 +15,7 @@
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
 use crate::kv::{
-    Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
+    Author, Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
     txn::SMALL_TXN_BYTES_MAX,
 };
 use byteorder::{BigEndian, ByteOrder};
@@ -57,6 +59,8 @@ const FORMAT: u8 = 1;
 const FORMAT_WITH_TIME: u8 = 2;
 /// The format of batches and no-ops from version 3 on.
 const FORMAT_WITH_BALLOT: u8 = 3;
+/// The format of batches in which a command names its user, from version 5 on.
+const FORMAT_WITH_AUTHORS: u8 = 4;
 
 /// Bytes of `command` in a batch.
 pub fn command_bytes(command: &Command) -> usize {
@@ -71,6 +75,9 @@ pub struct Batch {
     /// Where the count stands.
     count_at: usize,
     body: Vec<u8>,
+    /// The encoded authors of the first `authored` commands.
+    authors: Vec<u8>,
+    authored: u32,
 }
 
 impl Batch {
@@ -89,7 +96,7 @@ impl Batch {
         }
         let count_at = body.len();
         Writer::new(&mut body).u32(0); // filled in by `seal`
-        Batch { stamp: stamp.time, count: 0, count_at, body }
+        Batch { stamp: stamp.time, count: 0, count_at, body, authors: Vec::new(), authored: 0 }
     }
 
     /// Appends a command.
@@ -108,7 +115,23 @@ impl Batch {
         Ok(())
     }
 
-    /// Bytes of the body so far.
+    /// Names the user of the command that was appended last.
+    ///
+    /// # Panics
+    /// If that command has an author already, or the batch has no ballot.
+    pub fn set_author(&mut self, author: &Author) {
+        let is_possible = self.authored < self.count && self.body[1] == FORMAT_WITH_BALLOT;
+        assert!(is_possible, "entries-decode: command {} of the batch cannot get an author", self.count);
+        self.add_authors(self.count - 1 - self.authored, &Author::NOBODY);
+        self.add_authors(1, author);
+    }
+
+    fn add_authors(&mut self, count: u32, author: &Author) {
+        (0..count).for_each(|_| author.put(&mut Writer::new(&mut self.authors)));
+        self.authored += count;
+    }
+
+    /// Bytes of the body so far, without the authors.
     pub fn bytes(&self) -> usize {
         self.body.len()
     }
@@ -122,6 +145,12 @@ impl Batch {
     /// Finishes the entry.
     pub fn seal(mut self) -> Entry {
         BigEndian::write_u32(&mut self.body[self.count_at..], self.count);
+        if self.authored > 0 {
+            self.add_authors(self.count - self.authored, &Author::NOBODY);
+            self.body[1] = FORMAT_WITH_AUTHORS;
+            self.body.reserve_exact(self.authors.len());
+            self.body.append(&mut self.authors);
+        }
         self.body.shrink_to_fit(); // the leader keeps the body for peers that catch up
         seal(EntryKind::Batch, self.stamp, self.body)
     }
@@ -200,7 +229,7 @@ pub fn cut(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> imp
 /// It is the body of another kind of entry, or of none.
 pub fn join(body: Vec<u8>) -> Result<Entry, DecodeError> {
     match take_head(&mut Reader::copying(&body))? {
-        (EntryKind::Batch, FORMAT_WITH_BALLOT, stamp) => Ok(seal(EntryKind::Batch, stamp, body)),
+        (EntryKind::Batch, FORMAT_WITH_BALLOT | FORMAT_WITH_AUTHORS, stamp) => Ok(seal(EntryKind::Batch, stamp, body)),
         _ => Err(DecodeError::Unknown { field: "content of a chain", byte: body[0] }),
     }
 }
@@ -226,7 +255,7 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
 /// [`DecodeError::Unknown`] if this version cannot apply the entry; other errors if the body is damaged.
 pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
     match content(entry)? {
-        EntryContent::Commands { commands, .. } => Ok(commands),
+        EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => Ok(commands),
         EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => Ok(Vec::new()),
     }
 }
@@ -239,14 +268,14 @@ pub fn command_count(entry: &Entry) -> u32 {
 /// The commands of an entry, decoded one at a time, for a reader that wants only a few. Ends at one that is damaged.
 pub fn first_commands(entry: &Entry) -> impl Iterator<Item = Command<&[u8]>> {
     let mut from = Reader::copying(count_and_commands(entry).map_or(&[], |bytes| &bytes[4..]));
-    std::iter::from_fn(move || command::take_command(&mut from).ok())
+    (0..command_count(entry)).map_while(move |_| command::take_command(&mut from).ok())
 }
 
 /// The body of a batch from its count on, which takes four bytes.
 fn count_and_commands(entry: &Entry) -> Option<&[u8]> {
     let unix_time = match entry.body.get(1) {
         Some(&FORMAT_WITH_TIME) => UNIX_TIME_BYTES,
-        Some(&FORMAT_WITH_BALLOT) => ORIGIN_BYTES,
+        Some(&(FORMAT_WITH_BALLOT | FORMAT_WITH_AUTHORS)) => ORIGIN_BYTES,
         _ => 0,
     };
     let is_batch = entry.kind == EntryKind::Batch && entry.body.len() >= BATCH_HEAD_BYTES + unix_time;
@@ -274,6 +303,12 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
     let found = match (kind, format) {
         (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => {
             EntryContent::Commands { unix_ms, commands: take_commands(&mut reader)? }
+        }
+        (EntryKind::Batch, FORMAT_WITH_AUTHORS) => {
+            let unix_ms = take_origin(&mut reader, &mut stamp)?;
+            let commands = take_commands(&mut reader)?;
+            let authors = take_authors(&mut reader, commands.len())?;
+            EntryContent::Authored { unix_ms, commands, authors }
         }
         (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands { unix_ms, commands: Vec::new() },
         (EntryKind::Version, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Version(reader.u16("version")?),
@@ -324,6 +359,17 @@ fn take_commands<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Vec<C
         commands.push(command::take_command(reader)?);
     }
     Ok(commands)
+}
+
+fn take_authors(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Author>, DecodeError> {
+    let mut authors = Vec::with_capacity(count);
+    for _ in 0..count {
+        authors.push(Author::take(reader, "author")?);
+    }
+    match count {
+        0 => Err(DecodeError::OutOfRange { field: "command count", value: 0 }),
+        _ => Ok(authors),
+    }
 }
 
 fn put_head(body: &mut Vec<u8>, kind: u8, format: u8, stamp: LogTime) {
@@ -393,7 +439,7 @@ pub(super) fn checked_length(length: u32) -> Result<usize, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Expect, Op, SessionRef};
+    use crate::kv::{Expect, Op, SessionRef, UserNumber};
 
     fn command(op: Op) -> Command {
         Command { writer: SessionRef { id: 7, opened: Slot(1) }.into(), number: 2, low: 1, op }
@@ -455,6 +501,36 @@ mod tests {
         assert!(join(Vec::new()).is_err());
         let alone = part(ballot, &Part { first: Slot(7), last: Slot(7), bytes: b"x" });
         assert_eq!(commands(&alone), Err(DecodeError::OutOfRange { field: "last slot", value: 7 }));
+    }
+
+    #[test]
+    fn a_known_author_takes_two_bytes_and_a_batch_without_any_takes_none() {
+        let ballot = Ballot { round: 3, node: synod_paxos::NodeId(1) };
+        let sealed = |authors: &[Author]| {
+            let mut batch = Batch::new(Stamp { time: LogTime(5), ballot, latest_unix_ms: 9 }, Some(8), 0);
+            for author in authors {
+                batch.push(&command(Op::Close));
+                if !author.is_nobody() {
+                    batch.set_author(author);
+                }
+            }
+            batch.seal()
+        };
+        // This name, read as a command, would be an OPEN.
+        let name = "\0".repeat(33) + "\u{1}";
+        let authors = [Author::NOBODY, Author::Number(UserNumber(7)), Author::Name(name.into()), Author::NOBODY];
+        let (plain, named) = (sealed(&[Author::NOBODY; 4]), sealed(&authors));
+        assert_eq!((plain.body[1], named.body.len()), (FORMAT_WITH_BALLOT, plain.body.len() + 4 * 2 + 1 + 34));
+        let found = content::<Bytes>(&named).expect("the batch is whole");
+        assert_eq!((found.authors(), found.unix_ms()), (&authors[..], Some(8)));
+        assert_eq!((commands(&named), first_commands(&named).count()), (commands(&plain), 4));
+        assert_eq!(join(named.body.to_vec()), Ok(named));
+        for author in authors {
+            assert_eq!(Author::of_principal(&author.to_principal()), Some(author));
+        }
+        for principal in [&b""[..], b"\0", b"\0\x01\0", b"\xff\xff\0"] {
+            assert_eq!(Author::of_principal(principal), None);
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
 //!   them), [`secret`] (of a user), `needs` (the version that a request needs).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
-//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
+//!   `agreement` and `author` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
 //!   `code` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
@@ -15,6 +15,7 @@
 
 mod agreement;
 pub mod answer;
+mod author;
 pub mod body;
 pub mod bytes;
 mod code;

@@ -89,10 +89,7 @@ impl Expected {
             return false;
         }
         (self.ballot, self.log_time) = (stamp.ballot, self.log_time.max(stamp.time));
-        self.unix_ms = match content {
-            EntryContent::Commands { unix_ms, .. } => unix_ms.unwrap_or(0),
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => 0,
-        };
+        self.unix_ms = content.unix_ms().unwrap_or(0);
         let expiries = self.present.iter().filter_map(|(key, item)| {
             let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))

@@ -149,7 +149,7 @@ impl TimeCheck {
             let text = format!("slot {slot} is stamped {stamp} ms, and log time was {known} ms before it");
             return fail("log-time-never-falls", text);
         }
-        let EntryContent::Commands { unix_ms: Some(earliest), .. } = content else {
+        let Some(earliest) = &content.unix_ms() else {
             return Ok(());
         };
         let drift_ms = (MESSAGE_AGE * self.errors.rate_ppm / MILLION).as_millis() as u64;

@@ -6,8 +6,8 @@ use synod_command::render::{action_json, json as served_json, put_bytes};
 use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use synod_proto::kv::txn::{Description, Operation, Written};
 use synod_proto::kv::{
-    Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous, Query,
-    Range, RangeContent, Test, Ttl, Writer,
+    Action, Answer, Author, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous,
+    Query, Range, RangeContent, Test, Ttl, Writer,
 };
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
@@ -25,8 +25,8 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         "kind": kind, "stamp_ms": of.stamp.0, "bytes": of.body.len(), "crc": format!("{:08x}", of.crc),
     }));
     match body::decode(of) {
-        Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
-            if let Some(unix_ms) = unix_ms {
+        Ok((stamp, content @ (EntryContent::Commands { .. } | EntryContent::Authored { .. }))) => {
+            if let Some(unix_ms) = content.unix_ms() {
                 fields.insert("unix_ms".into(), unix_ms.into());
             }
             if stamp.ballot != Ballot::ZERO {
@@ -34,7 +34,15 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
                 fields.insert("created_at".into(), stamp.ballot.to_string().into());
             }
             if of.kind == EntryKind::Batch {
-                fields.insert("commands".into(), commands.iter().map(command).collect());
+                let mut commands = Vec::from_iter(content.commands().iter().map(command));
+                for (command, author) in commands.iter_mut().zip(content.authors()) {
+                    match author {
+                        _ if author.is_nobody() => {}
+                        Author::Number(number) => command["user_number"] = number.0.into(),
+                        Author::Name(name) => command["user"] = (**name).into(),
+                    }
+                }
+                fields.insert("commands".into(), commands.into());
             }
         }
         Ok((_, EntryContent::Version(version))) => {

@@ -76,6 +76,8 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
 pub(super) fn item(of: &Item) -> (&'static str, Value) {
     match of {
         Item::Configuration(of) => ("CONFIGURATION", configuration(of)),
+        Item::User { number, name } => ("USER", json!({ "user_number": number.0, "user": name })),
+        Item::Owner(number) => ("OWNER", json!({ "user_number": number.0 })),
         Item::Session(head) => ("SESSION", session_head(head)),
         Item::Client(head) => ("CLIENT", {
             json!({

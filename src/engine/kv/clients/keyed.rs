@@ -6,7 +6,7 @@
 //!
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
-use super::{CLIENTS_MAX, Client, ClientRecords, GRACE_MS, REPLIES_BYTES_MAX, late, move_group};
+use super::{Client, ClientRecords, GRACE_MS, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX, late, move_group};
 use crate::kv::command::{Command, Refusal, Writer};
 use crate::kv::records::Record;
 use crate::kv::replies::{Mark, Replies};
@@ -51,8 +51,7 @@ impl ClientRecords {
                 false => Admission::Refused(Refusal::NumberReused),
             };
         }
-        // Each of these writes takes a record for long, so they leave half of the table to other clients.
-        let is_full = self.records.len() >= CLIENTS_MAX / 2 || self.bytes >= REPLIES_BYTES_MAX / 2;
+        let is_full = self.records.len() >= KEYED_CLIENTS_MAX || self.bytes() >= REPLIES_BYTES_MAX / 2;
         if let Some(refusal) = late(now, until).or(is_full.then_some(Refusal::Busy)) {
             return Admission::Refused(refusal);
         }
@@ -64,12 +63,18 @@ impl ClientRecords {
         let place = self.records.find(id).expect("it was there, or was inserted");
         let (client, content) = self.records.at_mut(place);
         let before = client.digest(id);
-        self.bytes -= client.replies.bytes() as u64;
+        self.holdings.subtract_record(&client.replies);
         let kept_until = kept_until.max(client.until);
         move_group(&mut self.by_end, id, client.until, kept_until);
         *client = Client { changed_in: slot, until: kept_until, replies: Replies::new(number, 1) };
         *content = changed(*content, before, client.digest(id));
-        Admission::Run(Admitted { id, replies: &mut client.replies, content, bytes: &mut self.bytes, mark: KEYED })
+        Admission::Run(Admitted {
+            id,
+            replies: &mut client.replies,
+            content,
+            holdings: &mut self.holdings,
+            mark: KEYED,
+        })
     }
 }
 

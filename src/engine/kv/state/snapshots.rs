@@ -9,6 +9,7 @@ use crate::kv::session::Sessions;
 use crate::kv::snapshot_cursor::SnapshotCursor;
 use crate::kv::store::Store;
 use crate::kv::tree::settle_allocator;
+use crate::kv::users::Users;
 use synod_paxos::Configurations;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
@@ -29,7 +30,7 @@ impl State {
             bytes: self.store.bytes(),
             timeline: self.timeline,
         };
-        let parts = [self.store.content(), self.sessions.content(), self.clients.content()];
+        let parts = [self.store.content(), self.sessions.content(), self.clients.content(), self.users.content()];
         let configurations = self.configurations.iter().map(|part| digest::of_configuration(part));
         summary.content = content_of(configurations.chain(parts).fold(0, u64::wrapping_add), &summary);
         summary
@@ -42,11 +43,11 @@ impl State {
         self.sessions.begin_cut(self.applied);
         self.clients.begin_cut(self.applied);
         self.store.begin_cut();
-        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone()));
+        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone(), self.users.len()));
         summary
     }
 
-    /// Passes the next items to `give`: configurations, sessions and clients by id, leases, then keys in order. Stops
+    /// Passes the next items to `give`: configurations, users, sessions and clients by id, leases, then keys in order. Stops
     /// when the sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The
     /// snapshot ends after the last item.
     ///
@@ -62,7 +63,10 @@ impl State {
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
         let cursor = self.snapshot.as_mut().expect("a snapshot was begun");
-        if cursor.advance(&mut self.sessions, &mut self.clients, &mut self.store, bytes_max, give) {
+        if cursor.advance_configurations(give)
+            || cursor.advance_users(&self.users, bytes_max, give)
+            || cursor.advance(&mut self.sessions, &mut self.clients, &mut self.store, bytes_max, give)
+        {
             return Ok(true);
         }
         let verified = cursor.verify();
@@ -98,7 +102,7 @@ impl State {
         mut store: Store,
         sessions: Sessions,
         clients: ClientRecords,
-        configurations: Configurations,
+        (configurations, users): (Configurations, Users),
         rules: Rules,
     ) -> State {
         store.set_revision(summary.revision);
@@ -106,6 +110,7 @@ impl State {
             store,
             sessions,
             clients,
+            users,
             version: summary.version,
             applied: summary.slot,
             log_time: summary.log_time,

@@ -40,9 +40,8 @@ pub(super) use reply::{
 };
 
 use super::agreement::Agreement;
-use super::io::{Directive, Input, RESERVE_FOR_VOTES, Settings};
-use super::reply_shares::ReplyShares;
-use crate::kv::{Command, Op, State};
+use super::io::{Directive, Input, RESERVE_FOR_VOTES, RequestId, Settings};
+use crate::kv::{Author, Command, Op, State};
 use crate::limits::SWEEP;
 use attempt::{Attempt, Connection};
 use read_queue::{Lookup, Read};
@@ -75,7 +74,8 @@ pub(super) struct Clients {
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     pub(super) runner: Runner,
-    pub(super) shares: ReplyShares,
+    /// The user of the write that arrives next.
+    next_author: Option<(RequestId, Author)>,
     relays: Relays,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
@@ -110,7 +110,7 @@ impl Clients {
             writes: Writes::new(settings),
             reads: Reads::new(settings),
             runner: Runner::new(settings),
-            shares: ReplyShares::new(settings.seed),
+            next_author: None,
             relays: Relays::new(settings.start, settings.part_bytes),
             uploads: Uploads::new(settings.queue_bytes),
             sweep_at: None,
@@ -151,12 +151,22 @@ impl Clients {
         self.reads.free_garbage() | self.writes.programs.free_garbage()
     }
 
+    pub(super) fn expect_author(&mut self, id: RequestId, author: Author) {
+        self.next_author = Some((id, author));
+    }
+
+    /// The author of a request of this node's own client.
+    #[inline]
+    pub(super) fn take_author(&mut self, id: RequestId) -> Author {
+        self.next_author.take_if(|(named, _)| *named == id).map_or(Author::NOBODY, |(_, author)| author)
+    }
+
     /// A request of a client, at this node or forwarded by a peer. It is queued, forwarded or refused.
     pub(super) fn on_request(
         &mut self,
         now: Time,
         requester: Requester,
-        request: Request,
+        (request, author): (Request, Author),
         agreement: &Agreement<'_>,
         state: &State,
         directives: &mut Vec<Directive>,
@@ -168,11 +178,11 @@ impl Clients {
         let result = if self.is_crowding(&request) {
             Err(refuse(Code::Busy, "too many large commands or scripts are waiting".into()))
         } else if is_stale || agreement.role.keeps_clients() {
-            self.queue(now, requester, request, deadline, agreement, state)
+            self.queue(now, requester, (request, author), deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
             Err(not_done(Code::Busy))
         } else {
-            self.forward(now, requester, request, deadline, agreement, directives)
+            self.forward(now, requester, (request, author), deadline, agreement, directives)
         };
         match result {
             Ok(()) => self.sweep_soon(now),
@@ -234,7 +244,7 @@ impl Clients {
         &mut self,
         now: Time,
         requester: Requester,
-        request: Request,
+        (request, author): (Request, Author),
         deadline: Time,
         agreement: &Agreement<'_>,
         state: &State,
@@ -272,6 +282,7 @@ impl Clients {
                 let write = QueuedWrite {
                     requester,
                     command,
+                    author,
                     since: now,
                     service_since: self.runner.service_time(now),
                     deadline,
@@ -311,7 +322,7 @@ impl Clients {
         &mut self,
         now: Time,
         requester: Requester,
-        mut request: Request,
+        (mut request, author): (Request, Author),
         deadline: Time,
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
@@ -345,6 +356,10 @@ impl Clients {
         let times = (self.runner.service_time(now), deadline);
         let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
+        if !author.is_nobody() && Capability::Authors.is_in(version) {
+            self.relays.set_author(relay, &author);
+            directives.push(Directive::AuthorOfForward(author));
+        }
         directives.push(Directive::Forward { id, to, relay, request, heartbeat });
         Ok(())
     }
@@ -393,6 +408,7 @@ impl Clients {
             }
             let (next, heartbeat) =
                 (self.relays.next_part(self.runner.service_time(now), (from, relay), offset), Some(heartbeat));
+            directives.extend(next.as_ref().and_then(|_| self.relays.author(relay)).map(Directive::AuthorOfForward));
             directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
@@ -441,7 +457,9 @@ impl Clients {
             let request = Request::from(what);
             if self.is_full(request_bytes(&request)) {
                 reply(requester, not_done(Code::Busy), agreement, directives);
-            } else if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, directives) {
+            } else if let Err(refusal) =
+                self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives)
+            {
                 reply(requester, refusal, agreement, directives);
             }
         }
@@ -585,6 +603,7 @@ impl Clients {
     pub(super) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
         let requested = inputs.filter_map(|input| match input {
             Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),
+            Input::AuthoredForward { request, .. } => Some(request_bytes(request)),
             _ => None,
         });
         self.waiting().write_bytes + requested.sum::<usize>()

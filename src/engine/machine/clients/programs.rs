@@ -21,7 +21,7 @@ use super::reply::refuse;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::{
-    Access, Command, EntryRoom, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
+    Access, Command, EntryRoom, Held, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
 };
 use crate::machine::log_time::Stamps;
 use crate::machine::quota::{Growth, QuotaCheck};
@@ -76,6 +76,8 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
+    /// The most that the author of the next write holds, with the open entries; `None`: the write names no user.
+    pub(in crate::machine) held: Option<Held>,
     pub(in crate::machine) replica: &'a Replica,
     /// The free disk space that a quorum must keep after a write that adds data, bytes.
     pub(in crate::machine) disk_reserve: u64,
@@ -90,6 +92,7 @@ impl NextEntry<'_> {
     pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
         let state = self.quota.state;
         let used = state.kept_reply_bytes() + pending.replies;
+        self.held.map_or(Ok(()), |held| self.reply_room.check_share(state, (command, bytes), held))?;
         self.reply_room.check_total(state, (command, bytes), used)
     }
 }

@@ -5,7 +5,7 @@
 use super::reply::not_done;
 use super::write_queue::request_bytes;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Answer, Done};
+use crate::kv::{Answer, Author, Done};
 use crate::machine::io::RequestId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -39,6 +39,8 @@ struct Upload {
     bytes: Bytes,
     /// The offset that the leader has last asked for.
     asked: Option<u32>,
+    /// Every part names it, because the leader takes it from whichever part starts the write.
+    author: Option<Author>,
 }
 
 /// All relays in flight, by this node's own numbers.
@@ -88,12 +90,23 @@ impl Relays {
         {
             // The leader may have the body from an earlier attempt.
             request.op = RequestOp::WritePart(Box::new(WritePart { body, offset: body.length, bytes: Bytes::new() }));
-            upload = Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None }));
+            upload = Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None, author: None }));
         }
         self.last += 1;
         self.bytes += bytes;
         self.in_flight.insert(self.last, Relay { id, to, deadline, has_effect, bytes, parts: Vec::new(), upload });
         (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
+    }
+
+    /// Remembers the user of a write, if further parts of it will be sent.
+    pub(super) fn set_author(&mut self, number: u64, author: &Author) {
+        if let Some(upload) = self.in_flight.get_mut(&number).and_then(|relay| relay.upload.as_mut()) {
+            upload.author = Some(author.clone());
+        }
+    }
+
+    pub(super) fn author(&self, number: u64) -> Option<Author> {
+        self.in_flight.get(&number)?.upload.as_ref()?.author.clone()
     }
 
     /// The part of a write that the leader asks for, and the client's request. `None`: there is no such part, or it was
@@ -106,7 +119,7 @@ impl Relays {
     ) -> Option<(RequestId, Request)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
-        let Upload { request, body, bytes, asked } = relay.upload.as_deref_mut().filter(is_next)?;
+        let Upload { request, body, bytes, asked, .. } = relay.upload.as_deref_mut().filter(is_next)?;
         *asked = Some(offset);
         let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
         let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));

@@ -86,7 +86,7 @@ impl Node {
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, directives| {
-            clients.on_request(NOW, requester, request, agreement, &state, directives);
+            clients.on_request(NOW, requester, (request, Author::NOBODY), agreement, &state, directives);
         });
     }
 
@@ -109,7 +109,8 @@ impl Node {
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
             quota: QuotaCheck { state, limit },
-            reply_room: ReplyRoom::new(u64::MAX, 1),
+            reply_room: ReplyRoom::new(u64::MAX),
+            held: None,
             replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
             disk_reserve: 0,
         };

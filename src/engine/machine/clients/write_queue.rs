@@ -4,7 +4,7 @@ use super::attempt::{Attempt, Connection};
 use super::reply::Requester;
 use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::elements_bytes;
-use crate::kv::{Command, Expect, LeaseQuery, Op, Query};
+use crate::kv::{Author, Command, Expect, LeaseQuery, Op, Query};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use synod_proto::wire::{Request, RequestOp};
 pub(super) struct QueuedWrite {
     pub(super) requester: Requester,
     pub(super) command: Command,
+    pub(super) author: Author,
     /// When it arrived, in real time and by the service clock.
     pub(super) since: Time,
     pub(super) service_since: Time,

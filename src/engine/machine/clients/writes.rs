@@ -11,15 +11,17 @@ use super::reply::{Requester, check_valid_until, not_done, refuse, refused, repl
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Command, Done, Op, OpenLength, OpenValues, State};
+use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::machine::quota::Growth;
+use crate::machine::reply_shares::OpenShares;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Role, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::body::{Batch, command_bytes};
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 
@@ -55,6 +57,7 @@ pub(in crate::machine) struct ProposedBatch {
     pub(super) waiters: Vec<Waiter>,
     /// The most that its writes add to the usage.
     pub(super) growth: Growth,
+    shares: OpenShares,
     values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
@@ -62,7 +65,7 @@ pub(in crate::machine) struct ProposedBatch {
 
 /// A batch that is being formed.
 struct Forming<'a> {
-    next: &'a NextEntry<'a>,
+    next: NextEntry<'a>,
     batch: Batch,
     waiters: Vec<Waiter>,
     /// The size of its commands, as the queue counts it.
@@ -72,6 +75,9 @@ struct Forming<'a> {
     /// The most that the open entries add to the usage, and the same for this one.
     open_growth: Growth,
     growth: Growth,
+    /// The same for the kept replies of each user.
+    open_shares: OpenShares,
+    shares: OpenShares,
     values: OpenValues,
     /// Bytes of the large replies that are held for other entries.
     held_bytes: usize,
@@ -182,13 +188,15 @@ impl Writes {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
         let mut forming = Forming {
-            next,
+            next: *next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
             bytes: 0,
             rebuilt_bytes: 0,
             open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
             growth: Growth::default(),
+            open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.quota.state),
+            shares: OpenShares::default(),
             values: OpenValues::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
             large_replies: BTreeMap::new(),
@@ -204,6 +212,7 @@ impl Writes {
             entry,
             waiters: forming.waiters,
             growth: forming.growth,
+            shares: forming.shares,
             values: forming.values,
             large_replies: forming.large_replies,
         })
@@ -273,8 +282,8 @@ impl Writes {
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         let (waiters, growth, large_replies) = (Vec::new(), Growth::default(), BTreeMap::new());
-        self.proposed
-            .insert(slot, ProposedBatch { entry, waiters, growth, values: OpenValues::default(), large_replies });
+        let (shares, values) = Default::default();
+        self.proposed.insert(slot, ProposedBatch { entry, waiters, growth, shares, values, large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
@@ -398,6 +407,7 @@ impl Forming<'_> {
     ) -> Result<Offered, Outcome> {
         let (command, pending) = (&write.command, self.open_growth + self.growth);
         check_valid_until(command, self.next.stamps.0.time)?;
+        let (author, replies_before) = (self.take_author(&write.author), self.growth.replies);
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
@@ -414,7 +424,7 @@ impl Forming<'_> {
                 room: None, // set when it runs
             };
             let (op, growth, large_reply) =
-                match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {
+                match programs.prepare((command, call), (&self.batch, &self.next), pending, runner) {
                     Prepared::Propose { op, growth, large_reply } => (op, growth, large_reply),
                     Prepared::Wait => return Ok(Offered::Later),
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
@@ -451,8 +461,25 @@ impl Forming<'_> {
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
+        if let Some(author) = author {
+            self.batch.set_author(&author);
+            self.shares.add_write(author, self.growth.replies - replies_before);
+        }
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
+    }
+
+    /// The author that the batch will name for the next write, if any. Its share then applies.
+    #[inline]
+    fn take_author(&mut self, author: &Author) -> Option<Author> {
+        let state = self.next.quota.state;
+        self.next.held = None;
+        if author.is_nobody() || !state.has(Capability::Authors) {
+            return None;
+        }
+        let author = Some(state.users().shortened(author)).filter(|author| !author.is_nobody())?;
+        self.next.held = Some(OpenShares::held_by(&author, state, [&self.open_shares, &self.shares]));
+        Some(author)
     }
 }
 

@@ -312,6 +312,7 @@ impl Cluster {
             let before = std::mem::replace(steps, machine.program_steps());
             self.now = self.now + Duration::from_nanos(10 * (*steps - before));
         }
+        let mut author = None;
         for directive in directives {
             match directive {
                 Directive::Append(record) => {
@@ -324,8 +325,15 @@ impl Cluster {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
+                Directive::AuthorOfForward(named) => author = Some(named),
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
-                    self.send(from, to, Input::Forward { from, relay, request, heartbeat });
+                    let input = match author.take() {
+                        None => Input::Forward { from, relay, request, heartbeat },
+                        Some(author) => {
+                            Input::AuthoredForward { from, relay, request: request.into(), heartbeat, author }
+                        }
+                    };
+                    self.send(from, to, input);
                 }
                 Directive::ForwardReply { to, relay, reply } => {
                     assert!(reply.encode_if_long().is_none(), "the reply does not fit a frame");

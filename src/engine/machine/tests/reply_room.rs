@@ -1,17 +1,19 @@
 //! The room for kept replies, and the share of one user.
 
 use super::cluster::{Cluster, others};
-use crate::kv::{Action, Expect, Op, SessionRef, Txn};
-use crate::machine::reply_room::OTHERS_DETAIL;
+use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX};
+use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
+use crate::machine::reply_room::{OTHERS_DETAIL, ReplyRoom};
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
-/// Three nodes have a room of 12 MiB. Large replies may take 9 MiB, and those of one user 2.25 MiB at each node.
+/// The room has 12 MiB. Large replies may take 9 MiB, and those of one user 6.75 MiB.
 const QUOTA_BYTES: u64 = 2 << 20;
 const VALUE_BYTES: usize = 1_000_000;
 /// Numbers and low marks.
@@ -24,11 +26,15 @@ fn started() -> (Cluster, NodeId) {
 }
 
 fn started_with(quota_bytes: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[3; 3]);
+    started_in(PROTOCOL_VERSION_MAX, quota_bytes)
+}
+
+fn started_in(version: u16, quota_bytes: u64) -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[version; 3]);
     let (bytes, is_explicit) = (quota_bytes, true);
     cluster.quotas.insert(ALL[0], Quota { bytes, is_explicit });
     cluster.stop_node(ALL[0]);
-    cluster.start_node(ALL[0], 3);
+    cluster.start_node(ALL[0], version);
     let leader = cluster.leader();
     cluster.run(SOON);
     cluster.write(leader, txn([Action::put("big", vec![0; VALUE_BYTES])]));
@@ -109,27 +115,60 @@ fn large_replies_are_bounded_and_leave_room_for_data_and_other_writes() {
 }
 
 #[test]
-fn a_user_who_fills_its_share_at_every_node_leaves_room_for_others_and_gets_it_back() {
-    let (mut cluster, leader) = started();
-    for (node, first) in ALL.into_iter().zip([0, 100, 200]) {
-        assert_eq!(burst(&mut cluster, (node, Some(1)), first..first + 20, KEYED, fetch()), 2);
-        assert_eq!(burst(&mut cluster, (node, Some(1)), first + 20..first + 21, FIRST, small()), 1);
+fn a_user_has_one_share_at_all_nodes_and_under_every_leader_and_gets_it_back() {
+    for op in [fetch(), program("repeat k 100000")] {
+        let (mut cluster, leader) = started();
+        let [near, far] = others(leader)[..] else { panic!("there are three nodes") };
+        assert_eq!(burst(&mut cluster, (near, Some(1)), 0..4, KEYED, op.clone()), 4);
+        assert_eq!(burst(&mut cluster, (leader, Some(1)), 4..20, KEYED, op.clone()), 3);
+        assert_eq!(burst(&mut cluster, (far, Some(1)), 20..21, KEYED, op.clone()), 0);
+        assert_eq!(burst(&mut cluster, (far, Some(1)), 21..22, FIRST, small()), 1);
+        cluster.stop_node(leader);
+        cluster.run(Duration::from_secs(5));
+        cluster.start_node(leader, PROTOCOL_VERSION_MAX);
+        cluster.run(Duration::from_secs(5));
+        assert_eq!(burst(&mut cluster, (far, Some(1)), 0..20, KEYED, op.clone()), 7, "only the repeats");
+        assert_eq!(burst(&mut cluster, (near, Some(2)), 300..310, KEYED, op.clone()), 2);
+        cluster.run(Duration::from_secs(90));
+        assert_eq!(burst(&mut cluster, (near, Some(1)), 400..420, KEYED, op), 7);
     }
-    assert_eq!(burst(&mut cluster, (leader, Some(2)), 300..302, KEYED, fetch()), 2);
-    cluster.run(Duration::from_secs(10));
-    assert_eq!(burst(&mut cluster, (ALL[0], Some(1)), 0..20, KEYED, fetch()), 2, "only the repeats");
-    cluster.run(Duration::from_secs(90));
-    assert_eq!(burst(&mut cluster, (ALL[0], Some(1)), 400..420, KEYED, fetch()), 2);
 }
 
 #[test]
-fn the_idempotency_keys_of_one_user_stop_neither_its_other_writes_nor_the_keys_of_others() {
-    let (mut cluster, leader) = started();
-    let chunk = |first| burst(&mut cluster, (leader, Some(1)), first..first + 500, KEYED, small());
-    let done: usize = (0..4_000).step_by(500).map(chunk).sum();
-    assert!((3_000..3_500).contains(&done), "{done}");
-    assert_eq!(burst(&mut cluster, (leader, Some(1)), 5_000..5_001, FIRST, small()), 1);
-    assert_eq!(burst(&mut cluster, (leader, Some(2)), 5_001..5_002, KEYED, small()), 1);
+fn there_are_no_shares_before_writes_name_their_user() {
+    let (mut cluster, leader) = started_in(4, QUOTA_BYTES);
+    for node in ALL {
+        cluster.stop_node(node);
+        cluster.start_node(node, PROTOCOL_VERSION_MAX);
+    }
+    cluster.run(Duration::from_secs(5));
+    assert_eq!(burst(&mut cluster, (leader, Some(1)), 0..20, FIRST, fetch()), 9);
+    assert_eq!(cluster.machine(leader).state().author("1"), Author::Name("1".into()));
+}
+
+#[test]
+fn a_write_that_is_forwarded_in_parts_names_its_user() {
+    let (mut cluster, leader) = started_with(1 << 30);
+    let long = txn([Action::put("long", vec![0; 3 << 20])]);
+    assert_eq!(burst(&mut cluster, (others(leader)[0], Some(1)), 0..1, FIRST, long), 1);
+    for state in ALL.map(|node| cluster.machine(node).state()) {
+        assert_eq!((state.author("1"), state.held_by(UserNumber(1)).records), (Author::Number(UserNumber(1)), 1));
+    }
+}
+
+#[test]
+fn one_user_leaves_a_quarter_of_the_small_replies_and_of_the_records() {
+    let (cluster, leader) = started();
+    let (state, room) = (cluster.machine(leader).state(), ReplyRoom::new(QUOTA_BYTES));
+    for ((number, low), bytes_max, records_max) in
+        [(FIRST, 12 << 20, CLIENTS_MAX), (KEYED, 21 << 19, KEYED_CLIENTS_MAX)]
+    {
+        let writer = write(&cluster, 1_000, (number, low), small()).writer().unwrap();
+        let command = Command { writer, number, low, op: small() };
+        let fits = |bytes, records| room.check_share(state, (&command, 100), Held { bytes, records }).is_ok();
+        let (bytes, records) = (bytes_max / 4 * 3 - 100, records_max as u64 / 4 * 3 - 1);
+        assert_eq!([fits(bytes, records), fits(bytes + 1, records), fits(bytes, records + 1)], [true, false, false]);
+    }
 }
 
 #[test]
@@ -140,7 +179,7 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_f
     for (id, text) in [(100, "add list a"), (101, "add list b")] {
         assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, program(text)), 1);
     }
-    assert_eq!(burst(&mut cluster, user, 1..6, FIRST, fetch()), 3);
+    assert_eq!(burst(&mut cluster, user, 1..4, FIRST, fetch()), 3);
     assert_eq!(burst(&mut cluster, at, 10..30, FIRST, fetch()), 12);
     let exhaust = |cluster: &mut Cluster| {
         let (limit, used) = (1 << 30, 1 << 30);
@@ -181,7 +220,7 @@ fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
     let half = || Action::Append { key: "k".into(), suffix: vec![0; VALUE_BYTES / 2].into() };
     let put = || txn([Action::put("k", vec![0; VALUE_BYTES])]);
     for (user, store, fitting) in
-        [(None, put(), 9), (None, txn([half(), half()]), 9), (None, program("fill k 1000000"), 9), (Some(1), put(), 2)]
+        [(None, put(), 9), (None, txn([half(), half()]), 9), (None, program("fill k 1000000"), 9), (Some(1), put(), 7)]
     {
         let (mut cluster, leader) = started();
         let ops = [store].into_iter().chain(vec![failing_cas("k"); 20]).chain(vec![failing_cas("small"); 200]);
@@ -194,6 +233,7 @@ fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
 fn large_replies_of_later_numbers_leave_the_share_to_the_lowest() {
     let (mut cluster, leader) = started();
     let at = (leader, Some(1));
+    assert_eq!(burst(&mut cluster, at, 1..5, FIRST, fetch()), 4);
     let twice = txn([Action::get("big"), Action::get("big"), Action::del("absent")]);
     let mut done = |name, op: &Op| burst(&mut cluster, at, 0..1, name, op.clone());
     assert_eq!([done((2, 1), &twice), done((3, 1), &small())], [0, 1]);
@@ -211,18 +251,8 @@ fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
 }
 
 #[test]
-fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
-    let (mut cluster, leader) = started();
-    let at = (leader, Some(1));
-    assert_eq!(burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])), 1);
-    let later = (2..=21).map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k"))).collect();
-    assert!(count_done(&mut cluster, at, later) > 0);
-    assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
-}
-
-#[test]
 fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
-    for (user, fitting) in [(None, 9), (Some(1), 2)] {
+    for (user, fitting) in [(None, 9), (Some(1), 7)] {
         let (mut cluster, leader) = started();
         assert_eq!(burst(&mut cluster, (leader, user), 0..20, FIRST, fetch()), fitting);
         for (id, expected) in [(1_000, Detail::RepliesFull), (2_000, Detail::Other)] {
@@ -235,20 +265,4 @@ fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
             assert_eq!((*code, Detail::of(*code, detail)), (Code::Busy, expected), "{detail}");
         }
     }
-}
-
-#[test]
-fn programs_that_have_exceeded_the_share_are_held_to_it_for_a_while() {
-    let (mut cluster, leader) = started();
-    let (at, large) = ((leader, Some(1)), program("repeat k 100000"));
-    let round = |cluster: &mut Cluster, ids, number, op: &Op| burst(cluster, at, ids, (number, number), op.clone());
-    assert_eq!(round(&mut cluster, 0..100, 1, &program("get k")), 100);
-    assert_eq!(round(&mut cluster, 0..8, 2, &large), 8, "their size is not known yet");
-    assert_eq!(round(&mut cluster, 8..100, 2, &program("get k")), 92, "others go on");
-    assert_eq!(round(&mut cluster, 0..8, 3, &program("get k")), 8);
-    // The first two were within the share, so they have no estimate.
-    assert_eq!(round(&mut cluster, 2..8, 4, &large), 2);
-    assert_eq!(burst(&mut cluster, (leader, Some(2)), 200..202, FIRST, fetch()), 2);
-    cluster.run(Duration::from_secs(1));
-    assert_eq!(round(&mut cluster, 0..100, 5, &program("get k")), 100);
 }

@@ -84,11 +84,15 @@ pub(in crate::storage) fn state_of_version_4(keys: u64, value_bytes: usize) -> S
     state
 }
 
-/// The same state after a change to version 5.
+/// The same state after a change to version 5, and a write of a user.
 pub(in crate::storage) fn state_of_version_5(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_4(keys, value_bytes);
     let stamp = Stamp { time: LogTime(11), ballot: state.timeline().ballot, latest_unix_ms: 0 };
     state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(5), &mut Vec::new());
+    let writer = Writer::Client { id: 10, valid_until: LogTime(5_000) };
+    let commands = vec![Command::<Bytes> { writer, number: 1, low: 1, op: Op::Settle }];
+    let content = EntryContent::Authored { unix_ms: 0, commands, authors: vec![state.author("ann")] };
+    state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
     state
 }
 

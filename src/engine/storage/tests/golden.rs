@@ -14,7 +14,7 @@ use super::super::sim::SimDisk;
 use super::super::snapshot::{self, Loading, snapshot_name};
 use super::super::testing::{self, SEGMENT_BYTES, ballot, entry, open, options};
 use super::super::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, Files, Identity, OpenError, Storage, Wal};
-use crate::kv::{Action, Command, Op, Stamp, State, Txn, Writer};
+use crate::kv::{Action, Author, Command, Op, Stamp, State, Txn, UserNumber, Writer};
 use crate::salvage::{self, AfterGap};
 use std::path::PathBuf;
 use synod_paxos::{Incarnation, LogTime, NodeId, Slot, Start};
@@ -134,9 +134,16 @@ fn unit_of_version_4() -> Vec<Record> {
     (14..).zip(entries).map(accepted).collect()
 }
 
-/// The entries that the seventh format added.
+/// The entries that the seventh format added: a batch whose commands name a new user, a known one, and none.
 fn unit_of_version_5(first: Slot) -> Vec<Record> {
-    let entries = [body::version(LogTime(16), 5)];
+    let stamp = Stamp { time: LogTime(17), ballot: ballot(4), latest_unix_ms: 1_700_000_000_009 };
+    let mut batch = body::Batch::new(stamp, Some(1_700_000_000_002), 0);
+    for (id, author) in (1..).zip([Author::Name("ann".into()), Author::Number(UserNumber(1)), Author::NOBODY]) {
+        let writer = Writer::Client { id, valid_until: LogTime(5_000) };
+        batch.push(&Command { writer, number: 1, low: 1, op: Op::Settle });
+        batch.set_author(&author);
+    }
+    let entries = [body::version(LogTime(16), 5), batch.seal()];
     let accepted = |(slot, entry)| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
     (first.0..).zip(entries).map(accepted).collect()
 }
