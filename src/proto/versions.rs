@@ -71,6 +71,7 @@ capabilities! {
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
 
     5 Authors "writes that name their user",
+    5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
 }
 
 impl Capability {

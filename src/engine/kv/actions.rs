@@ -2,6 +2,9 @@
 //!
 //! The actions run against the store and the changes of the actions before them. The store itself changes only at the
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
+//!
+//! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
+//! removes or overwrites that value. *Else* "get, then delete" would destroy a value that nobody has seen.
 
 use super::collection::Collection;
 use super::command::{Refusal, VALUE_BYTES_MAX, Versioned};
@@ -13,6 +16,7 @@ use super::stored::Stored;
 use super::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
 use bytes::Bytes;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
@@ -35,6 +39,8 @@ pub(super) struct Clock {
     pub unix_ms: u64,
     /// Whether an action may make a value large.
     pub takes_large_values: bool,
+    /// Whether `unread-values-stay` applies.
+    pub keeps_unread_values: bool,
 }
 
 /// The changes of a transaction.
@@ -76,10 +82,13 @@ struct Run<'s, 'a> {
     only_reads: bool,
     /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
     rewritable_bytes: usize,
+    /// The keys whose values a `get` could not return.
+    unread: BTreeSet<&'a [u8]>,
 }
 
 impl Store {
-    /// Decides a transaction: its answer and its changes. It is refused if it would read the value of a collection.
+    /// Decides a transaction: its answer and its changes. It is refused if it would read the value of a collection, or
+    /// break `unread-values-stay`.
     pub(super) fn decide_txn<'a, B: AsRef<[u8]>>(
         &self,
         txn: &'a Txn<B>,
@@ -109,6 +118,7 @@ impl Store {
             bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
             only_reads: actions.iter().all(|action| matches!(action, Action::Get { .. })),
             rewritable_bytes: if clock.takes_large_values { TXN_BYTES_MAX } else { 0 },
+            unread: BTreeSet::new(),
         };
         if let Some(now) = absent_by {
             let keys = actions.iter().map(|action| action.key().as_ref());
@@ -125,7 +135,17 @@ impl Store {
                     return Err(Refusal::WrongType);
                 }
                 run.index = answers.len();
-                answers.push(run.action(action).unwrap_or_else(ActionAnswer::Failed));
+                let answer = run.action(action);
+                match (action, &answer) {
+                    (Action::Get { key }, Err(_)) if clock.keeps_unread_values => {
+                        run.unread.insert(key.as_ref());
+                    }
+                    (_, Ok(_)) if !run.unread.is_empty() && run.has_destroyed_unread(action) => {
+                        return Err(Refusal::TooLarge);
+                    }
+                    _ => {}
+                }
+                answers.push(answer.unwrap_or_else(ActionAnswer::Failed));
             }
         }
         Ok((TxnAnswer { held, answers }, run.changes))
@@ -160,6 +180,26 @@ impl<'a> Run<'_, 'a> {
         !is_blind
             && action.lease().is_none()
             && self.current(action.key().as_ref()).is_some_and(|current| current.collection.is_some())
+    }
+
+    /// Whether `action`, which has just succeeded, has removed or overwritten a value that a `get` could not return.
+    fn has_destroyed_unread<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
+        let key = action.key().as_ref();
+        match action {
+            Action::Put { .. }
+            | Action::PutWithLease { .. }
+            | Action::Del { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::SetRange { .. } => self.unread.contains(key),
+            Action::Expire { .. } => self.unread.contains(key) && self.current(key).is_none(),
+            Action::Revoke { .. } => self.unread.iter().any(|key| self.current(key).is_none()),
+            Action::Get { .. }
+            | Action::Append { .. }
+            | Action::Attach { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. } => false,
+        }
     }
 
     fn action<B: AsRef<[u8]>>(&mut self, action: &'a Action<B>) -> Result<ActionAnswer, ActionError> {

@@ -67,3 +67,53 @@ impl State {
 fn is_note(kept: &Versioned) -> bool {
     kept.created == 0
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::testing::ClientLog;
+    use crate::kv::{Action, Refusal, Ttl, Txn};
+
+    /// Runs `actions` on values of `bytes` in `a` and in `k`, which has a lease. Returns the refusal, if any,
+    /// and checks that it has changed nothing.
+    fn refusal_of(version: u16, bytes: usize, actions: Vec<Action>) -> Option<Refusal> {
+        let txn = |actions: Vec<Action>| Op::Txn(Box::new(Txn::default().then(actions)));
+        let (mut log, value) = (ClientLog::new(), bytes::Bytes::from(vec![b'1'; bytes]));
+        log.upgrade(version);
+        log.write(txn(vec![
+            Action::Grant { lease: "lease".into(), ttl_ms: 60_000 },
+            Action::PutWithLease { key: "k".into(), value: value.clone(), lease: "lease".into() },
+            Action::put("a", value),
+        ]));
+        let revision = log.state.revision();
+        let refusal = log.try_write(txn(actions)).err();
+        assert!(refusal.is_none() || log.state.revision() == revision);
+        refusal
+    }
+
+    #[test]
+    fn a_transaction_that_would_destroy_a_value_which_it_cannot_return_is_refused_whole() {
+        let (key, lease) = (|| "k".into(), || "lease".into());
+        for (action, destroys) in [
+            (Action::del("k"), true),
+            (Action::put("k", ""), true),
+            (Action::PutWithLease { key: key(), value: key(), lease: lease() }, true),
+            (Action::SetRange { key: key(), offset: 0, part: key() }, true),
+            (Action::Expire { key: key(), ttl: Ttl::At(1) }, true),
+            (Action::Revoke { lease: lease() }, true),
+            (Action::Expire { key: key(), ttl: Ttl::Never }, false),
+            (Action::Append { key: key(), suffix: key() }, false),
+            (Action::Add { key: key(), by: 1 }, false),
+            (Action::del("a"), false),
+        ] {
+            // A value above 1 MiB never fits, and the second one of 1 MiB no longer does.
+            for bytes in [SMALL_VALUE_BYTES_MAX + 1, SMALL_VALUE_BYTES_MAX] {
+                let first = (bytes == SMALL_VALUE_BYTES_MAX).then(|| Action::get("a"));
+                let actions = || first.iter().cloned().chain([Action::get("k"), action.clone()]).collect();
+                assert_eq!(refusal_of(5, bytes, actions()), destroys.then_some(Refusal::TooLarge), "{action:?}");
+                assert!(!destroys || refusal_of(4, bytes, actions()).is_none(), "old logs replay as they ran");
+            }
+        }
+        assert_eq!(refusal_of(5, SMALL_VALUE_BYTES_MAX, vec![Action::get("k"), Action::del("k")]), None);
+    }
+}

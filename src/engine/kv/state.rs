@@ -231,6 +231,7 @@ impl State {
             stamp: stamp.time,
             unix_ms,
             takes_large_values: self.has(Capability::LargeValues),
+            keeps_unread_values: self.has(Capability::UnreadValues),
         };
         let mut index = 0;
         for together in commands.chunks(PREFETCHED_COMMANDS) {

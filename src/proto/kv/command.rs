@@ -327,7 +327,8 @@ pub enum Refusal {
     TooLate,
     /// The command would read the value of a collection.
     WrongType,
-    /// The command would replace or remove a large value, and return it. No kept reply can hold one.
+    /// The command would replace or remove a large value, and return it. No kept reply can hold one. From version 5
+    /// on also: a transaction would replace or remove a value that its `get` could not return.
     TooLarge,
 }
 

@@ -30,6 +30,9 @@ pub(super) const WRONG_TYPE: &str =
 const LARGE_PREVIOUS: &str =
     "a write cannot return a previous value above 1 MiB: read the key, then write with its version";
 
+const UNREAD_VALUE: &str = "the transaction would delete or replace a value that is too large for its reply: \
+                            read the key, then write with a condition on its version";
+
 /// The sender of a request, which gets the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::machine) enum Requester {
@@ -120,6 +123,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
         ),
         Refusal::TooLate => (Code::TooLate, String::new()),
         Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
+        Refusal::TooLarge if matches!(command.op, Op::Txn(_)) => (Code::TooLarge, UNREAD_VALUE.into()),
         Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
         Refusal::NumberForgotten => (
             Code::NumberForgotten,
