@@ -293,7 +293,7 @@ mod tests {
     use bytes::Bytes;
     use synod_paxos::{NodeId, Slot};
     use synod_proto::kv::{Done, Previous, SessionRef};
-    use synod_proto::wire::request::REPLIES_DETAIL;
+    use synod_proto::wire::RefusalCause;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
     const ID: u128 = 77;
@@ -481,8 +481,8 @@ mod tests {
         let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         let (now, _) = end_of(&mut client, id, &lost());
         let (mut id, _) = asked(client.begin(now, del(), TIMEOUT, || ID));
-        for (detail, low) in [("", 1), (REPLIES_DETAIL, 2)] {
-            client.on_reply(now, id, reply(not_done(Code::Busy, detail.into())));
+        for (cause, low) in [(RefusalCause::OtherReplies, 1), (RefusalCause::OwnReplies, 2)] {
+            client.on_reply(now, id, reply(not_done(Code::Busy, cause.explain(""))));
             let again;
             (id, again) = asked(client.on_deadline(client.deadline().unwrap()));
             assert_eq!((again.number, again.low), (2, low));

@@ -36,8 +36,7 @@ use synod_paxos::{Message, NodeId};
 use synod_proto::wire::frame::{self, FrameType};
 use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_READ_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
+use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Request, RequestOp, Served, Transfer};
 
 /// What arrives at a node.
 #[derive(Clone, Debug)]
@@ -552,7 +551,8 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let asked = self.asked.remove(&id);
-        if matches!(&reply.outcome, Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::OverQuota)
+        if let Outcome::NotDone { code, detail, .. } = &reply.outcome
+            && RefusalCause::of(*code, detail) == Some(RefusalCause::OverQuota)
         {
             self.shared.counts.borrow_mut().mark("refused by the quota");
         }

@@ -30,8 +30,7 @@ use synod_command::{DataCommand, Form, LeaseCommand, ParseError, Part, Reply, Ve
 use synod_node::console::{print, print_error, report};
 use synod_proto::kv::Answer;
 use synod_proto::units::months_warning;
-use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client after that: nobody need wait for it.
@@ -241,7 +240,8 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
     }
     match failure.cause {
         Cause::NoEndpoint => print_error("are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS"),
-        Cause::Code(code @ Code::NotSupported) if Detail::of(code, &failure.detail) != Detail::UpgradeUnfinished => {
+        // The detail of a known cause names the remedy itself.
+        Cause::Code(code @ Code::NotSupported) if RefusalCause::of(code, &failure.detail).is_none() => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
         }
         _ => {}

@@ -11,8 +11,7 @@ use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, Done};
-use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Code, Outcome, Reply, Served};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Served};
 
 /// Attempts that may follow a leader hint without backoff.
 const HINTED_TRIES_MAX: u32 = 3;
@@ -119,7 +118,7 @@ impl ClientMachine {
             Outcome::NotDone { code, retry_after_ms, detail } => {
                 self.links.answered(endpoint);
                 // The cluster keeps every reply from the low mark on, so an unknown write would block all later ones.
-                if Detail::of(code, &detail) == Detail::RepliesFull {
+                if RefusalCause::of(code, &detail) == Some(RefusalCause::OwnReplies) {
                     self.writes.release_unknown();
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));

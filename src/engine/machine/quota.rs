@@ -16,7 +16,7 @@ use crate::program::Allowance;
 use std::ops::Add;
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
-use synod_proto::wire::request::QUOTA_DETAIL;
+use synod_proto::wire::RefusalCause;
 
 /// The reserve above the quota is this fraction of it, and at least [`RESERVE_BYTES_MIN`].
 const QUOTA_PER_RESERVE: u64 = 16;
@@ -119,8 +119,8 @@ impl QuotaCheck<'_> {
             false => "delete keys, or raise --quota".into(),
         };
         let [limit, used, growth] = [limit, used, growth].map(round_size);
-        Err(format!(
-            "{QUOTA_DETAIL} of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}"
-        ))
+        let words =
+            format!("of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}");
+        Err(RefusalCause::OverQuota.explain(words))
     }
 }

@@ -9,19 +9,16 @@
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
-use super::clients::refuse;
+use super::clients::refuse_for;
 use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
 use synod_proto::units::round_size;
-use synod_proto::wire::request::REPLIES_DETAIL;
-use synod_proto::wire::{Code, Outcome};
+use synod_proto::wire::{Outcome, RefusalCause};
 
 /// A kept reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
-/// The detail of a refusal begins with this if the replies of other clients are in the way.
-pub(super) const OTHERS_DETAIL: &str = "too many replies are kept for clients";
 /// The room is this fraction of the quota.
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
@@ -77,7 +74,7 @@ impl ReplyRoom {
             && !state.keeps_no_reply_for(command)
         {
             let words = "of this user's clients and idempotency keys have written recently; each is forgotten after about a minute";
-            return Err(refuse(Code::Busy, format!("{OTHERS_DETAIL}: {records} {words}")));
+            return Err(refuse_for(RefusalCause::OtherReplies, format!("{records} {words}")));
         }
         let limit = share_of(self.open_to(command, bytes)) + self.carried_bytes;
         check(state, (command, bytes), (held.bytes, limit), "by this user")
@@ -141,13 +138,13 @@ fn check(
     }
     // A client gives up its unknown writes if it is in its own way, so others' replies must not look like that.
     let cause = match used.saturating_sub(state.kept_bytes_of(id, u64::MAX)) + bytes <= whole_limit {
-        true => REPLIES_DETAIL,
-        false => OTHERS_DETAIL,
+        true => RefusalCause::OwnReplies,
+        false => RefusalCause::OtherReplies,
     };
     let [used, limit, bytes] = [used, limit, bytes].map(round_size);
-    let detail = format!(
-        "{cause}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
+    let words = format!(
+        "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
          their clients move on or expire, and a higher --quota gives them more"
     );
-    Err(refuse(Code::Busy, detail))
+    Err(refuse_for(cause, words))
 }

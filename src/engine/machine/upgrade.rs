@@ -13,14 +13,13 @@
 //! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
 
 use super::agreement::Agreement;
-use super::clients::{Requester, explain_large, not_done, not_supported, reply};
+use super::clients::{Requester, needs_upgrade, not_done, not_supported, reply};
 use super::io::Directive;
 use super::machine::Machine;
 use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, Member, NodeId, Role};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Request, Served, body};
 
 impl Machine {
@@ -43,13 +42,10 @@ impl Machine {
             return Some(not_done(Code::Busy));
         }
         let version = self.state.version();
-        Some(not_supported(explain_large(
+        Some(needs_upgrade(
             request,
-            format!(
-                "the cluster uses version {version} of the protocol, and this needs {needs}: run `{UPGRADE_DETAIL}` once \
-             all nodes run the new build"
-            ),
-        )))
+            format!("the cluster uses version {version} of the protocol, and this needs {needs}"),
+        ))
     }
 
     /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.

@@ -10,7 +10,7 @@
 //!   `agreement` and `author` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
-//!   `code` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
+//!   `code` and `cause` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
 //!   above re-export their items.
 
 mod agreement;
@@ -18,6 +18,7 @@ pub mod answer;
 mod author;
 pub mod body;
 pub mod bytes;
+mod cause;
 mod code;
 mod command;
 mod configuration;
@@ -43,6 +44,7 @@ pub mod transfer;
 mod txn;
 
 pub use bytes::DecodeError;
+pub use cause::RefusalCause;
 pub use frame::{FrameError, FrameType};
 pub use hello::{Hello, HelloKind, RosterEntry};
 pub use init::InitRequest;

@@ -17,42 +17,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::{LogTime, NodeId, Slot};
 
+pub use super::cause::{Detail, LARGE_DETAIL, QUOTA_DETAIL, REPLIES_DETAIL, UPGRADE_DETAIL};
 pub use super::code::Code;
-
-/// The detail of [`Code::NoSpace`] begins with this if the memory quota is the cause, and not a disk.
-pub const QUOTA_DETAIL: &str = "memory quota";
-/// The detail of [`Code::NotSupported`] contains this command if it is the remedy.
-pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
-/// It begins with this if the request [is large](RequestOp::is_large).
-pub const LARGE_DETAIL: &str =
-    "before version 4 of the protocol, a value has at most 1 MiB, a transaction 2 MiB and a Redis request 3.5 MiB";
-/// The detail of [`Code::Busy`] begins with this if the client's own kept replies leave no space for another.
-pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
-
-/// A cause of a refusal that shares its [`Code`] with others. Only the detail's text carries it over the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Detail {
-    /// The memory quota is used up.
-    OverQuota,
-    /// The cluster still uses an older protocol version.
-    UpgradeUnfinished,
-    /// Any other cause.
-    Other,
-    /// The client's own kept replies leave no space for another.
-    RepliesFull,
-}
-
-impl Detail {
-    /// Classifies the detail of a refusal.
-    pub fn of(code: Code, detail: &str) -> Detail {
-        match code {
-            Code::NoSpace if detail.starts_with(QUOTA_DETAIL) => Detail::OverQuota,
-            Code::NotSupported if detail.contains(UPGRADE_DETAIL) => Detail::UpgradeUnfinished,
-            Code::Busy if detail.starts_with(REPLIES_DETAIL) => Detail::RepliesFull,
-            _ => Detail::Other,
-        }
-    }
-}
 
 /// A client's request. Its id is in the frame's header and is repeated in every reply.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -36,7 +36,8 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, check, delayed_forward, explain_large, not_done, not_founded, not_member, not_supported, refuse, reply,
+    Requester, check, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse,
+    refuse_for, reply,
 };
 
 use super::agreement::Agreement;
@@ -54,7 +55,6 @@ use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::versions::Capability;
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
-use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use uploads::Uploads;
 use write_queue::{QueuedWrite, request_bytes};
@@ -346,9 +346,9 @@ impl Clients {
         if !request.needs().is_in(version) {
             let words = format!(
                 "the leader, {to}, runs an older build, which does not know this request: upgrade all nodes, and run \
-                 `{UPGRADE_DETAIL}`"
+                 `synod finish-upgrade`"
             );
-            return Err(not_supported(explain_large(&request, words)));
+            return Err(needs_upgrade(&request, words));
         }
         if request.op.write().is_none() && request.op.is_large() {
             return Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()));

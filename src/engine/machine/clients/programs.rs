@@ -17,7 +17,7 @@
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
 use super::attempt::Attempt;
-use super::reply::refuse;
+use super::reply::{no_place_for_client, refuse};
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::{
@@ -205,7 +205,7 @@ impl Programs {
             return Prepared::Propose { op, growth, large_reply };
         }
         if !state.clients().has_place_for(id) {
-            return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
+            return Prepared::Refuse(no_place_for_client());
         }
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
             && first.base < state.timeline().floor

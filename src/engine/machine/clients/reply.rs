@@ -12,8 +12,7 @@ use crate::machine::identity::Identity;
 use crate::machine::io::{Directive, RequestId};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
-use synod_proto::wire::request::{LARGE_DETAIL, REPLIES_DETAIL};
-use synod_proto::wire::{Code, Outcome, Reply, Request};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request};
 
 /// A write that would wait longer than this to be proposed is refused as `busy`, so that an overloaded node serves what
 /// it accepts soon.
@@ -80,6 +79,16 @@ pub(super) fn wrong_type(HoldsCollection(key): HoldsCollection) -> Outcome {
     refuse(Code::WrongType, words)
 }
 
+/// Refuses for a cause that clients tell from others with its code.
+pub(in crate::machine) fn refuse_for(cause: RefusalCause, words: String) -> Outcome {
+    refuse(cause.code(), cause.explain(words))
+}
+
+/// Refuses a write because the table of clients is full.
+pub(super) fn no_place_for_client() -> Outcome {
+    refuse_for(RefusalCause::OtherReplies, "their table is full until some expire".into())
+}
+
 /// Refuses OPEN: one more session would end another that may still be in use.
 pub(super) fn no_place_for_session() -> Outcome {
     let minutes = IDLE_EXPIRY_MS / 60_000;
@@ -134,8 +143,13 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
             format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
         ),
         Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
-        Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => (Code::Busy, REPLIES_DETAIL.into()),
-        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, "too many replies are kept for clients".into()),
+        Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => {
+            return refuse_for(
+                RefusalCause::OwnReplies,
+                format!("they are kept from its lowest awaited number, {low}, on"),
+            );
+        }
+        Refusal::Busy | Refusal::SessionExpired => return no_place_for_client(),
     };
     refuse(code, detail)
 }
@@ -176,11 +190,11 @@ pub(in crate::machine) fn not_supported(detail: String) -> Outcome {
     refuse(Code::NotSupported, detail)
 }
 
-/// Adds the limits of version 3 to the reason why a request is not supported, if it exceeds them.
-pub(in crate::machine) fn explain_large(request: &Request, reason: String) -> String {
+/// Refuses a request that the version of the cluster or of its leader lacks.
+pub(in crate::machine) fn needs_upgrade(request: &Request, words: String) -> Outcome {
     match request.op.is_large() {
-        true => format!("{LARGE_DETAIL}; {reason}"),
-        false => reason,
+        true => refuse_for(RefusalCause::LargeBeforeUpgrade, words),
+        false => refuse_for(RefusalCause::UpgradeUnfinished, words),
     }
 }
 

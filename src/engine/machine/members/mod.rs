@@ -15,7 +15,7 @@ mod fitness;
 mod plan;
 
 use super::agreement::Agreement;
-use super::clients::{Requester, not_done, not_supported, refuse, reply};
+use super::clients::{Requester, not_done, refuse, refuse_for, reply};
 use super::io::Directive;
 use super::leadership::{Cause, Transfer};
 use super::machine::Machine;
@@ -27,8 +27,7 @@ use synod_paxos::time::Time;
 use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
 use synod_proto::versions::Capability;
 use synod_proto::wire::members::{MemberView, NewMember};
-use synod_proto::wire::request::UPGRADE_DETAIL;
-use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, RefusalCause, Served, body};
 
 impl Machine {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
@@ -128,13 +127,13 @@ impl Machine {
         if !self.state.has(Capability::Members) {
             let needs = Capability::Members.version();
             let detail = match self.upgrade_obstacle() {
-                None => format!("this needs protocol version {needs}: run `{UPGRADE_DETAIL}`"),
+                None => format!("this needs protocol version {needs}: run `synod finish-upgrade`"),
                 Some(obstacle) => format!(
                     "this needs protocol version {needs} ({obstacle}): start all members with this build, a lost \
-                     one under its id with an empty data directory, and run `{UPGRADE_DETAIL}`"
+                     one under its id with an empty data directory, and run `synod finish-upgrade`"
                 ),
             };
-            return Err(not_supported(detail));
+            return Err(refuse_for(RefusalCause::UpgradeUnfinished, detail));
         }
         Ok(())
     }

@@ -3,13 +3,12 @@
 use super::cluster::{Cluster, others};
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX};
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
-use crate::machine::reply_room::{OTHERS_DETAIL, ReplyRoom};
+use crate::machine::reply_room::ReplyRoom;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Code, Outcome, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Request, RequestOp};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -75,8 +74,7 @@ fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: 
     cluster.run(SOON);
     let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
         Outcome::Done(_) => true,
-        Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::RepliesFull => false,
-        Outcome::NotDone { code: Code::Busy, detail, .. } if detail.starts_with(OTHERS_DETAIL) => false,
+        Outcome::NotDone { code: Code::Busy, detail, .. } if RefusalCause::of(Code::Busy, detail).is_some() => false,
         other => panic!("{other:?}"),
     };
     requests.iter().filter(is_done).count()
@@ -255,14 +253,14 @@ fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
     for (user, fitting) in [(None, 9), (Some(1), 7)] {
         let (mut cluster, leader) = started();
         assert_eq!(burst(&mut cluster, (leader, user), 0..20, FIRST, fetch()), fitting);
-        for (id, expected) in [(1_000, Detail::RepliesFull), (2_000, Detail::Other)] {
+        for (id, expected) in [(1_000, RefusalCause::OwnReplies), (2_000, RefusalCause::OtherReplies)] {
             let write = write(&cluster, id, (2, 1), fetch());
             let request = cluster.submit(leader, user, write);
             cluster.run(SOON);
             let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
                 panic!("there is no room");
             };
-            assert_eq!((*code, Detail::of(*code, detail)), (Code::Busy, expected), "{detail}");
+            assert_eq!(RefusalCause::of(*code, detail), Some(expected), "{detail}");
         }
     }
 }

@@ -14,8 +14,7 @@ use crate::redis::resp::reader::SpareLists;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_proto::kv::{Answer, Done, Op};
-use synod_proto::wire::request::{Detail, LARGE_DETAIL};
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, RefusalCause, RequestOp, Served};
 use synod_redis::error::{self, Error};
 use synod_redis::program::{self, Body, Program, RedisUnit};
 use synod_redis::reply::{Protocol, Reply};
@@ -127,14 +126,16 @@ impl Failure {
 
     /// The error, if a repeat of the request would get the same. It concerns only its own command, as an error in Redis.
     pub fn final_error(&self) -> Option<Error> {
-        let detail = &self.detail;
+        let (detail, cause) = (&self.detail, RefusalCause::of(self.code, &self.detail));
         Some(match self.code {
             _ if self.is_unknown => return None,
-            Code::NoSpace if Detail::of(self.code, detail) == Detail::OverQuota => {
+            Code::NoSpace if cause == Some(RefusalCause::OverQuota) => {
                 Error::new(format!("OOM nothing was done: {detail}"))
             }
             Code::NoSpace => Error::new("MISCONF no space left on the disks, nothing was done"),
-            Code::NotSupported if detail.starts_with(LARGE_DETAIL) => Error::new(format!("ERR {detail}")),
+            Code::NotSupported if cause == Some(RefusalCause::LargeBeforeUpgrade) => {
+                Error::new(format!("ERR {detail}"))
+            }
             Code::NotSupported => Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
             Code::WrongType => error::WRONG_TYPE,
             Code::Forbidden => Error::new(format!("NOPERM {detail}")),

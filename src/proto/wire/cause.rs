@@ -1,0 +1,121 @@
+//! Why a request was refused, where several causes share one [`Code`].
+//!
+//! A refusal has no field for the cause, so released nodes and clients recognize it by fixed words in the detail. Only this file
+//! knows those words. A node builds the detail with [`RefusalCause::explain`], and a reader asks [`RefusalCause::of`].
+
+use super::code::Code;
+use std::fmt::Display;
+
+/// The detail of [`RefusalCause::OverQuota`] begins with this.
+pub const QUOTA_DETAIL: &str = "memory quota";
+/// The detail of [`RefusalCause::UpgradeUnfinished`] contains this command.
+pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
+/// The detail of [`RefusalCause::LargeBeforeUpgrade`] begins with this.
+pub const LARGE_DETAIL: &str =
+    "before version 4 of the protocol, a value has at most 1 MiB, a transaction 2 MiB and a Redis request 3.5 MiB";
+/// The detail of [`RefusalCause::OwnReplies`] begins with this.
+pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
+const OTHER_REPLIES_DETAIL: &str = "too many replies are kept for clients";
+
+/// A cause that a program may need to tell from others with the same code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalCause {
+    /// The memory quota is used up, and not a disk.
+    OverQuota,
+    /// The client's own kept replies leave no space for another. It frees them by giving up its unknown writes.
+    OwnReplies,
+    /// The kept replies of other clients leave no space.
+    OtherReplies,
+    /// The cluster or its leader still uses an older protocol version.
+    UpgradeUnfinished,
+    /// The same, for a request that exceeds the sizes of that version.
+    LargeBeforeUpgrade,
+}
+
+impl RefusalCause {
+    /// The cause of a refusal, if it is one of these.
+    pub fn of(code: Code, detail: &str) -> Option<RefusalCause> {
+        Some(match code {
+            Code::NoSpace if detail.starts_with(QUOTA_DETAIL) => RefusalCause::OverQuota,
+            Code::Busy if detail.starts_with(REPLIES_DETAIL) => RefusalCause::OwnReplies,
+            Code::Busy if detail.starts_with(OTHER_REPLIES_DETAIL) => RefusalCause::OtherReplies,
+            Code::NotSupported if detail.starts_with(LARGE_DETAIL) => RefusalCause::LargeBeforeUpgrade,
+            Code::NotSupported if detail.contains(UPGRADE_DETAIL) => RefusalCause::UpgradeUnfinished,
+            _ => return None,
+        })
+    }
+
+    /// The code of a refusal with this cause.
+    pub fn code(self) -> Code {
+        match self {
+            RefusalCause::OverQuota => Code::NoSpace,
+            RefusalCause::OwnReplies | RefusalCause::OtherReplies => Code::Busy,
+            RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade => Code::NotSupported,
+        }
+    }
+
+    /// The detail of a refusal with this cause. `words` are for a person, and may say anything.
+    pub fn explain(self, words: impl Display) -> String {
+        let words = words.to_string();
+        match self {
+            RefusalCause::OverQuota => format!("{QUOTA_DETAIL} {words}"),
+            RefusalCause::OwnReplies => format!("{REPLIES_DETAIL}: {words}"),
+            RefusalCause::OtherReplies => format!("{OTHER_REPLIES_DETAIL}: {words}"),
+            RefusalCause::UpgradeUnfinished if words.contains(UPGRADE_DETAIL) => words,
+            RefusalCause::UpgradeUnfinished => {
+                format!("{words}: run `{UPGRADE_DETAIL}` once all nodes run the new build")
+            }
+            RefusalCause::LargeBeforeUpgrade => {
+                format!("{LARGE_DETAIL}; {}", RefusalCause::UpgradeUnfinished.explain(words))
+            }
+        }
+    }
+}
+
+/// The causes that release 0.4.0 told apart. [`RefusalCause`] has all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// The memory quota is used up.
+    OverQuota,
+    /// The cluster still uses an older protocol version.
+    UpgradeUnfinished,
+    /// Any other cause.
+    Other,
+    /// The client's own kept replies leave no space for another.
+    RepliesFull,
+}
+
+impl Detail {
+    /// Classifies the detail of a refusal.
+    pub fn of(code: Code, detail: &str) -> Detail {
+        match RefusalCause::of(code, detail) {
+            Some(RefusalCause::OverQuota) => Detail::OverQuota,
+            Some(RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade) => Detail::UpgradeUnfinished,
+            Some(RefusalCause::OwnReplies) => Detail::RepliesFull,
+            Some(RefusalCause::OtherReplies) | None => Detail::Other,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_survives_any_words_and_has_those_that_released_clients_look_for() {
+        for (cause, released) in [
+            (RefusalCause::OverQuota, "memory quota"),
+            (RefusalCause::OwnReplies, "too many replies are kept for this client"),
+            (RefusalCause::OtherReplies, "too many replies are kept for clients"),
+            (RefusalCause::UpgradeUnfinished, ": run `synod finish-upgrade`"),
+            (RefusalCause::LargeBeforeUpgrade, "before version 4 of the protocol, a value has at most 1 MiB"),
+        ] {
+            assert!(cause.explain("").starts_with(released), "{cause:?}");
+            for words in ["", "why", QUOTA_DETAIL, REPLIES_DETAIL, UPGRADE_DETAIL] {
+                let detail = cause.explain(words);
+                assert_eq!(RefusalCause::of(cause.code(), &detail), Some(cause), "{detail}");
+                assert_eq!(RefusalCause::of(Code::BadRequest, &detail), None);
+            }
+        }
+    }
+}
