@@ -41,6 +41,8 @@ const EVENTS: &[&str] = &[
     "refused by the quota",
     "is short of memory",
     "has enough memory again",
+    "refused for kept replies",
+    "a user holds half the replies",
     "keys expired while idle",
     "keys expired after a lull",
     "Redis rounds checked",

@@ -182,6 +182,11 @@ impl<F: Files> Turn<F> {
         self.machine.set_entry_bytes(bytes);
     }
 
+    /// See [`Machine::limit_reply_room`].
+    pub fn limit_reply_room(&mut self, bytes: u64) {
+        self.machine.limit_reply_room(bytes);
+    }
+
     /// See [`Machine::set_executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
         self.machine.set_executor(executor);

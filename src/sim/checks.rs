@@ -17,6 +17,7 @@
 //! | `node_state`, `log_growth` | the state of a node after a turn |
 //! | `time` | expiry and uncertain writes, against real time |
 //! | `quota` | the data against the memory quota |
+//! | `reply_room` | the kept replies against their room, and each user's against its share |
 //! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
@@ -36,6 +37,7 @@ mod quota;
 mod read_leases;
 mod reads;
 mod replies;
+mod reply_room;
 mod salvage;
 #[cfg(test)]
 mod tests;
@@ -61,6 +63,7 @@ use outcomes::Operations;
 use programs::Programs;
 use quota::QuotaCheck;
 use reads::{Acknowledged, AskedPositions, Followed};
+use reply_room::ReplyRoomCheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -99,6 +102,7 @@ pub(super) struct Checks {
     programs: Programs,
     builds: Builds,
     quota: QuotaCheck,
+    pub reply_room: ReplyRoomCheck,
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
@@ -258,6 +262,7 @@ impl Checks {
             programs: Programs::default(),
             builds: Builds::new(nodes),
             quota: QuotaCheck::default(),
+            reply_room: ReplyRoomCheck::new(),
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
@@ -354,6 +359,7 @@ impl Checks {
         counts.marks("configurations", self.newest_configuration().number - 1);
         counts.marks("chains", self.chains.whole);
         counts.marks("chains discarded", self.chains.begun - self.chains.whole);
+        counts.marks("a user holds half the replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
         counts.marks("clusters of version 3", u64::from(self.version() >= 3));

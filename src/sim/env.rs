@@ -551,10 +551,13 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let asked = self.asked.remove(&id);
-        if let Outcome::NotDone { code, detail, .. } = &reply.outcome
-            && RefusalCause::of(*code, detail) == Some(RefusalCause::OverQuota)
-        {
-            self.shared.counts.borrow_mut().mark("refused by the quota");
+        if let Outcome::NotDone { code, detail, .. } = &reply.outcome {
+            let mut counts = self.shared.counts.borrow_mut();
+            match RefusalCause::of(*code, detail) {
+                Some(RefusalCause::OverQuota) => counts.mark("refused by the quota"),
+                Some(RefusalCause::OwnReplies | RefusalCause::OtherReplies) => counts.mark("refused for kept replies"),
+                _ => {}
+            }
         }
         let checked = self.shared.checks.borrow_mut().on_reply(self.node, asked, &reply.outcome, self.now);
         self.report(checked);

@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 74] = [
+pub const RULES: [(&str, &str); 75] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -311,8 +311,9 @@ pub const RULES: [(&str, &str); 74] = [
     ),
     (
         "replies-fit-their-room",
-        "a transaction that only reads must keep no reply, or a user who may only read could stop the writes of others",
+        "kept replies must stay within their room, and a transaction that only reads must keep none",
     ),
+    ("one-user-leaves-room", "the kept replies of one user must leave a quarter of their room to the others"),
     (
         "ordinary-requests-succeed",
         "a healthy cluster must serve a request, whatever its connection has met and whatever other clients do",

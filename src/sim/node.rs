@@ -426,6 +426,7 @@ impl SimNode {
             process.turn.never_block();
         }
         process.turn.set_entry_bytes(self.entry_bytes);
+        process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

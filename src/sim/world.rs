@@ -47,6 +47,7 @@ impl World {
         let cluster = &mut world.cluster;
         let entry_bytes = super::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
         cluster.nodes.iter_mut().for_each(|node| node.entry_bytes = entry_bytes);
+        cluster.shared.checks.borrow_mut().reply_room.bytes = super::setup::reply_room_bytes(options, cluster.prng);
         world.clients.begin(cluster, kinds);
         cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);
         if cluster.users.is_some() {

@@ -556,13 +556,18 @@ impl State {
     }
 
     /// Bytes of the replies that are kept for sessions and clients.
-    pub(crate) fn kept_reply_bytes(&self) -> u64 {
+    pub fn kept_reply_bytes(&self) -> u64 {
         self.sessions.holdings().bytes() + self.clients.bytes()
     }
 
     /// The part of them that belongs to `user`, and the number of its client records.
     pub(crate) fn held_by(&self, user: UserNumber) -> Held {
         self.clients.holdings().of(user) + Held { records: 0, ..self.sessions.holdings().of(user) }
+    }
+
+    /// The same bytes for each user that has written, in the order of their numbers.
+    pub fn kept_reply_bytes_by_user(&self) -> impl Iterator<Item = u64> {
+        (1..=self.users.len() as u16).map(|number| self.held_by(UserNumber(number)).bytes)
     }
 
     pub(crate) fn users(&self) -> &Users {

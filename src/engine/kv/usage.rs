@@ -105,7 +105,7 @@ impl State {
     }
 
     /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
-    pub(crate) fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
+    pub fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
         self.replies_of(id).map(|replies| replies.bytes_below(end) as u64).sum()
     }
 

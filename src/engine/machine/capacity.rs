@@ -91,8 +91,13 @@ impl Machine {
     }
 
     pub(super) fn reply_room(&self) -> ReplyRoom {
-        let room = ReplyRoom::new(self.quota_limit().0);
+        let room = ReplyRoom::new(self.quota_limit().0).at_most(self.reply_room_limit);
         room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
+    }
+
+    /// Makes the room for kept replies smaller than any quota would. Nothing is carried over. For tests.
+    pub fn limit_reply_room(&mut self, bytes: u64) {
+        (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
     }
 
     /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.

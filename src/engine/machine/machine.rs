@@ -49,6 +49,8 @@ pub struct Machine {
     pub(super) memory: RealMemory,
     /// The room for kept replies, with the bytes carried over from a larger one, when a quota was last reported or measured.
     pub(super) reply_bytes_max: u64,
+    /// See [`Machine::limit_reply_room`].
+    pub(super) reply_room_limit: u64,
     pub(super) leadership: Leadership,
     pub(super) batch_wait: BatchWait,
     /// A longer batch is cut into a chain.
@@ -98,6 +100,7 @@ impl Machine {
             reports: Reports::default(),
             memory: RealMemory::default(),
             reply_bytes_max: 0,
+            reply_room_limit: u64::MAX,
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
             entry_bytes: BODY_BYTES_MAX,

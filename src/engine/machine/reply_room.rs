@@ -90,6 +90,11 @@ impl ReplyRoom {
         self.bytes / 8 * eighths
     }
 
+    /// This room, or one of `bytes_max` if that is smaller.
+    pub(super) fn at_most(self, bytes_max: u64) -> ReplyRoom {
+        ReplyRoom { bytes: self.bytes.min(bytes_max), ..self }
+    }
+
     /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
     pub(super) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
         ReplyRoom { carried_bytes: former_bytes.saturating_sub(self.bytes).min(kept_bytes), ..self }

@@ -167,6 +167,7 @@ impl Checks {
                 created.map_or(Ok(()), |created| self.time.on_write(slot, (command, created), &self.expected))
             });
             checked.collect::<CheckResult>()?;
+            self.reply_room.check(slot, content.commands(), &self.reference)?;
             self.expected.end();
             let (expected, found) = (self.expected.summary(), (self.reference.keys(), self.reference.revision()));
             if expected != found {

@@ -1,0 +1,63 @@
+//! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the kept replies grow beyond their room, or those of
+//! one user beyond three quarters of it.
+
+use super::{CheckResult, fail};
+use std::collections::BTreeMap;
+use synod_engine::kv::State;
+use synod_paxos::Slot;
+use synod_proto::kv::{Command, Op};
+
+/// The error of a program that was stopped is kept in any case, and has at most this size.
+const ERROR_BYTES_MAX: u64 = 512;
+
+/// The kept replies after the chosen prefix.
+#[derive(Debug)]
+pub(crate) struct ReplyRoomCheck {
+    /// The room at every node; `u64::MAX`: the real one, which no run fills.
+    pub(crate) bytes: u64,
+    /// The bytes of all replies, and then those of each user.
+    kept: Vec<u64>,
+    /// The most that each client has held. Its lowest number may always replace or pass its other replies.
+    most_of_client: BTreeMap<u128, u64>,
+    /// Entries after which a user has held more than half of the room.
+    pub(super) large_shares: u64,
+}
+
+impl ReplyRoomCheck {
+    pub(super) fn new() -> ReplyRoomCheck {
+        ReplyRoomCheck { bytes: u64::MAX, kept: Vec::new(), most_of_client: BTreeMap::new(), large_shares: 0 }
+    }
+
+    /// `state` has applied these commands in `slot`.
+    pub(super) fn check(&mut self, slot: Slot, commands: &[Command], state: &State) -> CheckResult {
+        if self.bytes == u64::MAX {
+            return Ok(());
+        }
+        let excess_of = |command: &Command| {
+            let own = self.most_of_client.get(&command.writer.id()).copied().unwrap_or(0);
+            own + if matches!(command.op, Op::Effects(_)) { ERROR_BYTES_MAX } else { 0 }
+        };
+        let excess: u64 = commands.iter().map(excess_of).sum();
+        for id in commands.iter().map(|command| command.writer.id()) {
+            let most = self.most_of_client.entry(id).or_default();
+            *most = state.kept_bytes_of(id, u64::MAX).max(*most);
+        }
+        let now = Vec::from_iter([state.kept_reply_bytes()].into_iter().chain(state.kept_reply_bytes_by_user()));
+        let earlier = std::mem::replace(&mut self.kept, now);
+        self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 2));
+        for (user, after) in self.kept.iter().enumerate() {
+            let (rule, limit) = match user {
+                0 => ("replies-fit-their-room", self.bytes),
+                _ => ("one-user-leaves-room", self.bytes / 4 * 3),
+            };
+            let before = earlier.get(user).copied().unwrap_or(0);
+            if *after > before.max(limit) + excess {
+                return fail(
+                    rule,
+                    format!("slot {slot} raises kept replies from {before} B to {after} B, above {limit} B"),
+                );
+            }
+        }
+        Ok(())
+    }
+}
