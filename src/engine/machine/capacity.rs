@@ -4,11 +4,12 @@
 
 use super::io::{Directive, Note};
 use super::machine::Machine;
-use super::memory::{Memory, unmarked};
+use super::memory::Memory;
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
+use synod_proto::wire::QuotaLimit;
 
 /// Beside the unused quota, a unit may take this fraction of the quota, so that a full store can be emptied in large steps.
 /// The default quota and a lowered one both leave that much memory in reserve.
@@ -31,13 +32,13 @@ impl Machine {
         }
     }
 
-    /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
-    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
+    /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
+    pub(super) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
         let view = self.quota();
         match (view.is_enforced, self.settings.quota.is_explicit) {
-            (true, _) => view.lowest,
-            (false, true) => (unmarked(view.own), self.settings.node),
-            (false, false) => (Quota::NONE.bytes, self.settings.node),
+            (true, _) => (view.lowest_limit(), view.lowest.1),
+            (false, true) => (QuotaLimit::configured(view.own), self.settings.node),
+            (false, false) => (QuotaLimit::configured(Quota::NONE.bytes), self.settings.node),
         }
     }
 
@@ -59,7 +60,7 @@ impl Machine {
 
     /// The quota that this node applies and reports.
     pub(super) fn own_quota_bytes(&self) -> u64 {
-        self.memory.quota_bytes(self.settings.quota.bytes)
+        self.memory.quota(self.settings.quota.bytes).bytes()
     }
 
     pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {

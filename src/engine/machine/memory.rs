@@ -6,6 +6,8 @@
 //!
 //! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
 
+use synod_proto::wire::QuotaLimit;
+
 /// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
 /// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
 ///
@@ -13,8 +15,6 @@
 /// reuse the freed memory then go on, and the others stop again.
 const RESERVE_FRACTION: u64 = 8;
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
-/// The lowest byte of a lowered quota. PROGRESS has no field for the cause, and older builds refuse unknown flags.
-const LOWERED_MARK: u64 = 0x4d;
 /// A shortage is logged when the usage reaches the first share of a lowered quota, and its end below the second.
 const SHORT_PERCENT: (u64, u64) = (90, 80);
 
@@ -56,12 +56,7 @@ impl Memory {
 
 /// Whether a node has lowered this quota because of its real memory.
 pub fn is_quota_lowered(quota_bytes: u64) -> bool {
-    quota_bytes & 0xff == LOWERED_MARK
-}
-
-/// A configured quota, one byte lower if it would look lowered.
-pub(super) fn unmarked(quota_bytes: u64) -> u64 {
-    quota_bytes - u64::from(is_quota_lowered(quota_bytes))
+    QuotaLimit::decode(quota_bytes).is_lowered()
 }
 
 impl RealMemory {
@@ -71,10 +66,9 @@ impl RealMemory {
     }
 
     /// `quota-fits-memory`: the configured quota, or what the memory can hold if that is less.
-    pub(super) fn quota_bytes(&self, configured_bytes: u64) -> u64 {
-        let configured = unmarked(configured_bytes);
-        let lowered = |(_, usage_max): (Memory, u64)| usage_max.saturating_sub(0xff) & !0xff | LOWERED_MARK;
-        self.last.map_or(configured, |last| lowered(last).min(configured))
+    pub(super) fn quota(&self, configured_bytes: u64) -> QuotaLimit {
+        let configured = QuotaLimit::configured(configured_bytes);
+        self.last.map_or(configured, |(_, usage_max)| QuotaLimit::lowered(usage_max).min(configured))
     }
 
     /// By how much the memory allows `usage` to grow.
@@ -91,9 +85,9 @@ impl RealMemory {
         configured_bytes: u64,
     ) -> Option<bool> {
         self.last = Some((memory, memory.usage_max(usage + history)));
-        let (quota, was_short) = (self.quota_bytes(configured_bytes), self.is_short);
+        let (quota, was_short) = (self.quota(configured_bytes), self.is_short);
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
-        self.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;
+        self.is_short = quota.is_lowered() && usage >= quota.bytes() / 100 * percent;
         (self.is_short != was_short).then_some(self.is_short)
     }
 }

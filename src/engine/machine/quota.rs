@@ -10,13 +10,12 @@
 //! Not here: what counts as usage (`kv::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`),
 //! which quota counts (`capacity`), and the default (`node::memory`).
 
-use super::memory::is_quota_lowered;
 use crate::kv::{Op, State, growth_max, lock};
 use crate::program::Allowance;
 use std::ops::Add;
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
-use synod_proto::wire::RefusalCause;
+use synod_proto::wire::{QuotaLimit, RefusalCause};
 
 /// The reserve above the quota is this fraction of it, and at least [`RESERVE_BYTES_MIN`].
 const QUOTA_PER_RESERVE: u64 = 16;
@@ -38,7 +37,7 @@ pub struct QuotaView {
     pub usage: u64,
     /// The configured quota of this node, bytes.
     pub own: u64,
-    /// The lowest quota of a voter in bytes, and that voter. It may be [lowered](is_quota_lowered).
+    /// The lowest quota of a voter in bytes, and that voter. See also [`QuotaView::lowest_limit`].
     pub lowest: (u64, NodeId),
     /// Whether the cluster's version of the protocol enforces `lowest`.
     pub is_enforced: bool,
@@ -48,8 +47,8 @@ pub struct QuotaView {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuotaCheck<'a> {
     pub(super) state: &'a State,
-    /// In bytes, and the node whose quota it is.
-    pub(super) limit: (u64, NodeId),
+    /// With the node whose quota it is.
+    pub(super) limit: (QuotaLimit, NodeId),
 }
 
 /// The most that some writes add to the usage, bytes.
@@ -57,6 +56,13 @@ pub(super) struct QuotaCheck<'a> {
 pub(super) struct Growth {
     pub(super) data: u64,
     pub(super) replies: u64,
+}
+
+impl QuotaView {
+    /// The lowest quota of a voter, with its cause.
+    pub fn lowest_limit(&self) -> QuotaLimit {
+        QuotaLimit::decode(self.lowest.0)
+    }
 }
 
 impl Quota {
@@ -95,9 +101,9 @@ impl QuotaCheck<'_> {
 
     /// As [`QuotaCheck::admit`], for a write that adds `growth` bytes of data.
     pub(super) fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
-        let (limit, node) = self.limit;
+        let (limit, is_lowered, node) = (self.limit.0.bytes(), self.limit.0.is_lowered(), self.limit.1);
         // A lowered quota is what real memory can hold, and replies take that too.
-        let used = pending + if is_quota_lowered(limit) { self.state.usage() } else { self.state.data_usage() };
+        let used = pending + if is_lowered { self.state.usage() } else { self.state.data_usage() };
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
             Allowance::Quota => 0,
@@ -111,7 +117,7 @@ impl QuotaCheck<'_> {
             0 => String::new(),
             _ => format!(" and a reserve of {}", round_size(reserve)),
         };
-        let advice = match is_quota_lowered(limit) {
+        let advice = match is_lowered {
             true => format!(
                 "{node} is short of memory and has lowered its quota: delete keys, restart it to defragment its memory, \
                  or give it more"

@@ -10,12 +10,11 @@
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
 use super::clients::refuse_for;
-use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
 use synod_proto::units::round_size;
-use synod_proto::wire::{Outcome, RefusalCause};
+use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 
 /// A kept reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
@@ -40,11 +39,11 @@ pub(super) struct ReplyRoom {
 }
 
 impl ReplyRoom {
-    pub(super) fn new(quota_bytes: u64) -> ReplyRoom {
-        let part = |fraction: u64| (quota_bytes / fraction).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
-        let bytes = match quota_bytes {
+    pub(super) fn new(quota: QuotaLimit) -> ReplyRoom {
+        let part = |fraction: u64| (quota.bytes() / fraction).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
+        let bytes = match quota.bytes() {
             bytes if bytes == Quota::NONE.bytes => bytes,
-            bytes if is_quota_lowered(bytes) => part(LOWERED_QUOTA_PER_ROOM),
+            _ if quota.is_lowered() => part(LOWERED_QUOTA_PER_ROOM),
             _ => part(QUOTA_PER_ROOM),
         };
         ReplyRoom { bytes, carried_bytes: 0 }

@@ -6,7 +6,6 @@
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
 use super::identity::Weakness;
-use super::memory::is_quota_lowered;
 use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -112,7 +111,7 @@ impl Reports {
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
         let before = self.recent(from, now, age_max);
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
-        let configured_quota_bytes = match is_quota_lowered(progress.quota_bytes) {
+        let configured_quota_bytes = match progress.quota().is_lowered() {
             true => (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
             false => progress.quota_bytes,
         };

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
-use synod_engine::machine::{DamageFinding, Machine, Memory, Status, is_quota_lowered};
+use synod_engine::machine::{DamageFinding, Machine, Memory, Status};
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId};
 
@@ -185,7 +185,7 @@ fn quota(status: &Status, memory: Option<Memory>) -> Value {
         "quota_used_bytes": status.quota.usage,
         "quota_bytes": bytes,
         "quota_node": node.0,
-        "quota_lowered": is_quota_lowered(bytes),
+        "quota_lowered": status.quota.lowest_limit().is_lowered(),
         "quota_enforced": status.quota.is_enforced,
         "own_quota_bytes": status.quota.own,
         "memory_used_bytes": memory.map(|memory| memory.used),

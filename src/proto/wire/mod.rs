@@ -50,7 +50,7 @@ pub use hello::{Hello, HelloKind, RosterEntry};
 pub use init::InitRequest;
 pub use members::{MembersOp, MembersRequest, MembersView};
 pub use message::Frame;
-pub use progress::Progress;
+pub use progress::{Progress, QuotaLimit};
 pub use record::Record;
 pub use request::{Code, Outcome, Reply, Request, RequestOp, Served};
 pub use secret::Secret;

@@ -12,6 +12,40 @@ const DIVERGED: u8 = 2;
 const STOPPING: u8 = 4;
 const STALLED: u8 = 8;
 
+/// The lowest byte of a lowered quota. PROGRESS has no field for the cause, and older builds refuse unknown flags.
+const LOWERED_MARK: u64 = 0x4d;
+
+/// The quota that a node applies, and whether it has lowered it because of its real memory. Smaller ones compare as less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuotaLimit(u64);
+
+impl QuotaLimit {
+    /// A quota that was set, or is the default. It may be one byte lower.
+    pub fn configured(bytes: u64) -> QuotaLimit {
+        QuotaLimit(bytes - u64::from(QuotaLimit(bytes).is_lowered()))
+    }
+
+    /// What a node's real memory can hold. It is rounded down by up to 512 bytes, but never to 0.
+    pub fn lowered(bytes: u64) -> QuotaLimit {
+        QuotaLimit(bytes.saturating_sub(0xff) & !0xff | LOWERED_MARK)
+    }
+
+    /// The limit whose [`QuotaLimit::bytes`] a released type holds, such as [`Progress::quota_bytes`].
+    pub fn decode(bytes: u64) -> QuotaLimit {
+        QuotaLimit(bytes)
+    }
+
+    /// The highest usage.
+    pub fn bytes(self) -> u64 {
+        self.0
+    }
+
+    /// Whether real memory is the cause.
+    pub fn is_lowered(self) -> bool {
+        self.0 & 0xff == LOWERED_MARK
+    }
+}
+
 /// The report of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
@@ -37,6 +71,13 @@ pub struct Progress {
     pub connected: Vec<NodeId>,
     /// Its configuration; `None`: the roster.
     pub config: Option<Announcement>,
+}
+
+impl Progress {
+    /// Its quota, with the cause.
+    pub fn quota(&self) -> QuotaLimit {
+        QuotaLimit::decode(self.quota_bytes)
+    }
 }
 
 pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {

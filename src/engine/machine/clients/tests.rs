@@ -11,7 +11,7 @@ use crate::machine::reply_room::ReplyRoom;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
-use synod_proto::wire::{Served, body};
+use synod_proto::wire::{QuotaLimit, Served, body};
 
 const OWN: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -103,13 +103,13 @@ impl Node {
     }
 
     fn propose(&mut self) -> ProposedBatch {
-        let (state, limit) = (&State::new(), (u64::MAX, OWN));
+        let (state, limit) = (&State::new(), (QuotaLimit::configured(u64::MAX), OWN));
         let next = NextEntry {
             slot: Slot(1),
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
             quota: QuotaCheck { state, limit },
-            reply_room: ReplyRoom::new(u64::MAX),
+            reply_room: ReplyRoom::new(limit.0),
             held: None,
             replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
             disk_reserve: 0,

@@ -7,7 +7,6 @@
 
 use super::plan::{self, names};
 use crate::machine::machine::Machine;
-use crate::machine::memory::is_quota_lowered;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId};
@@ -80,7 +79,7 @@ impl Fitness<'_> {
                 settings.disk_reserve >> 20
             )),
             Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
-                Err(match is_quota_lowered(report.quota_bytes) {
+                Err(match report.quota().is_lowered() {
                     true => format!("{node} is short of memory"),
                     false => format!("the data exceeds the --quota of {node}"),
                 })

@@ -5,10 +5,11 @@ use crate::kv::{Action, Condition, Op, Txn};
 use crate::machine::quota::QuotaCheck;
 use std::time::Duration;
 use synod_paxos::NodeId;
+use synod_proto::wire::QuotaLimit;
 
 /// Runs a write if a quota of 100,000 bytes admits it.
 fn run(log: &mut ClientLog, op: Op) -> bool {
-    let check = QuotaCheck { state: &log.state, limit: (100_000, NodeId(1)) };
+    let check = QuotaCheck { state: &log.state, limit: (QuotaLimit::configured(100_000), NodeId(1)) };
     check.admit(&op, 0).map(|_| log.write(op)).is_ok()
 }
 

@@ -8,7 +8,7 @@ use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::{Code, Outcome, RefusalCause, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, RequestOp};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -157,7 +157,7 @@ fn a_write_that_is_forwarded_in_parts_names_its_user() {
 #[test]
 fn one_user_leaves_a_quarter_of_the_small_replies_and_of_the_records() {
     let (cluster, leader) = started();
-    let (state, room) = (cluster.machine(leader).state(), ReplyRoom::new(QUOTA_BYTES));
+    let (state, room) = (cluster.machine(leader).state(), ReplyRoom::new(QuotaLimit::configured(QUOTA_BYTES)));
     for ((number, low), bytes_max, records_max) in
         [(FIRST, 12 << 20, CLIENTS_MAX), (KEYED, 21 << 19, KEYED_CLIENTS_MAX)]
     {

@@ -11,7 +11,7 @@ use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
 use synod_engine::kv::State;
-use synod_engine::machine::{Status, is_quota_lowered};
+use synod_engine::machine::Status;
 use synod_paxos::Ballot;
 use synod_proto::wire::Code;
 use synod_proto::wire::message::ErrorCode;
@@ -149,7 +149,7 @@ fn store(page: &mut Page, now: &Observation<'_>) {
     page.gauge(
         "synod_quota_lowered",
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one.",
-        u8::from(is_quota_lowered(now.status.quota.lowest.0)),
+        u8::from(now.status.quota.lowest_limit().is_lowered()),
     );
     page.gauge("synod_expiring_keys", "Keys that have a time to live.", status.expiring_keys);
     page.gauge("synod_leases", "Leases that clients have granted, and that have not ended.", status.leases);
