@@ -29,6 +29,9 @@ const LATER_BYTES_FREE: u64 = 128 << 10;
 /// Beyond this, the state machine refuses new idempotency keys.
 const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 
+/// A refusal has its cause, and the words for a person.
+type Checked = Result<(), (RefusalCause, String)>;
+
 /// The limits for kept replies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyRoom {
@@ -49,34 +52,38 @@ impl ReplyRoom {
         ReplyRoom { bytes, carried_bytes: 0 }
     }
 
-    /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
-    pub(super) fn check_total(
+    /// Whether a reply of `bytes` to `command` can be kept. `used`: the bytes of all clients. `held`: what the command's
+    /// author holds, if it names one. Both include the open entries.
+    #[inline]
+    pub(super) fn check(
         self,
         state: &State,
         (command, bytes): (&Command, u64),
-        used: u64,
+        (used, held): (u64, Option<Held>),
     ) -> Result<(), Outcome> {
-        check(state, (command, bytes), (used, self.open_to(command, bytes) + self.carried_bytes), "in the cluster")
+        let limit = self.open_to(command, bytes) + self.carried_bytes;
+        let total = check_limit(state, (command, bytes), (used, limit), "in the cluster");
+        let checked = match held.map(|held| self.check_share(state, (command, bytes), held)) {
+            // A client is told that it is in its own way only if nothing else is.
+            Some(Err(refusal)) if total.is_ok() || refusal.0 == RefusalCause::OtherReplies => Err(refusal),
+            _ => total,
+        };
+        checked.map_err(|(cause, words)| refuse_for(cause, words))
     }
 
-    /// `one-user-leaves-room`: the same beside what the author of `command` holds.
-    pub(super) fn check_share(
-        self,
-        state: &State,
-        (command, bytes): (&Command, u64),
-        held: Held,
-    ) -> Result<(), Outcome> {
+    /// `one-user-leaves-room`.
+    fn check_share(self, state: &State, (command, bytes): (&Command, u64), held: Held) -> Checked {
         let records = share_of(if command.is_keyed() { KEYED_CLIENTS_MAX } else { CLIENTS_MAX } as u64);
         if held.records >= records
             && let Writer::Client { id, .. } = command.writer
             && !state.clients().has_record(id)
             && !state.keeps_no_reply_for(command)
         {
-            let words = "of this user's clients and idempotency keys have written recently; each is forgotten after about a minute";
-            return Err(refuse_for(RefusalCause::OtherReplies, format!("{records} {words}")));
+            let words = "of this user's clients and idempotency keys have written recently";
+            return Err((RefusalCause::OtherReplies, format!("{records} {words}")));
         }
         let limit = share_of(self.open_to(command, bytes)) + self.carried_bytes;
-        check(state, (command, bytes), (held.bytes, limit), "by this user")
+        check_limit(state, (command, bytes), (held.bytes, limit), "by this user")
     }
 
     /// How much of the room may be in use after a reply of `bytes` to `command`.
@@ -116,12 +123,7 @@ fn share_of(limit: u64) -> u64 {
     limit / 4 * 3
 }
 
-fn check(
-    state: &State,
-    (command, bytes): (&Command, u64),
-    (used, limit): (u64, u64),
-    whose: &str,
-) -> Result<(), Outcome> {
+fn check_limit(state: &State, (command, bytes): (&Command, u64), (used, limit): (u64, u64), whose: &str) -> Checked {
     // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
     // Many large ones leave space for it, and a small one may pass them.
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
@@ -150,5 +152,5 @@ fn check(
         "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
          their clients move on or expire, and a higher --quota gives them more"
     );
-    Err(refuse_for(cause, words))
+    Err((cause, words))
 }

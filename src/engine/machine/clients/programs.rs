@@ -92,8 +92,7 @@ impl NextEntry<'_> {
     pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
         let state = self.quota.state;
         let used = state.kept_reply_bytes() + pending.replies;
-        self.held.map_or(Ok(()), |held| self.reply_room.check_share(state, (command, bytes), held))?;
-        self.reply_room.check_total(state, (command, bytes), used)
+        self.reply_room.check(state, (command, bytes), (used, self.held))
     }
 }
 

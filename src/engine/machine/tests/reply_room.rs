@@ -163,7 +163,7 @@ fn one_user_leaves_a_quarter_of_the_small_replies_and_of_the_records() {
     {
         let writer = write(&cluster, 1_000, (number, low), small()).writer().unwrap();
         let command = Command { writer, number, low, op: small() };
-        let fits = |bytes, records| room.check_share(state, (&command, 100), Held { bytes, records }).is_ok();
+        let fits = |bytes, records| room.check(state, (&command, 100), (0, Some(Held { bytes, records }))).is_ok();
         let (bytes, records) = (bytes_max / 4 * 3 - 100, records_max as u64 / 4 * 3 - 1);
         assert_eq!([fits(bytes, records), fits(bytes + 1, records), fits(bytes, records + 1)], [true, false, false]);
     }
