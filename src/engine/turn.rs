@@ -191,6 +191,11 @@ impl<F: Files> Turn<F> {
         self.machine.set_entry_bytes(bytes);
     }
 
+    /// See [`Machine::limit_reply_room`].
+    pub fn limit_reply_room(&mut self, bytes: u64) {
+        self.machine.limit_reply_room(bytes);
+    }
+
     /// See [`Machine::set_executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
         self.machine.set_executor(executor);
@@ -474,6 +479,7 @@ impl<F: Files> Turn<F> {
             return Ok(());
         }
         let mut directives = std::mem::take(&mut self.directives);
+        let mut principal = Vec::new();
         for directive in directives.drain(..) {
             match directive {
                 Directive::Append(_) if self.stranded_by.is_some() => {}
@@ -484,9 +490,10 @@ impl<F: Files> Turn<F> {
                 Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
+                Directive::AuthorOfForward(author) => principal = author.to_principal(),
                 Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
-                    let principal = Vec::new();
+                    let principal = std::mem::take(&mut principal);
                     env.send(to, relay, Frame::Forward { principal, request, heartbeat });
                 }
                 Directive::ForwardReply { to, relay, reply } => {

@@ -50,12 +50,16 @@ const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1)
 /// The feature bits of 0.3.0.
 const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
 
+/// The feature bits of 0.4.0.
+const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
+
 /// The newest build, then each release with its version of the protocol as its index.
-const BUILDS: [Build; 4] = [
+const BUILDS: [Build; 5] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
     Build { version: 2, features: FEATURES_OF_VERSION_2 },
     Build { version: 3, features: FEATURES_OF_VERSION_3 },
+    Build { version: 4, features: FEATURES_OF_VERSION_4 },
 ];
 
 /// One node.
@@ -443,6 +447,7 @@ impl SimNode {
             process.turn.never_block();
         }
         process.turn.set_entry_bytes(self.entry_bytes);
+        process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

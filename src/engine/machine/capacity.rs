@@ -4,11 +4,12 @@
 
 use super::io::{Directive, Note};
 use super::machine::Machine;
-use super::memory::{Memory, unmarked};
+use super::memory::Memory;
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
+use synod_proto::wire::QuotaLimit;
 
 /// Beside the unused quota, a unit may take this fraction of the quota, so that a full store can be emptied in large steps.
 /// The default quota and a lowered one both leave that much memory in reserve.
@@ -31,13 +32,13 @@ impl Machine {
         }
     }
 
-    /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
-    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
+    /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
+    pub(super) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
         let view = self.quota();
         match (view.is_enforced, self.settings.quota.is_explicit) {
-            (true, _) => view.lowest,
-            (false, true) => (unmarked(view.own), self.settings.node),
-            (false, false) => (Quota::NONE.bytes, self.settings.node),
+            (true, _) => (view.lowest_limit(), view.lowest.1),
+            (false, true) => (QuotaLimit::configured(view.own), self.settings.node),
+            (false, false) => (QuotaLimit::configured(Quota::NONE.bytes), self.settings.node),
         }
     }
 
@@ -59,7 +60,7 @@ impl Machine {
 
     /// The quota that this node applies and reports.
     pub(super) fn own_quota_bytes(&self) -> u64 {
-        self.memory.quota_bytes(self.settings.quota.bytes)
+        self.memory.quota(self.settings.quota.bytes).bytes()
     }
 
     pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
@@ -91,9 +92,13 @@ impl Machine {
     }
 
     pub(super) fn reply_room(&self) -> ReplyRoom {
-        let members = self.replica.membership();
-        let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
+        let room = ReplyRoom::new(self.quota_limit().0).at_most(self.reply_room_limit);
         room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
+    }
+
+    /// Makes the room for kept replies smaller than any quota would. Nothing is carried over. For tests.
+    pub fn limit_reply_room(&mut self, bytes: u64) {
+        (self.reply_room_limit, self.reply_bytes_max) = (bytes, 0);
     }
 
     /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.

@@ -30,6 +30,7 @@ use std::time::Duration;
 use synod_paxos::rules::Basics;
 use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_proto::kv::Author;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::{FEATURE_PAUSE, HelloKind};
 use synod_proto::wire::message::ErrorCode;
@@ -48,6 +49,8 @@ pub struct Machine {
     pub(super) memory: RealMemory,
     /// The room for kept replies, with the bytes carried over from a larger one, when a quota was last reported or measured.
     pub(super) reply_bytes_max: u64,
+    /// See [`Machine::limit_reply_room`].
+    pub(super) reply_room_limit: u64,
     pub(super) leadership: Leadership,
     pub(super) batch_wait: BatchWait,
     /// A longer batch is cut into a chain.
@@ -99,6 +102,7 @@ impl Machine {
             reports: Reports::default(),
             memory: RealMemory::default(),
             reply_bytes_max: 0,
+            reply_room_limit: u64::MAX,
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
             entry_bytes: BODY_BYTES_MAX,
@@ -225,12 +229,22 @@ impl Machine {
         match input {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
-                return self.on_request(now, Requester::Client(id), request, directives);
+                let author = self.clients.take_author(id);
+                return self.on_request(now, Requester::Client(id), (request, author), directives);
             }
-            Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
+            Input::AuthorOfWrite { id, author } => {
+                return self.clients.expect_author(id, self.state.users().shortened(&author));
+            }
+            Input::UserOfWrite { id, user } => {
+                return self.clients.expect_author(id, self.state.author(&format!("{user:x}")));
+            }
             Input::Forward { from, relay, request, heartbeat } => {
                 self.on_frame(from, true, directives);
-                self.on_forward(now, (from, relay), request, heartbeat, directives);
+                self.on_forward(now, (from, relay), (request, Author::NOBODY), heartbeat, directives);
+            }
+            Input::AuthoredForward { from, relay, request, heartbeat, author } => {
+                self.on_frame(from, true, directives);
+                self.on_forward(now, (from, relay), (*request, author), heartbeat, directives);
             }
             Input::ForwardReply { from, relay, reply } => {
                 self.on_frame(from, true, directives);

@@ -7,16 +7,18 @@
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
 //!   them), [`secret`] (of a user), `needs` (the version that a request needs).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
-//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
+//!   `agreement` and `author` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
-//!   `code` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
+//!   `code` and `cause` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
 //!   above re-export their items.
 
 mod agreement;
 pub mod answer;
+mod author;
 pub mod body;
 pub mod bytes;
+mod cause;
 mod code;
 mod command;
 mod configuration;
@@ -42,12 +44,13 @@ pub mod transfer;
 mod txn;
 
 pub use bytes::DecodeError;
+pub use cause::RefusalCause;
 pub use frame::{FrameError, FrameType};
 pub use hello::{Hello, HelloKind, RosterEntry};
 pub use init::InitRequest;
 pub use members::{MembersOp, MembersRequest, MembersView};
 pub use message::Frame;
-pub use progress::Progress;
+pub use progress::{Progress, QuotaLimit};
 pub use record::Record;
 pub use request::{Code, Outcome, Reply, Request, RequestOp, Served};
 pub use secret::Secret;

@@ -17,11 +17,11 @@
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
 use super::attempt::Attempt;
-use super::reply::refuse;
+use super::reply::{no_place_for_client, refuse};
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::{
-    Access, Command, EntryRoom, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
+    Access, Command, EntryRoom, Held, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
 };
 use crate::machine::log_time::Stamps;
 use crate::machine::quota::{Growth, QuotaCheck};
@@ -76,6 +76,8 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
+    /// The most that the author of the next write holds, with the open entries; `None`: the write names no user.
+    pub(in crate::machine) held: Option<Held>,
     pub(in crate::machine) replica: &'a Replica,
     /// The free disk space that a quorum must keep after a write that adds data, bytes.
     pub(in crate::machine) disk_reserve: u64,
@@ -90,7 +92,7 @@ impl NextEntry<'_> {
     pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
         let state = self.quota.state;
         let used = state.kept_reply_bytes() + pending.replies;
-        self.reply_room.check_total(state, (command, bytes), used)
+        self.reply_room.check(state, (command, bytes), (used, self.held))
     }
 }
 
@@ -202,7 +204,7 @@ impl Programs {
             return Prepared::Propose { op, growth, large_reply };
         }
         if !state.clients().has_place_for(id) {
-            return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
+            return Prepared::Refuse(no_place_for_client());
         }
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
             && first.base < state.timeline().floor

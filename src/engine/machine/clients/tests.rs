@@ -11,7 +11,7 @@ use crate::machine::reply_room::ReplyRoom;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
-use synod_proto::wire::{Served, body};
+use synod_proto::wire::{QuotaLimit, Served, body};
 
 const OWN: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -86,7 +86,7 @@ impl Node {
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, directives| {
-            clients.on_request(NOW, requester, request, agreement, &state, directives);
+            clients.on_request(NOW, requester, (request, Author::NOBODY), agreement, &state, directives);
         });
     }
 
@@ -103,13 +103,14 @@ impl Node {
     }
 
     fn propose(&mut self) -> ProposedBatch {
-        let (state, limit) = (&State::new(), (u64::MAX, OWN));
+        let (state, limit) = (&State::new(), (QuotaLimit::configured(u64::MAX), OWN));
         let next = NextEntry {
             slot: Slot(1),
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
             quota: QuotaCheck { state, limit },
-            reply_room: ReplyRoom::new(u64::MAX, 1),
+            reply_room: ReplyRoom::new(limit.0),
+            held: None,
             replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
             disk_reserve: 0,
         };
