@@ -36,8 +36,7 @@ pub struct Buffers {
 }
 
 impl Buffers {
-    /// Keeps memory for the next request. Only for clients: a peer's entries stay in the cache of recent entries, and
-    /// would hold more memory there than the cache counts.
+    /// Keeps memory for the next request.
     pub(crate) fn keep_input(&mut self) {
         self.kept_bytes = KEPT_BYTES;
     }
@@ -72,7 +71,7 @@ impl Buffers {
     }
 
     /// Missing bytes of the first request in the input; 0 if its length is not known.
-    pub(crate) fn missing(&self) -> usize {
+    pub fn missing(&self) -> usize {
         self.missing
     }
 

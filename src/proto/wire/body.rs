@@ -374,7 +374,8 @@ impl Field for Entry {
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let length = from.u32("body length")?;
         let crc = from.u32("body crc")?;
-        let body = from.bytes(checked_length(length)?, field)?;
+        // `entries-own-their-memory`: a slice would keep the whole input buffer alive, and no bound counts that.
+        let body = Bytes::copy_from_slice(&from.bytes(checked_length(length)?, field)?);
         parse(body, crc)
     }
 }

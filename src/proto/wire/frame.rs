@@ -196,7 +196,7 @@ pub fn bytes_missing(buffer: &[u8]) -> usize {
     }
 }
 
-/// Decodes the body of a frame with this header. Byte strings are slices of `body`.
+/// Decodes the body of a frame with this header. Byte strings are slices of `body`, except the bodies of entries.
 pub fn decode(header: Header, body: Bytes) -> Result<Frame, DecodeError> {
     if header.more {
         // No request of this version has a second reply.

@@ -218,6 +218,16 @@ fn the_largest_legal_command_fits_every_message() {
     }
 }
 
+#[test]
+fn a_decoded_entry_does_not_keep_the_input_buffer_alive() {
+    let chosen = Message::Chosen { first: Slot(1), entries: vec![body::noop(LogTime(1))], chosen_upto: Slot(1) };
+    let mut input = BytesMut::from(&frame::encode_to_bytes(&Frame::Paxos(chosen), 0)[..]);
+    let (header, body) = frame::next_frame(&mut input, FRAME_BYTES_MAX).unwrap().unwrap();
+    drop(input);
+    let _kept = frame::decode(header, body.clone()).unwrap();
+    assert!(body.is_unique(), "entries-own-their-memory");
+}
+
 fn largest_hello() -> Hello {
     let nodes = 1..=MEMBERS_MAX as u16;
     let incarnation = Incarnation { generation: 1, token: u64::MAX };
