@@ -1,8 +1,9 @@
 //! Limits and timers of sockets and threads that have no flag. `protocol.md` also lists the timers.
 
 use std::time::Duration;
+use synod_proto::wire::frame::FRAME_BYTES_MAX;
 
-/// The same for a peer. It is larger, so that all entries that have arrived from a leader share one sync.
+/// Bytes read from one peer in a turn. It is more than from a client, so that all entries that have arrived from a leader share one sync.
 pub(crate) const PEER_READ_BUDGET_BYTES: usize = 4 << 20;
 /// Approximate limit of bytes read from all clients each time a turn collects input. Clients left out are first the
 /// next time.
@@ -51,15 +52,6 @@ pub(crate) const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum unsent bytes that the system buffers for a connection on the binary port (TCP_NOTSENT_LOWAT).
 pub(crate) const UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
-/// Above this many unsent bytes to a peer, relayed requests and their replies wait unencoded, and share their values
-/// with the store. The machine limits their number.
-pub(crate) const PEER_RELAYED_HIGH_BYTES: usize = 8 << 20;
-/// Above this many unsent bytes, large messages to the peer (ACCEPT, CHOSEN, PROMISE) are discarded. Retries and
-/// catch-up replace them. This limits the delay of a heartbeat.
-pub(crate) const PEER_BULK_MAX_BYTES: usize = 24 << 20;
-/// Above this many unsent bytes the connection is closed, because the peer does not even read small frames.
-pub(crate) const PEER_OUTPUT_MAX_BYTES: usize = 32 << 20;
-
 /// Time that one turn spends on TLS handshakes. The rest waits, so that a thousand new clients delay no heartbeat.
 pub(crate) const HANDSHAKE_TIME_PER_TURN: Duration = Duration::from_millis(5);
 /// Maximum number of accepted connections whose handshakes are under way. Others wait unread, except those of members.
@@ -102,3 +94,25 @@ pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;
 /// A survey for `synod init` uses no older result of a look-up, since nodes with data may have joined the name. It waits
 /// as long for a new one.
 pub(crate) const RESOLVED_FOR_INIT: Duration = Duration::from_secs(2);
+
+/// The limits of the unsent bytes on one connection to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PeerOutput {
+    /// Above this, relayed requests and their replies wait unencoded, and share their values with the store. The machine
+    /// limits their number.
+    pub(crate) relayed_bytes: usize,
+    /// Above this, large messages (ACCEPT, CHOSEN, PROMISE) are discarded. Retries and catch-up replace them. This limits
+    /// the delay of a heartbeat.
+    pub(crate) bulk_bytes: usize,
+    /// Above this, the connection is closed, because the peer does not even read small frames.
+    pub(crate) bytes_max: usize,
+}
+
+impl PeerOutput {
+    /// This output counts towards `--buffer-bytes`, so two slow peers get only half of that. But the open slots must
+    /// always fit beside one further frame.
+    pub(crate) fn within(buffer_bytes: usize) -> PeerOutput {
+        let bulk_bytes = (buffer_bytes / 4).clamp(2 * FRAME_BYTES_MAX, 24 << 20);
+        PeerOutput { relayed_bytes: bulk_bytes / 3, bulk_bytes, bytes_max: bulk_bytes + 2 * FRAME_BYTES_MAX }
+    }
+}

@@ -8,6 +8,7 @@
 //!   one revision are here, or none.
 //! * A value shares the memory of the entry that brought it. The node keeps the last entries anyway, for peers that
 //!   catch up.
+//! * `entries-own-their-memory`: An entry from a peer shares no memory with other input, so its length is what it keeps alive.
 
 use super::headroom::Headroom;
 use super::key::Key;
@@ -18,9 +19,13 @@ use synod_paxos::time::Time;
 /// Maximum memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
 const CHANGES_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum bytes of copied values that one entry adds to the [`Headroom`], beyond its own size. Each short append copies a
-/// whole value.
-const COPIED_BYTES_MAX: usize = 64 << 20;
+/// On a small node, they take this fraction of its memory instead, but at least [`CHANGES_BYTES_MIN`].
+const MEMORY_PER_CHANGES: u64 = 16;
+const CHANGES_BYTES_MIN: usize = 4 << 20;
+
+/// Beyond its own size, one entry adds copied values of at most this many times the bound to the [`Headroom`]. Each short
+/// append copies a whole value.
+const COPIED_PER_BOUND: usize = 2;
 
 /// One change of a key.
 #[derive(Clone, Debug)]
@@ -43,6 +48,8 @@ pub(super) struct Changes {
     /// The memory of the values, one block for each entry.
     blocks: VecDeque<Block>,
     bytes: usize,
+    /// The memory of the node, bytes; `None`: it is not known.
+    memory_bytes: Option<u64>,
     headroom: Headroom,
     /// All changes after this revision are here.
     complete_after: u64,
@@ -109,7 +116,13 @@ impl Recorded {
 impl Changes {
     /// Begins after this revision.
     pub(super) fn begin_after(&mut self, revision: u64) {
-        *self = Changes { complete_after: revision, ..Changes::default() };
+        *self = Changes { complete_after: revision, memory_bytes: self.memory_bytes, ..Changes::default() };
+    }
+
+    /// Adjusts the bound to the memory of the node.
+    pub(super) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
+        self.memory_bytes = memory_bytes;
+        self.forget();
     }
 
     /// The revision after which all changes are here.
@@ -131,8 +144,13 @@ impl Changes {
         }
     }
 
+    fn bound_bytes(&self) -> usize {
+        let share = self.memory_bytes.map_or(u64::MAX, |bytes| bytes / MEMORY_PER_CHANGES);
+        share.clamp(CHANGES_BYTES_MIN as u64, CHANGES_BYTES_MAX as u64) as usize
+    }
+
     fn is_over_bound(&self) -> bool {
-        self.bytes > CHANGES_BYTES_MAX + self.headroom.bytes()
+        self.bytes > self.bound_bytes() + self.headroom.bytes()
     }
 
     /// Notes the change of a key. Without a value, the key was removed.
@@ -151,8 +169,8 @@ impl Changes {
             is_creation: false,
         };
         self.bytes += change.head_bytes();
-        self.recent.push_back(change);
-        if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_BYTES_MAX {
+        push_tightly(&mut self.recent, change);
+        if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_PER_BOUND * self.bound_bytes() {
             self.headroom.add(self.bytes - bytes_before);
         }
         if self.is_over_bound() || revision <= self.complete_after {
@@ -195,7 +213,7 @@ impl Changes {
         }
         let is_part = self.entry.as_ptr_range().contains(&value.as_ptr());
         if self.is_new_entry || self.entry.is_empty() || self.blocks.is_empty() {
-            self.blocks.push_back(Block::default());
+            push_tightly(&mut self.blocks, Block::default());
             self.is_new_entry = false;
         }
         let block = self.blocks.back_mut().expect("the entry has a block");
@@ -229,6 +247,8 @@ impl Changes {
             }
             self.forgotten += 1;
         }
+        free_empty_places(&mut self.recent);
+        free_empty_places(&mut self.blocks);
         assert!(
             !self.recent.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a change",
@@ -243,6 +263,25 @@ impl Changes {
         }
         let first = self.recent.partition_point(|known| known.revision <= revision);
         Some(self.recent.range(first..))
+    }
+}
+
+/// The bound does not count the empty places of a list, so it may have only a few.
+fn spare_places<T>(list: &VecDeque<T>) -> usize {
+    list.len() / 8 + 64
+}
+
+/// A full list would double by itself.
+fn push_tightly<T>(list: &mut VecDeque<T>, item: T) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(spare_places(list));
+    }
+    list.push_back(item);
+}
+
+fn free_empty_places<T>(list: &mut VecDeque<T>) {
+    if list.capacity() > list.len() + 2 * spare_places(list) {
+        list.shrink_to(list.len() + spare_places(list));
     }
 }
 
@@ -282,6 +321,21 @@ mod tests {
         assert!(changes.bytes <= CHANGES_BYTES_MAX);
         assert_eq!(revisions(&changes, 9), None);
         assert_eq!(revisions(&changes, 10).map(|after| after.len() as u64), Some(most));
+    }
+
+    #[test]
+    fn changes_and_their_empty_places_take_a_share_of_a_small_memory() {
+        let (mut changes, value) = (Changes::default(), vec![b'v'; 100_000]);
+        changes.fit_memory(Some(80 << 20));
+        changes.begin_after(0);
+        for (revisions, value) in [(1..100_000, None), (100_000..100_100, Some(&value[..]))] {
+            revisions.for_each(|revision| changes.push(revision, key(b'k', 1), value));
+            let empty_bytes = (changes.recent.capacity() - changes.recent.len()) * size_of::<Recorded>();
+            assert!((4 << 20..=5 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
+            assert!(empty_bytes < changes.bytes / 4, "{empty_bytes} bytes are empty");
+        }
+        changes.fit_memory(Some(1 << 20));
+        assert!((3 << 20..=CHANGES_BYTES_MIN).contains(&changes.bytes), "{} bytes", changes.bytes);
     }
 
     /// Each entry has one large part that no change needs, since it counts all the same.
@@ -326,7 +380,7 @@ mod tests {
         let (mut changes, value) = (Changes::default(), vec![b'v'; 1 << 20]);
         changes.share(&Bytes::from_static(b"entry"));
         (1..=120).for_each(|revision| changes.push(revision, key(b'k', 1), Some(&value)));
-        assert!(changes.bytes <= CHANGES_BYTES_MAX + COPIED_BYTES_MAX + value.len());
+        assert!(changes.bytes <= (1 + COPIED_PER_BOUND) * CHANGES_BYTES_MAX + value.len());
         assert_eq!(revisions(&changes, 119), Some(vec![120]));
     }
 

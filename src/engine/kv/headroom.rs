@@ -1,7 +1,7 @@
 //! Space for one large entry beyond the bound of a list of recent events.
 //!
 //! `large-entry-ends-no-watch`: The list keeps all that the largest recent entry has added, beside its usual content. So
-//! one entry, however large, does not overrun a reader that had kept up, unless it rebuilds over 64 MiB of values.
+//! one entry, however large, does not overrun a reader that had kept up, unless it rebuilds values of over twice the bound.
 
 use std::time::Duration;
 use synod_paxos::time::Time;

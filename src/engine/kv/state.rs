@@ -419,6 +419,11 @@ impl State {
         self.store.history.set_budget(bytes);
     }
 
+    /// Adjusts the bound of the recent changes to the node's memory; `None`: it is not known.
+    pub(crate) fn fit_changes(&mut self, memory_bytes: Option<u64>) {
+        self.store.recent.fit_memory(memory_bytes);
+    }
+
     /// Names the buffer that the next entry was decoded from, so that recent changes can refer to it instead of copying.
     pub fn share(&mut self, entry: &Bytes) {
         self.store.share(entry);

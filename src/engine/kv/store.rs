@@ -41,7 +41,7 @@ pub(super) struct Store {
     expiries: Expiries,
     leases: Leases,
     /// Not part of the replicated state.
-    recent: RecentChanges,
+    pub(super) recent: RecentChanges,
     /// Nor is this.
     pub(super) history: History,
     revision: u64,

@@ -84,10 +84,11 @@ impl Machine {
         self.fit_history();
     }
 
-    /// Old values get only the memory that the data leaves.
+    /// Old values get only the memory that the data leaves, and recent changes a share of all memory.
     pub(super) fn fit_history(&mut self) {
         let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
         self.state.set_history_budget(self.history_limit.min(spare));
+        self.state.fit_changes(self.memory.last().map(|memory| memory.limit));
     }
 
     pub(super) fn reply_room(&self) -> ReplyRoom {

@@ -1,7 +1,7 @@
 //! The [`Environment`] of a real node: output of a turn goes to sockets, the log and the event log.
 
 use super::Server;
-use crate::limits::{DELAYED_FRAMES_MAX, PEER_BULK_MAX_BYTES, PEER_OUTPUT_MAX_BYTES, PEER_RELAYED_HIGH_BYTES};
+use crate::limits::{DELAYED_FRAMES_MAX, PeerOutput};
 use crate::link::PeerSide;
 use crate::syncer;
 use bytes::Bytes;
@@ -252,7 +252,7 @@ impl Server {
                 Message::Accept { .. } | Message::Chosen { .. } | Message::Promise(_) | Message::RecoverAnswer(_)
             ) | Frame::Transfer(Transfer::Chunk { .. })
         );
-        if is_bulk && link.unsent_bytes() > PEER_BULK_MAX_BYTES {
+        if is_bulk && link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bulk_bytes {
             return Err("the peer is slow");
         }
         Ok(number)
@@ -308,7 +308,7 @@ impl Server {
     /// Encodes waiting relayed frames of a link while there is room in its output.
     fn push_relayed(&mut self, number: u64) {
         while let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut())
-            && side.buffers.output.len() <= PEER_RELAYED_HIGH_BYTES
+            && side.buffers.output.len() <= PeerOutput::within(self.config.buffer_bytes).relayed_bytes
             && let Some(to) = side.state.role().peer()
             && let Some((request_id, frame)) = side.relayed.pop_front()
         {
@@ -324,7 +324,7 @@ impl Server {
         let Some(link) = self.links.get(number).filter(|_| place.is_some()) else {
             return self.drop_frame(self.clock, to, summary, "no link");
         };
-        let (is_full, at) = (link.unsent_bytes() > PEER_OUTPUT_MAX_BYTES, self.time());
+        let (is_full, at) = (link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bytes_max, self.time());
         self.gateway.monitor().metrics.frame_out(summary.name);
         self.gateway.monitor().event_log.push(at, Event::Sent(to, FrameSummary { place, ..summary }));
         if is_full {

@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::connection::Fill;
-use crate::limits::PEER_READ_BUDGET_BYTES;
+use crate::limits::{PEER_READ_BUDGET_BYTES, READ_CHUNK_BYTES};
 use bytes::Bytes;
 use synod_engine::connections::Role;
 use synod_engine::event::{Event, FrameSummary};
@@ -43,12 +43,20 @@ impl Server {
                 Some(_) => Some(PEER_READ_BUDGET_BYTES),
             })
         {
+            let is_peer = link.peer_side.is_some();
             let Some((connection, buffers)) = link.io(number, &mut self.gateway).filter(|_| left > 0) else {
                 self.ready.note(number);
                 break;
             };
-            let chunk_bytes = left.min(self.scratch.len());
-            let (count, fill) = connection.fill(buffers, now, left, &mut self.scratch[..chunk_bytes]);
+            // A queued request keeps its input buffer alive. So a long frame gets a buffer of its own size: its length is
+            // learned early, and the read stops at its end, where the buffer would double.
+            let bytes = match buffers.missing() {
+                0 if is_peer => left.min(READ_CHUNK_BYTES),
+                0 => left,
+                missing => left.min(missing),
+            };
+            let chunk_bytes = bytes.min(self.scratch.len());
+            let (count, fill) = connection.fill(buffers, now, bytes, &mut self.scratch[..chunk_bytes]);
             self.gateway.monitor().metrics.bytes_in += count as u64;
             allowance = Some(left.saturating_sub(count));
             match fill {

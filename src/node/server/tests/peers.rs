@@ -1,7 +1,7 @@
 //! Connections between nodes. The test plays one of the peers.
 
 use super::*;
-use crate::limits::{PEER_BULK_MAX_BYTES, UNSENT_BYTES_MAX};
+use crate::limits::{PeerOutput, UNSENT_BYTES_MAX};
 use synod_engine::env::Environment;
 use synod_engine::event::{FrameSummary, Place};
 use synod_gateway::limits::TRACE_TIMEOUT;
@@ -199,7 +199,8 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
         node.server_mut().send(NodeId(2), 77, last);
     });
     let waits = node.gauges().output_bytes;
-    assert!(waits <= PEER_BULK_MAX_BYTES + (1 << 20), "{waits} bytes");
+    let limits = node.ask(|node| PeerOutput::within(node.server().config.buffer_bytes));
+    assert!(waits <= limits.bulk_bytes + (1 << 20), "{waits} bytes");
     let mut pieces = 0;
     loop {
         match link.receive().expect("the link stays") {
