@@ -4,7 +4,6 @@ use crate::layout::stream::{self, Activity, Counters, Group, Id, Pending};
 use crate::layout::{Kind, list, sorted_set};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
-use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
 
 /// The value of a key.
@@ -132,10 +131,10 @@ impl Builder {
     /// Adds an element. A group must precede its consumers and pending entries. The error says what is wrong.
     pub fn add(&mut self, element: &Element<'_>) -> Result<(), String> {
         match (self.kind, element) {
-            (Kind::Hash, Element::Field(field, value)) => self.insert(word(field)?, word(value)?),
-            (Kind::Set, Element::Item(member)) => self.insert(word(member)?, b""),
-            (Kind::List, Element::Item(item)) => self.insert(&list::nth(self.tree.len() as u64), word(item)?),
-            (Kind::SortedSet, Element::Scored(member, score)) => self.add_scored(word(member)?, *score),
+            (Kind::Hash, Element::Field(field, value)) => self.insert(field, value),
+            (Kind::Set, Element::Item(member)) => self.insert(member, b""),
+            (Kind::List, Element::Item(item)) => self.insert(&list::nth(self.tree.len() as u64), item),
+            (Kind::SortedSet, Element::Scored(member, score)) => self.add_scored(member, *score),
             (Kind::Stream, Element::Counters(counters)) => {
                 self.counters = *counters;
                 Ok(())
@@ -177,8 +176,6 @@ impl Builder {
         if !self.tree.contains(&[&stream::consumers_prefix(group), pending.owner].concat()) {
             self.add(&Element::Consumer(group, pending.owner, Activity::at(pending.delivered_ms)))?;
         }
-        // Import writes this element together with its index.
-        word(&[group, pending.owner].concat())?;
         self.insert(&subkey, &pending.encode())?;
         self.insert(&id.subkey(&stream::owned_prefix(group, pending.owner)), b"")
     }
@@ -212,12 +209,5 @@ impl Builder {
             true => Err(format!("the {} has no elements", self.kind.name())),
             false => Ok(self.tree),
         }
-    }
-}
-
-fn word(bytes: &[u8]) -> Result<&[u8], String> {
-    match bytes.len() {
-        ..=VALUE_BYTES_MAX => Ok(bytes),
-        length => Err(format!("an element has {length} bytes, at most {VALUE_BYTES_MAX}")),
     }
 }

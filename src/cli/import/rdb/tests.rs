@@ -190,7 +190,7 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x00\x00\x01v", "the key is empty"),
         (b"\xfe\x01\x00\x00\x01v", "the key is empty"),
         (&[b"\x00\x01k", &long[..]].concat(), "the value has 16777217 bytes"),
-        (&[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(), "an element has 16777217 bytes"),
+        (&[b"\x04\x01k\x01", &long[..], &long[..]].concat(), "an element has 33554434 bytes"),
         (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
