@@ -467,6 +467,7 @@ impl<F: Files> Turn<F> {
                 Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
+                Directive::SendFreeMemory { to, bytes } => env.send(to, 0, Frame::FreeMemory { bytes }),
                 Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
                     let principal = Vec::new();

@@ -44,7 +44,7 @@ mod upgrades;
 mod watches;
 
 pub(super) use outcomes::name_of;
-pub(super) use quota::KnownQuotas;
+pub(super) use quota::{KnownQuotas, data_bytes};
 pub(super) use read_leases::check_read_leases;
 pub(super) use replies::ExpectedReply;
 pub(super) use salvage::Replay;

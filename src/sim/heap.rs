@@ -6,7 +6,7 @@ use synod_paxos::time::Time;
 /// The limit once the shortage has ended, bytes.
 const PLENTY_BYTES: u64 = 1 << 31;
 
-/// The memory of a process that runs short of it.
+/// The memory of a process that measures it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heap {
     limit_bytes: u64,
@@ -20,6 +20,11 @@ pub(super) struct Heap {
 }
 
 impl Heap {
+    /// One whose limit stays.
+    pub(super) fn of(limit_bytes: u64) -> Heap {
+        Heap::limited(limit_bytes, Time(u64::MAX))
+    }
+
     pub(super) fn limited(limit_bytes: u64, until: Time) -> Heap {
         Heap { limit_bytes, until, usage: 0, usage_peak: 0, history_bytes: 0 }
     }

@@ -36,6 +36,7 @@ pub(super) fn frame(frame: &Frame) -> Option<String> {
         Frame::Hello(_)
         | Frame::Roster { .. }
         | Frame::Progress(_)
+        | Frame::FreeMemory { .. }
         | Frame::Ping { .. }
         | Frame::Pong { .. }
         | Frame::Debug { .. }
@@ -220,7 +221,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 74] = [
+pub const RULES: [(&str, &str); 75] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -281,6 +282,7 @@ pub const RULES: [(&str, &str); 74] = [
     ("old-read-is-exact", "a read at an old revision shows exactly the keys of that revision"),
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
+    ("accepted-data-comes-out", "what the store has accepted can be exported, imported, and popped at a full quota"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
     ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
     ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),

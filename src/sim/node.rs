@@ -80,6 +80,8 @@ pub(super) struct SimNode {
     pub redis_timeout: Duration,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
+    /// The real memory of its next processes; `None`: they do not measure it.
+    pub(super) memory_bytes: Option<u64>,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -214,6 +216,7 @@ impl SimNode {
             usual_speed: DiskSpeed::FAST,
             never_blocks: false,
             entry_bytes: usize::MAX,
+            memory_bytes: None,
             redis_timeout: synod_gateway::redis::session::TIMEOUT,
             process: None,
             has_power: true,
@@ -411,6 +414,7 @@ impl SimNode {
             Process { turn, env: SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone()) };
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
+        process.env.heap = self.memory_bytes.map(Heap::of);
         process.env.set_build(self.build());
         process.env.set_join(self.join.clone());
         process.env.set_redis_timeout(self.redis_timeout);

@@ -225,6 +225,7 @@ impl ClientMachine {
             | Frame::Paxos(_)
             | Frame::Roster { .. }
             | Frame::Progress(_)
+            | Frame::FreeMemory { .. }
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_)

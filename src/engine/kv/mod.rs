@@ -95,7 +95,7 @@ pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
 pub(crate) use replies::{CLIENT_REPLY_BYTES_MAX, REPLY_OVERHEAD_BYTES};
-pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX, UnitLimits};
+pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX, UnitLimits, UnitMemory};
 pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};
 pub use state::State;

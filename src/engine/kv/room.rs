@@ -4,7 +4,7 @@
 //! `removals-keep-their-reply`: A unit that removes a key or an element takes effect only if the log holds its reply. *Else*
 //! only the leader's memory would have the popped elements, and a failover would lose them.
 //!
-//! `units-fit-memory`: A unit is stopped before its changes take more memory than the data leaves free at any member.
+//! `units-fit-memory`: A unit is stopped before its changes take more memory than any member can spare.
 
 use super::effect::EFFECTS_BYTES_MAX;
 use super::txn::ANSWER_BYTES_MAX;
@@ -26,14 +26,26 @@ pub(crate) struct UnitLimits {
     pub(crate) bytes: usize,
     /// Whether the version in force has chains. Without them, the changes must fit one entry.
     pub(crate) has_chains: bool,
-    /// The memory that the data leaves free at every member, in bytes, and the member that has least.
-    pub(crate) free: (u64, NodeId),
+    /// That of the member that has least.
+    pub(crate) memory: UnitMemory,
+}
+
+/// The memory that a member can spare for one unit. Less memory compares as lower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct UnitMemory {
+    pub(crate) bytes: u64,
+    pub(crate) node: NodeId,
+    /// Whether it follows from the member's real memory, instead of its quota.
+    pub(crate) is_measured: bool,
 }
 
 impl UnitLimits {
     /// Those of one entry, with unlimited memory.
-    pub(crate) const DEFAULT: UnitLimits =
-        UnitLimits { bytes: UNIT_BYTES, has_chains: false, free: (u64::MAX, NodeId(0)) };
+    pub(crate) const DEFAULT: UnitLimits = UnitLimits {
+        bytes: UNIT_BYTES,
+        has_chains: false,
+        memory: UnitMemory { bytes: u64::MAX, node: NodeId(0), is_measured: false },
+    };
 
     /// Whether a unit may have effects of this many bytes.
     pub(super) fn check_effects(&self, bytes: usize) -> Result<(), Stop> {
@@ -46,28 +58,31 @@ impl UnitLimits {
 
     /// `units-fit-memory`: whether a unit may take this many bytes until it is applied.
     pub(super) fn check_memory(&self, bytes: u64) -> Result<(), Stop> {
-        if bytes <= self.free.0 { Ok(()) } else { Err(self.no_memory()) }
+        if bytes <= self.memory.bytes { Ok(()) } else { Err(self.memory.refusal()) }
     }
 
-    /// The limit of a script's heap. While the script runs, its changes take at most the other half of the free memory.
+    /// The limit of a script's heap. While the script runs, its changes take at most the other half of the unit's memory.
     pub(super) fn heap_bytes(&self) -> usize {
-        let half = usize::try_from(self.free.0 / 2).unwrap_or(usize::MAX);
+        let half = usize::try_from(self.memory.bytes / 2).unwrap_or(usize::MAX);
         self.bytes.saturating_mul(HEAP_PER_UNIT).min(half.max(HEAP_BYTES))
     }
 
     /// Why a script gets no more than that.
     pub(super) fn heap_limit(&self) -> Stop {
         match self.heap_bytes() {
-            bytes if bytes / HEAP_PER_UNIT < self.bytes => self.no_memory(),
+            bytes if bytes / HEAP_PER_UNIT < self.bytes => self.memory.refusal(),
             bytes => Stop::HeapBytes(bytes),
         }
     }
+}
 
-    fn no_memory(&self) -> Stop {
-        let (free, node) = (round_size(self.free.0), self.free.1);
+impl UnitMemory {
+    fn refusal(self) -> Stop {
+        let (bytes, node) = (round_size(self.bytes), self.node);
+        let more = if self.is_measured { "more memory" } else { "a higher --quota" };
         Stop::OverQuota(format!(
-            "it needs more memory than the {free} that the data leaves free at {node}; work in smaller steps, delete keys, \
-             or give {node} more memory or a higher --quota"
+            "it needs more memory than the {bytes} that {node} can spare; work in smaller steps, delete keys, or give {node} \
+             {more}. LTRIM, HDEL, ZREMRANGEBYRANK, XDEL and DEL remove a large element without reading it"
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! Which quota counts at this node, given its memory and its peers' reports, and the room for replies that follows from it.
+//! Which quota counts at this node, given its memory and its peers' reports; the memory for a unit; and the room for replies.
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
@@ -7,14 +7,22 @@ use super::machine::Machine;
 use super::memory::{Memory, unmarked};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
+use crate::kv::UnitMemory;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
+use synod_proto::wire::body::BODY_BYTES_MAX;
 
-/// Beside the unused quota, a unit may take this fraction of the quota, so that a full store can be emptied in large steps.
+/// A unit may take this fraction of a member's free memory. The rest serves other requests, and what the estimate misses.
+const FREE_MEMORY_PER_UNIT: u64 = 2;
+/// However little is free, a unit may take this much, so that deletes go on. It is about what one entry takes; bytes.
+const MEASURED_UNIT_BYTES_MIN: u64 = 8 << 20;
+/// At a member that does not report its memory, a unit may take the unused quota and this fraction of the quota.
 /// The default quota and a lowered one both leave that much memory in reserve.
 const QUOTA_PER_UNIT_RESERVE: u64 = 8;
-/// A unit may always take this much memory, bytes.
-const UNIT_MEMORY_MIN: u64 = 32 << 20;
+/// There it may always take this much, bytes.
+const UNMEASURED_UNIT_BYTES_MIN: u64 = 32 << 20;
+/// Both minimums shrink with the size of entries in simulations, but not below this; bytes.
+const SCALED_UNIT_BYTES_MIN: u64 = 16 << 10;
 
 impl Machine {
     /// The usage, and the quotas that this node knows of.
@@ -41,15 +49,36 @@ impl Machine {
         }
     }
 
-    /// `units-fit-memory`. Learners apply every chain too, so their quotas count here.
+    /// `units-fit-memory`. Learners apply every chain too, so their memory counts here.
     pub(super) fn update_unit_limits(&mut self) {
-        let learners = self.replica.membership().learners().iter();
-        let reported = learners.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
-        let (quota, node) = reported.fold(self.quota().lowest, Ord::min);
-        let free = quota.saturating_sub(self.state.usage()).saturating_add(quota / QUOTA_PER_UNIT_RESERVE);
+        let (own, members) = (self.settings.node, self.replica.membership());
+        let peers = members.voters().iter().chain(members.learners()).filter(|node| **node != own);
+        let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
+        let least = reported.fold(self.unit_memory_at(own, self.own_quota_bytes()), Ord::min);
         let limits = &mut self.clients.runner.limits;
-        limits.free = (free.max(UNIT_MEMORY_MIN), node);
+        limits.memory = least;
         limits.has_chains = self.state.has(Capability::Chains);
+    }
+
+    /// The memory that a unit may take at a member with this quota.
+    fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
+        let usage = self.state.usage();
+        let scaled = |bytes: u64| (bytes * self.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
+        let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
+        let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
+        let Some(free) = self.reports.free_memory(node, usage) else { return by_quota };
+        let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
+        let measured = UnitMemory { bytes, node, is_measured: true };
+        // An absent member cannot take back a low report, and will probably start with a compact heap.
+        let is_present = node == self.settings.node || self.identity.links.connected().contains(&node);
+        if is_present { measured } else { measured.max(by_quota) }
+    }
+
+    /// A member, which may be this node, has measured its memory.
+    pub(super) fn on_free_memory(&mut self, node: NodeId, bytes: u64) {
+        if self.replica.membership().is_member(node) {
+            self.reports.note_free_memory(node, bytes, self.state.usage());
+        }
     }
 
     /// The last measurement of this node's memory.
@@ -65,6 +94,7 @@ impl Machine {
     pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
         let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
+        self.on_free_memory(self.settings.node, memory.free_bytes());
         self.fit_history();
         self.note_reply_room();
         directives.extend(change.map(|is_short| match is_short {

@@ -42,6 +42,10 @@ impl Memory {
         self.used > self.limit - self.reserve() / 2
     }
 
+    pub(super) fn free_bytes(self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+
     /// The highest usage that leaves the reserve free, if the overhead stays as it is at `usage`.
     fn usage_max(self, usage: u64) -> u64 {
         let overhead = self.used.saturating_sub(usage);

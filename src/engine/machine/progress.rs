@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Health, NodeId};
 use synod_proto::wire::Progress;
-use synod_proto::wire::hello::FEATURE_PROGRESS;
+use synod_proto::wire::hello::{FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
 
 impl Machine {
     /// A sync of the log has taken this time.
@@ -49,7 +49,11 @@ impl Machine {
             return;
         }
         let progress = self.own_progress(now);
-        directives.extend(readers.into_iter().map(|to| Directive::SendProgress { to, progress: progress.clone() }));
+        for to in readers {
+            directives.push(Directive::SendProgress { to, progress: progress.clone() });
+            let memory = self.memory.last().filter(|_| identity.both_know(to, FEATURE_FREE_MEMORY));
+            directives.extend(memory.map(|memory| Directive::SendFreeMemory { to, bytes: memory.free_bytes() }));
+        }
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {

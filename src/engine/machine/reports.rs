@@ -1,4 +1,4 @@
-//! The last PROGRESS report of each peer, and when this node's next one is due.
+//! The last PROGRESS report of each peer, the free memory of each member, and when this node's next report is due.
 //!
 //! A report is replaced only by the next one, so that of an absent voter stays until this process ends. Only a lowered
 //! quota lapses.
@@ -23,6 +23,8 @@ const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 pub(super) struct Reports {
     /// At most one for each member.
     last: BTreeMap<NodeId, Report>,
+    /// The free memory of each member that measures it, and this node's usage when it learned that; bytes.
+    free_memory: BTreeMap<NodeId, (u64, u64)>,
     /// The members whose security a dial has found too weak, and when.
     weaknesses: BTreeMap<NodeId, (Time, Weakness)>,
     /// The end of the chosen prefix at recent times, oldest first. One is kept that is older than an election timeout.
@@ -59,6 +61,16 @@ impl Reports {
         self.last.get(&peer)?.keeps_up_since
     }
 
+    pub(super) fn note_free_memory(&mut self, member: NodeId, bytes: u64, usage: u64) {
+        self.free_memory.insert(member, (bytes, usage));
+    }
+
+    /// The free memory of a member at this `usage`. Data that was added since its report will take memory there too.
+    pub(super) fn free_memory(&self, member: NodeId, usage: u64) -> Option<u64> {
+        let (bytes, usage_then) = *self.free_memory.get(&member)?;
+        Some(bytes.saturating_sub(usage.saturating_sub(usage_then)))
+    }
+
     pub(super) fn on_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness) {
         self.weaknesses.insert(peer, (now, weakness));
     }
@@ -88,6 +100,7 @@ impl Reports {
     /// Drops the reports of nodes that are no longer members.
     pub(super) fn keep_only(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.last.retain(|node, _| is_member(*node));
+        self.free_memory.retain(|node, _| is_member(*node));
         self.weaknesses.retain(|node, _| is_member(*node));
     }
 

@@ -481,6 +481,9 @@ impl Stage {
                 Effect::SendProgress { to, progress } => {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
+                Effect::SendFreeMemory { to, bytes } => {
+                    self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes }.into(), first_line);
+                }
                 Effect::Forward { to, relay, request, heartbeat, .. } => {
                     let input = Input::Forward { from: id, relay, request, heartbeat };
                     self.send(id, to, "FORWARD", input.into(), first_line);

@@ -153,6 +153,7 @@ impl Stage {
                 let config = progress.config.as_ref().map_or(1, |config| config.number);
                 format!("{kind} applied={} config={config}", progress.applied)
             }
+            Input::FreeMemory { bytes, .. } => format!("{kind} bytes={bytes}"),
             Input::Forward { request, .. } => format!("{kind} {}", of_request(&request.op)),
             Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
             other => unreachable!("{other:?} is no message"),

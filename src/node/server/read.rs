@@ -154,6 +154,7 @@ impl Server {
             Frame::Paxos(_)
             | Frame::Roster { .. }
             | Frame::Progress(_)
+            | Frame::FreeMemory { .. }
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_) => self.on_peer_frame((number, role), header.request_id, frame, now),

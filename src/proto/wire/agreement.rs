@@ -174,6 +174,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         | FrameType::Error
         | FrameType::Roster
         | FrameType::Progress
+        | FrameType::FreeMemory
         | FrameType::Forward
         | FrameType::ForwardReply
         | FrameType::Debug

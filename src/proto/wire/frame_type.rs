@@ -41,13 +41,14 @@ pub enum FrameType {
     DebugReply = 0x29,
     Progress = 0x2a,
     Pause = 0x2b,
+    FreeMemory = 0x2f,
     Request = 0x30,
     Reply = 0x31,
 }
 
 impl FrameType {
     /// Every type, ordered by byte.
-    pub const ALL: [FrameType; 34] = [
+    pub const ALL: [FrameType; 35] = [
         FrameType::Hello,
         FrameType::Ping,
         FrameType::Pong,
@@ -80,6 +81,7 @@ impl FrameType {
         FrameType::DebugReply,
         FrameType::Progress,
         FrameType::Pause,
+        FrameType::FreeMemory,
         FrameType::Request,
         FrameType::Reply,
     ];
@@ -161,6 +163,7 @@ impl FrameType {
             FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
             FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
             FrameType::Progress => hello::FEATURE_PROGRESS,
+            FrameType::FreeMemory => hello::FEATURE_FREE_MEMORY,
             FrameType::Pause => hello::FEATURE_PAUSE,
             _ => 0,
         }

@@ -55,6 +55,8 @@ pub const FEATURE_TLS_REQUIRED: u64 = 8192;
 pub const FEATURE_USERS: u64 = 16384;
 /// Feature bit: the node reads PAUSE.
 pub const FEATURE_PAUSE: u64 = 1 << 16;
+/// Feature bit: the node reads FREE_MEMORY.
+pub const FEATURE_FREE_MEMORY: u64 = 1 << 19;
 /// Feature bit: the node was started with `--join`. It founds a cluster only on request, and knows that request.
 pub const FEATURE_JOIN: u64 = 2048;
 /// Feature bit of a client's HELLO: the sender is a node that only asks who is there. In the answer: the addresses of the
@@ -72,6 +74,7 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_CLOCKS
     | FEATURE_READ_CONFIRMATION
     | FEATURE_PROGRESS
+    | FEATURE_FREE_MEMORY
     | FEATURE_PAUSE;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.

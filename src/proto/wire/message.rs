@@ -59,6 +59,8 @@ pub enum Frame {
         /// Explanation for a person, at most 1 KiB.
         detail: String,
     },
+    /// Between nodes, after a PROGRESS: how far the sender's process is below its memory limit.
+    FreeMemory { bytes: u64 },
 }
 
 impl Frame {
@@ -69,6 +71,7 @@ impl Frame {
             Frame::Paxos(message) => message.name(),
             Frame::Roster { .. } => "ROSTER",
             Frame::Progress(_) => "PROGRESS",
+            Frame::FreeMemory { .. } => "FREE_MEMORY",
             Frame::Transfer(transfer) => transfer.name(),
             Frame::Forward { .. } => "FORWARD",
             Frame::ForwardReply(_) => "FORWARD_REPLY",
@@ -91,6 +94,7 @@ impl FrameType {
             Frame::Paxos(message) => FrameType::of_message(message),
             Frame::Roster { .. } => FrameType::Roster,
             Frame::Progress(_) => FrameType::Progress,
+            Frame::FreeMemory { .. } => FrameType::FreeMemory,
             Frame::Transfer(transfer) => transfer.frame_type(),
             Frame::Forward { .. } => FrameType::Forward,
             Frame::ForwardReply(_) => FrameType::ForwardReply,

@@ -169,6 +169,6 @@ fn reserve_halves(words: &[Bytes]) -> u64 {
 }
 
 /// The usage without kept replies, which have a room of their own.
-pub(super) fn data_bytes(state: &State) -> u64 {
+pub(crate) fn data_bytes(state: &State) -> u64 {
     state.bytes() + 160 * (state.keys() + state.leases()) as u64 + state.collection_overhead_bytes()
 }

@@ -15,7 +15,7 @@ pub(super) const EVENT: &str = "HTTP locks and ranges";
 const WAITERS: usize = 3;
 const WAITER_TTL: Duration = Duration::from_secs(15);
 
-fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
+pub(super) fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
     if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
 }
 

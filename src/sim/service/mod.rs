@@ -6,10 +6,11 @@
 //!   connection, and whatever other clients do short of real overload.
 //!
 //! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
-//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP.
+//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP. `drain`: taking the data out.
 
 mod calls;
 mod dialect;
+mod drain;
 mod neighbour;
 mod refusals;
 mod resident;
@@ -38,6 +39,8 @@ use synod_proto::wire::{self, Frame, RequestOp, frame};
 const FIRST_NAME: usize = 300;
 /// Space that the quota leaves, bytes.
 const FREE_BYTES: u64 = 512 << 10;
+/// The least memory of a node, bytes. It does not lower that quota.
+const MEMORY_BYTES_MIN: u64 = 32 << 20;
 /// A cluster is healthy once its nodes have followed one leader for this time, which outlasts their reports and redials.
 const STEADY: Duration = Duration::from_millis(2_500);
 /// Longest time until it is.
@@ -56,9 +59,9 @@ struct Service<'a> {
 }
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
-/// written, one for each kind of misbehaviour, and one for the HTTP calls.
+/// written, one for each kind of misbehaviour, one for the HTTP calls, and one for the drain.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
-    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS).chain([calls::EVENT])
+    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS).chain([calls::EVENT, drain::EVENT])
 }
 
 /// Runs the phase. All other clients have been served, and stay silent.
@@ -69,7 +72,7 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     service.rng.shuffle(&mut refusals);
     refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
     refusals.into_iter().try_for_each(|refusal| service.meet(refusal))?;
-    let checked = service.check_calls();
+    let checked = service.check_calls().and_then(|()| service.drain());
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 
@@ -115,7 +118,7 @@ fn disconnect(cluster: &mut Cluster, host: usize, connection: u64) {
 }
 
 impl Service<'_> {
-    /// Ends the remaining faults, and restarts every node with the newest build and a quota.
+    /// Ends the remaining faults, and restarts every node with the newest build, a quota, and its own amount of memory.
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
         let host = world.cluster.clients.len();
@@ -133,6 +136,7 @@ impl Service<'_> {
             world.cluster.nodes[node].repair();
             world.cluster.nodes[node].upgrade();
             world.cluster.nodes[node].set_quota(Quota { bytes, is_explicit });
+            world.cluster.nodes[node].memory_bytes = Some(MEMORY_BYTES_MIN << rng.u32(..6));
             world.cluster.nodes[node].allow_bursts();
             world.cluster.stop_process(node, StopCause::Killed);
         }

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, others};
 use super::programs::{hold_votes, program, reply, write};
 use crate::kv::SessionRef;
-use crate::machine::{Input, Quota};
+use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -132,8 +132,34 @@ fn a_unit_is_stopped_before_it_fills_the_memory_of_the_smallest_member() {
     // The results would fit the quota.
     for unit in ["spread k 150", "stretch k 25"] {
         let refusal = write(&mut cluster, leader, unit);
-        assert!(refusal.contains(&format!("leaves free at {small}")) && refusal.contains("--quota"), "{refusal}");
+        assert!(refusal.contains(&format!("{small} can spare")) && refusal.contains("--quota"), "{refusal}");
     }
     assert_eq!(write(&mut cluster, leader, "spread k 50"), ";");
     assert_eq!(cluster.machine(small).state().keys(), 50);
+}
+
+#[test]
+fn a_unit_may_take_half_of_the_least_free_memory_whatever_the_quota() {
+    let (mut cluster, leader) = started();
+    let small = others(leader)[0];
+    let memory = |free_mebibytes: u64| Memory { limit: 1 << 30, used: (1024 - free_mebibytes) << 20 };
+    cluster.quotas.insert(small, Quota { bytes: 30 << 20, is_explicit: true });
+    cluster.stop_node(small);
+    cluster.start_node(small, 4);
+    (1..=3).for_each(|id| cluster.measure_memory(NodeId(id), memory(900)));
+    cluster.run(SOON);
+    assert_eq!(write(&mut cluster, leader, "stretch k 25"), ";");
+
+    cluster.measure_memory(small, memory(40));
+    cluster.run(SOON);
+    let refusal = write(&mut cluster, leader, "take l 800000");
+    assert!(refusal.contains(&format!("20 MiB that {small} can spare")) && refusal.contains("LTRIM"), "{refusal}");
+    cluster.measure_memory(small, memory(0));
+    cluster.run(SOON);
+    assert_eq!(write(&mut cluster, leader, "take l 1"), "0123456789;", "small removals go on");
+
+    cluster.stop_node(small);
+    cluster.run(SOON);
+    let refusal = write(&mut cluster, leader, "take l 1200000");
+    assert!(refusal.contains(&format!("32 MiB that {small} can spare")), "its last report has lapsed: {refusal}");
 }

@@ -324,6 +324,7 @@ impl Cluster {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
+                Directive::SendFreeMemory { to, bytes } => self.send(from, to, Input::FreeMemory { from, bytes }),
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
                     self.send(from, to, Input::Forward { from, relay, request, heartbeat });
                 }

@@ -372,6 +372,7 @@ pub(super) fn any_frame() -> impl Strategy<Value = Frame> {
         8 => message().prop_map(Frame::Paxos),
         1 => (any::<bool>(), roster()).prop_map(|(founded, roster)| Frame::Roster { founded, roster }),
         1 => progress().prop_map(Frame::Progress),
+        1 => any::<u64>().prop_map(|bytes| Frame::FreeMemory { bytes }),
         1 => transfer().prop_map(Frame::Transfer),
         1 => forward,
         1 => reply().prop_map(Frame::ForwardReply),
