@@ -187,6 +187,7 @@ impl Builder {
         }
     }
 
+    /// `accepted-data-comes-out`: the only limit is that of the store.
     fn insert(&mut self, subkey: &[u8], value: &[u8]) -> Result<(), String> {
         let bytes = subkey.len() + value.len();
         if bytes > ELEMENT_BYTES_MAX {

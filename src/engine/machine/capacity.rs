@@ -60,7 +60,8 @@ impl Machine {
         limits.has_chains = self.state.has(Capability::Chains);
     }
 
-    /// The memory that a unit may take at a member with this quota.
+    /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota counts only where the memory is
+    /// not known, because a full quota may leave too little to pop one element.
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
         let usage = self.state.usage();
         let scaled = |bytes: u64| (bytes * self.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);

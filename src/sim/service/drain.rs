@@ -19,6 +19,8 @@ const RULE: &str = "accepted-data-comes-out";
 /// A job takes several entries, and more memory than a full quota would leave to a unit.
 const ENTRY_BYTES: usize = 1 << 10;
 const JOB_BYTES: usize = 6 << 10;
+/// Space that the quota leaves for the copies and jobs, bytes.
+const SPARE_BYTES: u64 = 4 << 20;
 
 /// A reply in RESP2.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,64 +59,53 @@ impl Reply {
 
 impl Service<'_> {
     pub(super) fn drain(&mut self) -> Result<(), Violation> {
-        self.restart_with_small_quota()?;
-        let members = self.world.cluster.majority();
-        let node = members[self.rng.usize(..members.len())];
-        let client = connect(&mut self.world.cluster, self.host, node, Port::Redis);
-        self.world.run_for(MOMENT)?;
         let [copy, jobs] = ["copy", "jobs"].map(|name| format!("{KEY_PREFIX}-service/{name}").into_bytes());
-        let mut queue = Vec::new();
+        let client = self.restart_with_spare_quota(SPARE_BYTES)?;
+        // The large job is the first, so that it is popped while the quota is full.
+        let mut queue = vec![vec![b'j'; JOB_BYTES]];
         for key in self.ask(client, &[b"KEYS", format!("{KEY_PREFIX}*").as_bytes()])?.into_items() {
             let Reply::Bulk(dump) = self.ask(client, &[b"DUMP", &key])? else { continue }; // it has expired
-            self.ask(client, &[b"RESTORE", &copy, b"0", &dump])?;
+            self.ask(client, &[b"RESTORE", &copy, b"0", &dump, b"REPLACE"])?;
             let is_same = self.ask(client, &[b"DUMP", &copy])? == Reply::Bulk(dump);
             require(is_same, RULE, || format!("{} differs from its imported copy", key.escape_ascii()))?;
             if self.ask(client, &[b"TYPE", &copy])?.begins_with("+list") {
                 queue.extend(self.ask(client, &[b"LRANGE", &copy, b"0", b"-1"])?.into_items());
             }
-            self.ask(client, &[b"DEL", &copy])?;
         }
-        // Large jobs come first, so that the first one is popped while the quota is full.
-        let large = std::iter::repeat_n(vec![b'j'; JOB_BYTES], 8);
-        let filling = (1..4).flat_map(|step| std::iter::repeat_n(vec![b'f'; JOB_BYTES >> (2 * step)], 4));
-        let (mut accepted, mut is_full) = (Vec::new(), false);
-        for job in large.chain(queue).chain(filling) {
-            is_full = self.try_ask(client, &[b"RPUSH", &jobs, &job])?.begins_with("-OOM");
-            accepted.extend((!is_full).then_some(job));
+        for job in &queue {
+            self.ask(client, &[b"RPUSH", &jobs, job])?;
         }
-        if is_full && accepted.first().is_some_and(|job| job.len() == JOB_BYTES) {
-            self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
-        }
-        for job in accepted {
+        disconnect(&mut self.world.cluster, self.host, client);
+
+        let client = self.restart_with_spare_quota(0)?;
+        for job in queue {
             let is_same = self.ask(client, &[b"LPOP", &jobs])? == Reply::Bulk(job);
             require(is_same, RULE, || "LPOP returns another job than was pushed".into())?;
         }
         disconnect(&mut self.world.cluster, self.host, client);
+        self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
         Ok(())
     }
 
-    /// The restart also ends the neighbour's connections. The quota leaves space for a few jobs, or for a copy of any key.
-    fn restart_with_small_quota(&mut self) -> Result<(), Violation> {
+    /// Returns a Redis connection to a random member. The restart also ends the neighbour's connections.
+    fn restart_with_spare_quota(&mut self, spare_bytes: u64) -> Result<u64, Violation> {
         let cluster = &mut self.world.cluster;
         let machines = cluster.nodes.iter().filter_map(|node| node.machine());
-        let used_bytes = machines.map(|machine| data_bytes(machine.state())).max().unwrap_or(0);
-        let bytes = used_bytes + 4 * JOB_BYTES as u64;
+        let bytes = machines.map(|machine| data_bytes(machine.state())).max().unwrap_or(0) + spare_bytes;
         for node in 0..cluster.nodes.len() {
             cluster.nodes[node].set_quota(Quota { bytes, is_explicit: true });
             cluster.nodes[node].entry_bytes = ENTRY_BYTES;
             cluster.stop_process(node, StopCause::Killed);
         }
-        await_health(self.world, PROTOCOL_VERSION_MAX)
+        await_health(self.world, PROTOCOL_VERSION_MAX)?;
+        let members = self.world.cluster.majority();
+        let node = members[self.rng.usize(..members.len())];
+        let client = connect(&mut self.world.cluster, self.host, node, Port::Redis);
+        self.world.run_for(MOMENT).map(|()| client)
     }
 
     /// Runs a command that must succeed.
     fn ask(&mut self, client: u64, words: &[&[u8]]) -> Result<Reply, Violation> {
-        let reply = self.try_ask(client, words)?;
-        let text = || format!("{} {} gets {reply:?}", words[0].escape_ascii(), words[1].escape_ascii());
-        require(!reply.begins_with("-"), RULE, text).map(|()| reply)
-    }
-
-    fn try_ask(&mut self, client: u64, words: &[&[u8]]) -> Result<Reply, Violation> {
         let mut request = format!("*{}\r\n", words.len()).into_bytes();
         for word in words {
             request.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
@@ -125,7 +116,8 @@ impl Service<'_> {
         let deadline = cluster.now + REPLY_TIMEOUT;
         loop {
             if let Some(reply) = Reply::take(&mut &self.world.cluster.sockets[&client][..]) {
-                return Ok(reply);
+                let text = || format!("{} {} gets {reply:?}", words[0].escape_ascii(), words[1].escape_ascii());
+                return require(!reply.begins_with("-"), RULE, text).map(|()| reply);
             }
             let is_early = self.world.cluster.now <= deadline;
             require(is_early, RULE, || format!("{} gets no reply", words[0].escape_ascii()))?;
