@@ -3,7 +3,7 @@
 //! DUMP and RESTORE stand for `synod export` and `synod import`, which read and build collections with the same code.
 
 use super::calls::require;
-use super::{MOMENT, REPLY_TIMEOUT, Service, await_health, connect, disconnect};
+use super::{MOMENT, REPLY_TIMEOUT, STEADY, Service, await_health, connect, disconnect};
 use crate::checks::data_bytes;
 use crate::network::Host;
 use crate::node::StopCause;
@@ -84,7 +84,8 @@ impl Service<'_> {
         }
         disconnect(&mut self.world.cluster, self.host, client);
         self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
-        Ok(())
+        // The directories are checked next. A snapshot may just have replaced a much larger one, which is not removed yet.
+        self.world.run_for(STEADY)
     }
 
     /// Returns a Redis connection to a random member. The restart also ends the neighbour's connections.
