@@ -326,6 +326,7 @@ impl Cluster {
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
                 Directive::AuthorOfForward(named) => author = Some(named),
+                Directive::SendFreeMemory { to, bytes } => self.send(from, to, Input::FreeMemory { from, bytes }),
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
                     let input = match author.take() {
                         None => Input::Forward { from, relay, request, heartbeat },
