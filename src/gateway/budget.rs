@@ -4,8 +4,10 @@
 //! and the memory of TLS, which leaves a quarter of the limit to the others.
 //!
 //! Replies. Above half of the limit, a client's next request is taken only while little output waits for that client, so
-//! each client gets its turn. Above three quarters, a request with a large reply is refused as `busy` before it begins.
-//! Small replies may use the rest, so clients that do not read their replies do not block the others.
+//! each client gets its turn. `large-replies-leave-space`: large replies may fill three quarters. Beyond that, a write is
+//! refused as `busy` before it runs, and a read at the latest when its reply arrives. Small replies may use the rest, so clients
+//! that do not read their replies do not block the others. A value may be larger than the whole limit, so one reply
+//! counts as at most half of it.
 //!
 //! Input. Near the limit, a client without an unfinished request is read in small pieces, which is enough for most
 //! requests. Clients with an unfinished request wait. Otherwise such requests could fill the memory, and none could be
@@ -49,6 +51,8 @@ pub(crate) enum Pressure {
 #[derive(Debug, Default)]
 pub struct Budget {
     bytes_max: usize,
+    /// A lower limit for [`Budget::spare_reply_bytes`].
+    spare_bytes_max: Option<usize>,
     held: Held,
     /// Clients that are read again when the sum is below the limit.
     stalled: BTreeSet<u64>,
@@ -64,6 +68,12 @@ pub struct Budget {
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Budget {
         Budget { bytes_max, ..Budget::default() }
+    }
+
+    /// For a simulator, whose short values must meet the limits: replaces that of all connections, and lowers that of a
+    /// write's reply at its first attempt.
+    pub fn scale_down(&mut self, bytes_max: usize, spare_bytes_max: Option<usize>) {
+        (self.bytes_max, self.spare_bytes_max) = (bytes_max, spare_bytes_max);
     }
 
     /// The sums.
@@ -117,9 +127,19 @@ impl Budget {
         }
     }
 
-    /// A value may be larger than the whole limit, so it never needs more than half of it to be free.
+    /// The most that counts of one reply.
+    pub(crate) fn counted_bytes_max(&self) -> usize {
+        self.bytes_max / 2
+    }
+
     pub(crate) fn has_room_for_answer(&self, bytes: usize) -> bool {
-        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.bytes_max / 2) <= self.bytes_max / 4 * 3
+        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes.min(self.counted_bytes_max()) <= self.bytes_max / 4 * 3
+    }
+
+    /// The most that a write may reserve for a reply of unknown size. Such guesses take only the first quarter.
+    pub(crate) fn spare_reply_bytes(&self) -> usize {
+        let spare = (self.bytes_max / 4).saturating_sub(self.outgoing()).max(SMALL_ANSWER_BYTES);
+        self.spare_bytes_max.map_or(spare, |most| most.min(spare))
     }
 
     /// Whether a reply of this size would leave most of the memory free.

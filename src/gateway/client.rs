@@ -1,7 +1,7 @@
 //! What the gateway keeps for every client, whatever its protocol.
 
 use crate::access::Identity;
-use crate::budget::Held;
+use crate::budget::{Budget, Held};
 use crate::buffers::Buffers;
 use crate::in_flight::InFlight;
 use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, CLIENT_OUTPUT_LOW_BYTES, LINGER, TYPED_BYTES_MAX};
@@ -42,6 +42,8 @@ pub(crate) struct Client {
     pub(crate) state: State,
     /// Its part of the budget's sums.
     pub(crate) counted: Held,
+    /// By how much its longest expected or unsent reply exceeds what counts of one, bytes.
+    pub(crate) uncounted_bytes: usize,
     pub(crate) timer: Timer,
 }
 
@@ -102,6 +104,7 @@ impl Client {
             has_watched: false,
             state: State::Open,
             counted: Held::default(),
+            uncounted_bytes: 0,
             timer: Timer::default(),
         }
     }
@@ -127,6 +130,11 @@ impl Client {
 
     pub(crate) fn unsent_bytes(&self) -> usize {
         self.buffers.output.len()
+    }
+
+    /// A reply of this size is expected or has arrived.
+    pub(crate) fn note_reply(&mut self, bytes: usize, budget: &Budget) {
+        self.uncounted_bytes = self.uncounted_bytes.max(bytes.saturating_sub(budget.counted_bytes_max()));
     }
 
     /// Whether so much output is unsent that input should wait. The threshold is lower during a pause, so that a client

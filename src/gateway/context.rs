@@ -52,10 +52,8 @@ pub(crate) struct LocalAnswer {
 /// What a request costs the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
-    /// Upper bound on its reply. The request is refused as `busy` unless this much memory is free.
+    /// Upper bound on its reply. The request reserves this memory until the reply comes, or is refused as `busy`.
     pub(crate) reply_bytes: usize,
-    /// The part of that which is reserved until the reply comes.
-    pub(crate) reserved_bytes: usize,
     /// How much of the request's deadline has already passed in the socket.
     pub(crate) waited: Duration,
 }
@@ -65,7 +63,7 @@ impl Cost {
     pub(crate) const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
 
     pub(crate) const fn reserving(bytes: usize) -> Cost {
-        Cost { reply_bytes: bytes, reserved_bytes: bytes, waited: Duration::ZERO }
+        Cost { reply_bytes: bytes, waited: Duration::ZERO }
     }
 }
 
@@ -74,8 +72,7 @@ impl Context<'_> {
     pub(crate) fn admit(&mut self, request_id: u64, request: Request, mut cost: Cost) {
         // The machine's queues count only the beginning of a large request.
         if request.op.is_large() {
-            let bytes = request.op.payload_bytes();
-            (cost.reply_bytes, cost.reserved_bytes) = (cost.reply_bytes + bytes, cost.reserved_bytes + bytes);
+            cost.reply_bytes += request.op.payload_bytes();
         }
         if self.accept(request_id, &request.op, cost) {
             let id = self.request_id(request_id);
@@ -130,9 +127,10 @@ impl Context<'_> {
         }
         // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && self.shared.budget.has_room_for_answer(cost.reply_bytes);
-        let reserved_bytes = if is_accepted { cost.reserved_bytes } else { 0 };
-        let kind = RequestKind::of(op);
-        self.client.in_flight.insert(request_id, reserved_bytes, Arrival { kind, at });
+        let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };
+        self.client.note_reply(reserved_bytes, &self.shared.budget);
+        let (kind, is_read) = (RequestKind::of(op), !op.has_effect() || op.read_only_txn().is_some());
+        self.client.in_flight.insert(request_id, reserved_bytes, is_read, Arrival { kind, at });
         if !is_accepted {
             self.answer(request_id, op, busy_for(cost.waited));
         }

@@ -5,7 +5,7 @@ use crate::budget::{Held, Pressure};
 use crate::client::{Client, Limits, State};
 use crate::context::Context;
 use crate::host::{Action, Node};
-use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, USER_TIMEOUT};
+use crate::limits::{READ_BUDGET_BYTES, USER_TIMEOUT};
 use crate::port::Port;
 use crate::reply_size::answer_bytes;
 use crate::session::{Session, Step};
@@ -84,11 +84,13 @@ impl Driver<'_> {
         let (id, now) = (self.context.request_id(request), self.context.now);
         let Context { client, shared, .. } = &mut self.context;
         if let Some(open) = client.in_flight.remove(request) {
-            // The value may have grown since the request was admitted. Only a read can still be refused.
-            let bytes = if is_value(&reply) { answer_bytes(&reply) } else { 0 };
-            let excess = bytes.saturating_sub(open.answer_bytes);
-            if excess > SMALL_ANSWER_BYTES && !shared.budget.has_room_for_answer(excess) {
+            // `write-that-ran-is-answered`: only a request that has changed nothing can still be refused.
+            let (bytes, budget) = (answer_bytes(&reply), &shared.budget);
+            let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
+            if !fits && (open.is_read || has_large_value(&reply)) {
                 reply.outcome = busy_for(Duration::ZERO);
+            } else {
+                client.note_reply(bytes, budget);
             }
             shared.monitor.metrics.answered(open.arrival, now);
         }
@@ -227,10 +229,14 @@ impl Driver<'_> {
 
     fn count_memory(&mut self) {
         let Context { client, shared, .. } = &mut self.context;
+        let (output, answers) = (client.unsent_bytes(), client.in_flight.bytes() + self.session.held_bytes());
+        let counted_max = shared.budget.counted_bytes_max();
+        client.uncounted_bytes = client.uncounted_bytes.min((output + answers).saturating_sub(counted_max));
+        let of_output = client.uncounted_bytes.min(output);
         let held = Held {
             input: client.buffers.input.len(),
-            output: client.unsent_bytes(),
-            answers: client.in_flight.bytes() + self.session.held_bytes(),
+            output: output - of_output,
+            answers: answers - (client.uncounted_bytes - of_output),
             tls: 0, // the owner of the socket counts that
             requests: client.in_flight.len(),
         };
@@ -289,15 +295,10 @@ impl Driver<'_> {
     }
 }
 
-/// Whether a reply carries the value that a read has found, or has a large value. Its request has changed nothing then.
-fn is_value(reply: &Reply) -> bool {
-    match &reply.outcome {
-        Outcome::Done(Served::Done(Done { answer: Answer::Found(_), .. }) | Served::Stale { .. }) => true,
-        Outcome::Done(Served::Done(Done { answer, .. }) | Served::StaleDone { done: Done { answer, .. }, .. }) => {
-            !matches!(answer, Answer::Program(_)) && answer.payload_bytes() > BODY_BYTES_MAX
-        }
-        _ => false,
-    }
+/// Whether the reply to a native write has a large value. Its condition has failed then, and it has changed nothing.
+fn has_large_value(reply: &Reply) -> bool {
+    matches!(&reply.outcome, Outcome::Done(Served::Done(Done { answer, .. }))
+        if !matches!(answer, Answer::Program(_)) && answer.payload_bytes() > BODY_BYTES_MAX)
 }
 
 /// The session of a connection whose last bytes are queued. Closing a socket with unread input would reset it, and the

@@ -17,6 +17,8 @@ pub(crate) struct OpenRequest {
     id: u64,
     /// Upper bound on the bytes of its reply.
     pub(crate) answer_bytes: usize,
+    /// It changes nothing, so it can still be refused when its reply arrives.
+    pub(crate) is_read: bool,
     pub(crate) arrival: Arrival,
 }
 
@@ -38,9 +40,9 @@ impl InFlight {
         self.place(id).is_ok()
     }
 
-    pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, arrival: Arrival) {
+    pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, is_read: bool, arrival: Arrival) {
         let (Ok(place) | Err(place)) = self.place(id);
-        let request = OpenRequest { id, answer_bytes, arrival };
+        let request = OpenRequest { id, answer_bytes, is_read, arrival };
         match place == self.requests.len() {
             true => self.requests.push_back(request),
             false => self.requests.insert(place, request),
@@ -77,7 +79,7 @@ mod tests {
         let (kind, at) = (None, Time::ZERO);
         for id in [5, 9, 7, 1] {
             assert!(!in_flight.contains(id), "{id}");
-            in_flight.insert(id, 10 * id as usize, Arrival { kind, at });
+            in_flight.insert(id, 10 * id as usize, true, Arrival { kind, at });
             assert!(in_flight.contains(id), "{id}");
         }
         assert_eq!(in_flight.remove(7).map(|request| request.answer_bytes), Some(70));

@@ -86,7 +86,7 @@ fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_on
 
 #[test]
 fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
-    for port in PROTOCOLS {
+    for port in [Port::Binary, Port::Debug] {
         let mut bench = Bench::new(None);
         let id = bench.connect(port, "alice");
         bench.hold(6 << 20);
@@ -102,6 +102,31 @@ fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
         assert_eq!(bench.requests().len(), usize::from(port != Port::Binary), "{port}");
         assert_eq!(port == Port::Binary, is_busy(&frames(bench.output(id))), "{port}");
     }
+}
+
+#[test]
+fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones() {
+    let (mut bench, large) = (Bench::new(None), "x".repeat(9 << 20));
+    let [slow, second, small] = [(); 3].map(|()| bench.connect(Port::Redis, "alice"));
+    let get = |bench: &mut Bench, id, value: &str| {
+        bench.get(id, Port::Redis);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found(value));
+    };
+    get(&mut bench, slow, &large);
+    get(&mut bench, second, &large);
+    assert_eq!(bench.text(second), "");
+    bench.hold(2 << 20);
+    get(&mut bench, small, "blue");
+    assert_eq!(bench.text(small), "$4\r\nblue\r\n");
+
+    bench.hold(0);
+    assert!(bench.output(slow).len() > large.len());
+    bench.pass(Duration::from_millis(500));
+    let [(asked, _)] = bench.requests().try_into().expect("the node repeats the read");
+    bench.reply(asked, found(&large));
+    assert!(bench.output(second).len() > large.len());
+    assert_eq!(bench.held(), Held::default());
 }
 
 #[test]

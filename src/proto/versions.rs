@@ -70,6 +70,7 @@ capabilities! {
     4 LongForwards "writes that nodes forward in parts",
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
 
+    5 ReplyLimits "Redis commands that name the longest reply that their node can take",
     5 Authors "writes that name their user",
 }
 

@@ -129,6 +129,8 @@ impl Executor {
         reply_bytes: usize,
         view: &mut dyn View,
     ) -> Option<Outcome> {
+        let reserved_bytes = program.reply_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
+        let mut needed_bytes = None;
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
@@ -141,6 +143,11 @@ impl Executor {
                 bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
                 // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
                 bytes if reply_bytes > EMPTY_REPLY_BYTES && reply_bytes + bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
+                // `write-that-ran-is-answered`
+                bytes if reply_bytes + bytes > reserved_bytes => {
+                    needed_bytes = (reply_bytes == EMPTY_REPLY_BYTES).then_some((reply_bytes + bytes) as u32);
+                    Err(Halt::Later)
+                }
                 bytes => view.reserve_reply(reply_bytes + bytes).map(|()| outcome).map_err(Halt::from),
             });
             match ran {
@@ -160,7 +167,7 @@ impl Executor {
         }
         let outcome = match ended {
             Ok(outcome) => return Some(outcome),
-            Err(Halt::Later) => return None,
+            Err(Halt::Later) => Outcome::NeedsSpace(needed_bytes?),
             Err(Halt::NeedsScript(hash)) => Outcome::NeedsScript(hash),
             Err(Halt::Failed(error)) => failed(error),
         };

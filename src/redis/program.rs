@@ -4,10 +4,11 @@
 //! with a format byte.
 //!
 //! ```text
-//! program  = format u8 | RESP3 flag | user? | list of (hash, text) | list of unit
+//! program  = format | RESP3 flag | user? | list of (hash, text) | list of unit
+//! format   = 1      or      2 | longest reply u32
 //! user?    = flag | name | list of readable prefix | list of writable prefix
 //! unit     = database u8 | 1 | words      or      database u8 | 2 | list of (key, revision u64) | list of words
-//! outcomes = format u8 | (tag u8 | fields)*
+//! outcomes = 1 | (tag u8 | fields)*
 //! ```
 //!
 //! Lists and byte strings begin with their length as a `u32`.
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use synod_proto::wire::bytes::{DecodeError, Reader, Writer};
 
 const FORMAT: u8 = 1;
+const FORMAT_WITH_REPLY_LIMIT: u8 = 2;
 
 const UNIT_COMMAND: u8 = 1;
 const UNIT_TRANSACTION: u8 = 2;
@@ -28,6 +30,7 @@ const OUTCOME_COMMITTED: u8 = 2;
 const OUTCOME_ABORTED: u8 = 3;
 const OUTCOME_BLOCKED: u8 = 4;
 const OUTCOME_NEEDS_SCRIPT: u8 = 5;
+const OUTCOME_NEEDS_SPACE: u8 = 6;
 
 /// Consecutive requests of one connection, with all that is needed to run them at another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +41,9 @@ pub struct Program {
     pub user: Option<User>,
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text.
     pub scripts: Vec<(Bytes, Bytes)>,
+    /// The longest reply for which the client's node has reserved memory; `None`: any. Only a leader with
+    /// [`ReplyLimits`](synod_proto::versions::Capability::ReplyLimits) can read a program that has a limit.
+    pub reply_bytes_max: Option<u32>,
     /// The units, in order.
     pub units: Vec<RedisUnit>,
 }
@@ -79,6 +85,8 @@ pub enum Outcome {
     Blocked(Vec<Bytes>),
     /// The unit needs the script with this hash. It had no effect, and ends the program.
     NeedsScript(Bytes),
+    /// The unit alone has a reply of this many bytes, above [`Program::reply_bytes_max`]. It was undone, and ends the program.
+    NeedsSpace(u32),
 }
 
 impl RedisUnit {
@@ -98,9 +106,15 @@ impl RedisUnit {
 impl Program {
     /// The bytes that the engine carries.
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(16 + self.units.iter().map(RedisUnit::encoded_bytes).sum::<usize>());
+        let mut bytes = Vec::with_capacity(20 + self.units.iter().map(RedisUnit::encoded_bytes).sum::<usize>());
         let out = &mut Writer::new(&mut bytes);
-        out.u8(FORMAT);
+        match self.reply_bytes_max {
+            None => out.u8(FORMAT),
+            Some(bytes) => {
+                out.u8(FORMAT_WITH_REPLY_LIMIT);
+                out.u32(bytes);
+            }
+        }
         out.flag(self.protocol == Protocol::Resp3);
         out.flag(self.user.is_some());
         if let Some(user) = &self.user {
@@ -132,7 +146,11 @@ impl Program {
     ) -> Result<(Program, impl Iterator<Item = Result<RedisUnit, DecodeError>>), DecodeError> {
         let mut reader = Reader::new(bytes);
         let from = &mut reader;
-        take_format(from)?;
+        let reply_bytes_max = match from.u8("format")? {
+            FORMAT => None,
+            FORMAT_WITH_REPLY_LIMIT => Some(from.u32("longest reply")?),
+            byte => return Err(DecodeError::Unknown { field: "format", byte }),
+        };
         let protocol = if from.flag("protocol")? { Protocol::Resp3 } else { Protocol::Resp2 };
         let user = match from.flag("user")? {
             true => Some(User {
@@ -153,7 +171,7 @@ impl Program {
             let end = reader.take_if(|_| number == count).map_or(Ok(()), Reader::finish);
             Some(unit.and_then(|unit| end.map(|()| unit)))
         });
-        let head = Program { protocol, user, scripts, units: Vec::new() };
+        let head = Program { protocol, user, scripts, reply_bytes_max, units: Vec::new() };
         Ok((head, units))
     }
 }
@@ -161,7 +179,7 @@ impl Program {
 impl Outcome {
     /// Whether no later unit of the program may run.
     pub fn ends_program(&self) -> bool {
-        matches!(self, Outcome::Blocked(_) | Outcome::NeedsScript(_))
+        matches!(self, Outcome::Blocked(_) | Outcome::NeedsScript(_) | Outcome::NeedsSpace(_))
     }
 
     /// The bytes that the outcome adds to the program's reply.
@@ -172,6 +190,7 @@ impl Outcome {
                 5 + all.iter().map(|bytes| 4 + bytes.len()).sum::<usize>()
             }
             Outcome::Aborted => 1,
+            Outcome::NeedsSpace(_) => 5,
         }
     }
 
@@ -189,18 +208,23 @@ impl Outcome {
             Outcome::Aborted => OUTCOME_ABORTED,
             Outcome::Blocked(_) => OUTCOME_BLOCKED,
             Outcome::NeedsScript(_) => OUTCOME_NEEDS_SCRIPT,
+            Outcome::NeedsSpace(_) => OUTCOME_NEEDS_SPACE,
         });
         match self {
             Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => put_string(bytes, out),
             Outcome::Committed(all) | Outcome::Blocked(all) => put_strings(all, out),
             Outcome::Aborted => {}
+            Outcome::NeedsSpace(bytes) => out.u32(*bytes),
         }
     }
 
     /// Reads what [`Outcome::append_to`] wrote.
     pub fn decode_all(bytes: &Bytes) -> Result<Vec<Outcome>, DecodeError> {
         let from = &mut Reader::new(bytes);
-        take_format(from)?;
+        match from.u8("format")? {
+            FORMAT => {}
+            byte => return Err(DecodeError::Unknown { field: "format", byte }),
+        }
         let mut outcomes = Vec::new();
         while from.left() > 0 {
             outcomes.push(match from.u8("outcome")? {
@@ -209,6 +233,7 @@ impl Outcome {
                 OUTCOME_ABORTED => Outcome::Aborted,
                 OUTCOME_BLOCKED => Outcome::Blocked(take_strings(from)?),
                 OUTCOME_NEEDS_SCRIPT => Outcome::NeedsScript(take_string(from)?),
+                OUTCOME_NEEDS_SPACE => Outcome::NeedsSpace(from.u32("reply bytes")?),
                 byte => return Err(DecodeError::Unknown { field: "outcome", byte }),
             });
         }
@@ -250,13 +275,6 @@ fn take_unit(from: &mut Reader<'_>) -> Result<RedisUnit, DecodeError> {
         byte => return Err(DecodeError::Unknown { field: "unit", byte }),
     };
     Ok(RedisUnit { db, body })
-}
-
-fn take_format(from: &mut Reader<'_>) -> Result<(), DecodeError> {
-    match from.u8("format")? {
-        FORMAT => Ok(()),
-        byte => Err(DecodeError::Unknown { field: "format", byte }),
-    }
 }
 
 fn put_string(bytes: &[u8], out: &mut Writer<'_>) {
@@ -302,11 +320,15 @@ mod tests {
             protocol: Protocol::Resp3,
             user: Some(User { name: "app".into(), readable: vec!["a/".into()], writable: vec![Bytes::new()] }),
             scripts: vec![("hash".into(), "return 1".into())],
+            reply_bytes_max: Some(70_000),
             units: vec![
                 RedisUnit { db: 15, body: Body::Command(words.clone()) },
                 RedisUnit { db: 0, body: transaction },
             ],
         };
+        let unlimited = Program { reply_bytes_max: None, ..program.clone() };
+        assert_eq!(unlimited.encode()[0], FORMAT, "an older leader must be able to read it");
+        assert_eq!(Program::decode(&unlimited.encode()), Ok(unlimited));
         let bytes = program.encode();
         assert_eq!(Program::decode(&bytes), Ok(program));
         assert!((0..bytes.len()).all(|length| Program::decode(&bytes.slice(..length)).is_err()));
@@ -321,6 +343,7 @@ mod tests {
             Outcome::Aborted,
             Outcome::Blocked(words),
             Outcome::NeedsScript("hash".into()),
+            Outcome::NeedsSpace(70_001),
         ];
         let mut bytes = Vec::new();
         outcomes.iter().for_each(|outcome| outcome.append_to(&mut bytes));

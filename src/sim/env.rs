@@ -56,6 +56,10 @@ pub(super) enum Arrival {
     Input(Box<Input>),
     /// Other connections hold some quarters of the memory for connections, for this time.
     MemoryShortage(usize, Duration),
+    /// The memory for connections is limited to this many bytes; `None`: to the usual size.
+    BufferBytes(Option<usize>),
+    /// Whether the client of a connection reads its replies from now on.
+    Reads(u64, bool),
     /// A changed users file.
     Users(Rc<UsersVersion>),
 }
@@ -369,6 +373,8 @@ impl SimEnvironment {
                 inputs.extend(self.sockets.closed(local, connection, DialFailure::Other).map(Into::into));
             }
             Arrival::MemoryShortage(quarters, span) => self.gateway.hold_memory(quarters, local + span),
+            Arrival::BufferBytes(bytes) => self.gateway.limit_buffers(bytes),
+            Arrival::Reads(connection, is_reading) => self.gateway.set_reading(connection, is_reading),
             Arrival::Input(input) => inputs.push((*input).into()),
         }
         let changes_links = |input: &Input| matches!(input, Input::LinkUp { .. } | Input::Died { .. });

@@ -22,6 +22,8 @@ use synod_proto::wire::frame::bytes_missing;
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Bytes of a frame that hold its length.
 const LENGTH_BYTES: usize = 4;
+/// Each process has one of these limits for a write's first reply. With a low one, ordinary commands are undone and repeated.
+const FIRST_REPLY_BYTES: [Option<usize>; 4] = [Some(16), Some(64), None, None];
 
 /// A gateway with the sockets of its clients.
 pub(super) struct SimGateway {
@@ -31,6 +33,8 @@ pub(super) struct SimGateway {
     /// Connections to read and to write.
     ready: BTreeSet<u64>,
     dirty: BTreeSet<u64>,
+    /// Connections whose clients do not read for now.
+    slow_readers: BTreeSet<u64>,
     /// Ports that refuse connections for now.
     closed_ports: BTreeSet<Port>,
     /// Output, until the turn flushes.
@@ -38,6 +42,8 @@ pub(super) struct SimGateway {
     /// Memory that a fault holds, and until when.
     shortage: Option<(Held, Time)>,
     buffer_bytes: usize,
+    /// The longest reply of a write's first attempt. `None`: as in a real node.
+    first_reply_bytes: Option<usize>,
 }
 
 struct Socket {
@@ -60,9 +66,15 @@ impl SimGateway {
         let mut secret = [0; 32];
         Rng::with_seed(seed).fill(&mut secret);
         secret[..2].copy_from_slice(&node.0.to_be_bytes());
+        let (buffer_bytes, first_reply_bytes) =
+            (config.buffer_bytes, FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()]);
+        let mut gateway = Gateway::new(config, None, secret, 0);
+        gateway.budget().scale_down(buffer_bytes, first_reply_bytes);
         SimGateway {
-            buffer_bytes: config.buffer_bytes,
-            gateway: Gateway::new(config, None, secret, 0),
+            buffer_bytes,
+            first_reply_bytes,
+            gateway,
+            slow_readers: BTreeSet::new(),
             sockets: BTreeMap::new(),
             ready: BTreeSet::new(),
             dirty: BTreeSet::new(),
@@ -82,6 +94,20 @@ impl SimGateway {
         let output = self.buffer_bytes / 4 * quarters;
         self.gateway.budget().update(&mut counted, Held { output, ..Held::default() });
         self.shortage = (quarters > 0).then_some((counted, until));
+    }
+
+    /// Lowers `--buffer-bytes`. `None` restores it.
+    pub(super) fn limit_buffers(&mut self, bytes: Option<usize>) {
+        self.gateway.budget().scale_down(bytes.unwrap_or(self.buffer_bytes), self.first_reply_bytes);
+    }
+
+    /// A client stops reading, so that all its output stays in the gateway, or it reads again.
+    pub(super) fn set_reading(&mut self, id: u64, is_reading: bool) {
+        if !is_reading {
+            self.slow_readers.insert(id);
+        } else if self.slow_readers.remove(&id) {
+            self.dirty.insert(id);
+        }
     }
 
     /// Begins to read: frees the memory of a fault that has ended, and serves the connections whose pause has ended.
@@ -156,6 +182,7 @@ impl SimGateway {
     /// The other side has closed a connection.
     pub(super) fn closed(&mut self, id: u64, now: Time) {
         self.sockets.remove(&id);
+        self.slow_readers.remove(&id);
         self.gateway.close(id, now);
     }
 
@@ -164,6 +191,9 @@ impl SimGateway {
         self.gateway.before_flush(now);
         self.carry_out_actions(now);
         for id in std::mem::take(&mut self.dirty) {
+            if self.slow_readers.contains(&id) {
+                continue;
+            }
             let (Some(port), Some(buffers)) = (self.port(id), self.gateway.buffers(id)) else {
                 continue;
             };

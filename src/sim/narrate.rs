@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 74] = [
+pub const RULES: [(&str, &str); 76] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -316,6 +316,11 @@ pub const RULES: [(&str, &str); 74] = [
     (
         "ordinary-requests-succeed",
         "a healthy cluster must serve a request, whatever its connection has met and whatever other clients do",
+    ),
+    ("write-that-ran-is-answered", "a removed element exists only in its reply, so a node must never drop that"),
+    (
+        "large-replies-leave-space",
+        "clients that do not read their large replies must not stop the small commands of others",
     ),
     ("queues-are-bounded", "whatever clients and peers send, the memory of a node must stay within its limits"),
     ("directory-is-bounded", "the disk space of a node must stay proportional to its data"),

@@ -8,13 +8,14 @@ use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::{Action, Node};
 use crate::kept_replies::Occasion;
-use crate::limits::{FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
+use crate::limits::{
+    FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX,
+};
 use crate::local_client::{LocalClient, Next, Task};
 use crate::redis::questions::Question;
 use crate::redis::sentinel::{Sentinel, Switch, View};
 use crate::redis::session::{self, Ask, ClientInfo, Facts};
 use crate::redis::subscribers::Position;
-use crate::reply_size::answer_size;
 use crate::session::{Session, Step};
 use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
@@ -44,6 +45,8 @@ pub(crate) struct RedisSession {
     attempts_until: Time,
     /// When input last arrived, or a wait ended.
     active_at: Time,
+    /// The memory that the current operation has reserved for its reply, bytes.
+    reserved_bytes: usize,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -62,6 +65,7 @@ impl RedisSession {
             paused: Duration::ZERO,
             attempts_until: now,
             active_at: now,
+            reserved_bytes: 0,
         }
     }
 
@@ -92,14 +96,31 @@ impl RedisSession {
                 let next = self.cluster.withhold(context.service_time(), id);
                 return self.follow(context, next);
             }
-            Next::Ask(id, request) => admit(context, id, request),
+            Next::Ask(id, request) => self.admit(context, id, request),
             Next::Wait => {}
             Next::End(outcome) => {
+                self.reserved_bytes = 0;
                 context.release(self.cluster.release(Occasion::Answered));
                 return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
             }
         }
         None
+    }
+
+    /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so a
+    /// repeat must not have to compete for the memory again. A read reserves none, and is judged by its real reply.
+    fn admit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
+        let (budget, mut cost) = (&context.shared.budget, Cost::SMALL);
+        // The commands and their reply count as one, so that a large command is never in the way of its own reply.
+        let counted_max = budget.counted_bytes_max().saturating_sub(self.commands.held_bytes());
+        let bytes = self.commands.reply_bytes_max().min(counted_max);
+        if bytes > SMALL_ANSWER_BYTES.max(self.reserved_bytes) {
+            match budget.has_room_for_answer(bytes) {
+                true => self.reserved_bytes = bytes,
+                false => cost = Cost::reserving(bytes), // it gets `busy`, and the local client tries again
+            }
+        }
+        context.admit(id, request, cost);
     }
 
     /// Runs a step that no input has caused. If it ends a wait, the input that was read meanwhile is due.
@@ -128,12 +149,6 @@ impl RedisSession {
 
 fn may_change_keys(op: &RequestOp) -> bool {
     op.write().is_some_and(|op| *op != Op::Settle)
-}
-
-/// Most replies are far smaller than their bound, so the memory must be free but is not reserved.
-fn admit(context: &mut Context<'_>, id: u64, request: Request) {
-    let reply_bytes = answer_size(&request.op).bytes_max();
-    context.admit(id, request, Cost { reply_bytes, ..Cost::SMALL });
 }
 
 impl Session for RedisSession {
@@ -221,7 +236,7 @@ impl Session for RedisSession {
         self.commands.close(&mut context.shared.redis.shared);
         context.release(self.cluster.release(Occasion::ConnectionCloses));
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
-            admit(context, id, request);
+            context.admit(id, request, Cost::SMALL);
         }
     }
 
@@ -234,7 +249,7 @@ impl Session for RedisSession {
     }
 
     fn held_bytes(&self) -> usize {
-        self.commands.held_bytes()
+        self.commands.held_bytes() + self.reserved_bytes
     }
 
     fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
@@ -348,6 +363,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             facts: &port.facts,
             position: port.position,
             version: port.version,
+            spare_reply_bytes: shared.budget.spare_reply_bytes(),
             users: shared.users.as_ref(),
             others: *others,
         },
@@ -380,6 +396,7 @@ struct NodeView<'a> {
     facts: &'a Facts,
     position: Position,
     version: u16,
+    spare_reply_bytes: usize,
     users: Option<&'a Users>,
     others: &'a dyn OtherClients,
 }
@@ -407,6 +424,10 @@ impl session::Node for NodeView<'_> {
 
     fn version(&self) -> u16 {
         self.version
+    }
+
+    fn spare_reply_bytes(&self) -> usize {
+        self.spare_reply_bytes
     }
 
     fn facts(&self) -> Facts {

@@ -30,6 +30,7 @@ impl Store {
     fn outcome(&mut self, words: &[&str]) -> Outcome {
         let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         let program = Program {
+            reply_bytes_max: None,
             protocol: Protocol::Resp2,
             user: self.user.clone(),
             scripts: self.scripts.clone(),

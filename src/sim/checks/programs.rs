@@ -84,7 +84,7 @@ impl Programs {
 }
 
 /// Whether the keys decide this outcome. The others have no effect, and depend on the leader: on its space and speed, on the
-/// scripts that it knows, or on how many changes it remembers.
+/// scripts that it knows, or on how many changes it remembers. Or they depend on the memory of the client's node.
 fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Reply(reply) => {
@@ -92,6 +92,6 @@ fn follows_from_keys(outcome: &Outcome) -> bool {
             !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
         }
         Outcome::Committed(_) | Outcome::Blocked(_) => true,
-        Outcome::Aborted | Outcome::NeedsScript(_) => false,
+        Outcome::Aborted | Outcome::NeedsScript(_) | Outcome::NeedsSpace(_) => false,
     }
 }

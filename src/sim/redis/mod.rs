@@ -33,6 +33,7 @@ mod tests;
 pub(crate) use cache::Cache;
 pub use conversation::{Conversation, Outcome};
 pub use history::History;
+pub(crate) use reply::{ParseError, Reply};
 
 /// Most clients of one history. The search is exponential in their number.
 pub const CLIENTS_MAX: usize = 8;

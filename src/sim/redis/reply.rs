@@ -7,7 +7,7 @@ const DEPTH_MAX: usize = 2;
 
 /// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Status(String),
     Error(String),
     Number(i64),
@@ -19,7 +19,7 @@ pub(super) enum Reply {
 
 /// Why the input does not start with a reply.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ParseError {
+pub(crate) enum ParseError {
     Incomplete,
     Invalid,
 }
@@ -31,7 +31,7 @@ impl Reply {
 
     /// Parses the first reply, and returns it with the rest of the input. No value that clients write contains a line
     /// break.
-    pub(super) fn parse(input: &str) -> Result<(Reply, &str), ParseError> {
+    pub(crate) fn parse(input: &str) -> Result<(Reply, &str), ParseError> {
         Reply::parse_nested(input, 0)
     }
 
@@ -66,7 +66,7 @@ impl Reply {
     }
 
     /// The first word of an error.
-    pub(super) fn code(&self) -> Option<&str> {
+    pub(crate) fn code(&self) -> Option<&str> {
         match self {
             Reply::Error(text) => text.split(' ').next(),
             _ => None,

@@ -15,7 +15,7 @@ pub(super) const EVENT: &str = "HTTP locks and ranges";
 const WAITERS: usize = 3;
 const WAITER_TTL: Duration = Duration::from_secs(15);
 
-fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
+pub(super) fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
     if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
 }
 
@@ -119,7 +119,7 @@ impl Service<'_> {
         Ok(serde_json::from_str(text.lines().last().unwrap_or_default()).expect("the body is one line of JSON"))
     }
 
-    fn read_until(&mut self, connection: u64, is_whole: impl Fn(&str) -> bool) -> Result<String, Violation> {
+    pub(super) fn read_until(&mut self, connection: u64, is_whole: impl Fn(&str) -> bool) -> Result<String, Violation> {
         let deadline = self.world.cluster.now + 2 * REPLY_TIMEOUT;
         loop {
             let text = String::from_utf8_lossy(&self.world.cluster.sockets[&connection]);

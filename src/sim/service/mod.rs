@@ -6,13 +6,15 @@
 //!   connection, and whatever other clients do short of real overload.
 //!
 //! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
-//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP.
+//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP. `workers`: slow readers
+//! that fill the buffers with jobs.
 
 mod calls;
 mod dialect;
 mod neighbour;
 mod refusals;
 mod resident;
+mod workers;
 
 use super::client::{Mix, SimClient};
 use super::cluster::Cluster;
@@ -56,9 +58,14 @@ struct Service<'a> {
 }
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
-/// written, one for each kind of misbehaviour, and one for the HTTP calls.
+/// written, one for each kind of misbehaviour, one for the HTTP calls, and those of the workers.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
-    REFUSALS.iter().flat_map(|refusal| refusal.events).chain(neighbour::EVENTS).chain([calls::EVENT])
+    REFUSALS
+        .iter()
+        .flat_map(|refusal| refusal.events)
+        .chain(neighbour::EVENTS)
+        .chain([calls::EVENT])
+        .chain(workers::EVENTS)
 }
 
 /// Runs the phase. All other clients have been served, and stay silent.
@@ -69,7 +76,7 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     service.rng.shuffle(&mut refusals);
     refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
     refusals.into_iter().try_for_each(|refusal| service.meet(refusal))?;
-    let checked = service.check_calls();
+    let checked = service.check_calls().and_then(|()| service.check_workers());
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 

@@ -101,7 +101,7 @@ pub(super) static REFUSALS: [Refusal; 11] = [
     refusal!(
         "after busy",
         Cause::FullBuffers,
-        ("GET KEY", "-TRYAGAIN"),
+        ("EVAL_RO return(('x'):rep(9999)) 0", "-TRYAGAIN"),
         ("GET /v1/keys?prefix=KEY", "busy"),
         ("get KEY", "ERR busy")
     ),

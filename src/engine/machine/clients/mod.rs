@@ -66,8 +66,8 @@ use writes::Writes;
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
-/// Programs above this size may fill only half of `queue_bytes`, because they can wait for long. Bytes.
-const LARGE_PROGRAM_BYTES: usize = 16 << 10;
+/// Requests above this size may fill only three quarters of `queue_bytes`. Bytes.
+const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
 /// Everything that waits for clients at this node.
 #[derive(Debug)]
@@ -165,9 +165,7 @@ impl Clients {
         let is_stale = request.op.is_stale_read();
         let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
         self.runner.slow.on_demand(Some(connection));
-        let result = if self.is_crowding(&request) {
-            Err(refuse(Code::Busy, "too many large commands or scripts are waiting".into()))
-        } else if is_stale || agreement.role.keeps_clients() {
+        let result = if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, request, deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
             Err(not_done(Code::Busy))
@@ -198,18 +196,15 @@ impl Clients {
         self.runner.service_time(now) + time
     }
 
-    /// Whether `request` is a large program, and would take space that is kept for other requests.
-    fn is_crowding(&self, request: &Request) -> bool {
-        matches!(request.op.write(), Some(Op::Program(program)) if program.len() > LARGE_PROGRAM_BYTES)
-            && self.is_full(self.queue_bytes / 2)
-    }
-
     /// Whether a further request of this size would exceed the bounds of what waits.
     pub(super) fn is_full(&self, request_bytes: usize) -> bool {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
-        let bytes = waiting.write_bytes.max(waiting.relay_bytes) + request_bytes;
-        requests >= self.queue_requests || bytes > self.queue_bytes
+        let bytes = waiting.write_bytes.max(waiting.relay_bytes);
+        // One request counts as at most half, so that the largest fits the smallest queue.
+        let is_large = request_bytes > LARGE_REQUEST_BYTES;
+        let crowds = is_large && bytes + request_bytes.min(self.queue_bytes / 2) > self.queue_bytes / 4 * 3;
+        requests >= self.queue_requests || bytes + request_bytes > self.queue_bytes || crowds
     }
 
     /// Free disk space that a quorum must have before `request` is queued, bytes; `None` for a read. Queued writes are

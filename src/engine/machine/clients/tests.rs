@@ -272,6 +272,21 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
 }
 
 #[test]
+fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
+    let mut node = Node::leading();
+    node.clients.queue_bytes = 4 << 20;
+    let put = |bytes| {
+        let (key, value) = (Bytes::from_static(b"k"), vec![0; bytes].into());
+        RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
+    };
+    assert!(!node.clients.is_full(request_bytes(&Request::without_session(put(16 << 20)))), "the largest fits");
+    (0..4).for_each(|number| node.request(client(number), put(1_000_000)));
+    assert!(matches!(node.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
+    (4..100).for_each(|number| node.request(client(number), put(10_000)));
+    assert_eq!((node.outcomes(), node.clients.waiting().writes), (vec![], 99));
+}
+
+#[test]
 fn deletes_may_use_the_disk_reserve_and_writes_that_add_data_may_not() {
     let node = Node::leading();
     let needed = |op| {

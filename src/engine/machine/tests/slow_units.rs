@@ -356,10 +356,10 @@ fn a_write_is_refused_within_a_second_however_late_its_deadline_and_only_its_rep
 }
 
 #[test]
-fn large_programs_that_wait_leave_space_for_other_writes() {
+fn large_programs_that_wait_leave_space_for_small_writes() {
     let large = write(&format!("loop app.bad 99999{}", " ".repeat(1 << 20)));
     for is_at_leader in [true, false] {
         let mut flood = Flood::start(70, is_at_leader, |_| large.clone());
-        flood.assert_serves_newcomer(&Ask::Write(put("k", &"v".repeat(1 << 20))), 500);
+        flood.assert_serves_newcomer(&Ask::Write(put("k", &"v".repeat(16_000))), 500);
     }
 }

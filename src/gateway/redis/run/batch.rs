@@ -5,6 +5,10 @@
 //!
 //! `redis-linearizable`: A command or transaction with a result ran exactly once, between its request and its reply. One that
 //! is `UNCERTAIN` runs at most once, and one with any other failure never runs.
+//!
+//! `write-that-ran-is-answered`: A program that may write names the longest reply that this node can take, and the
+//! connection reserves that memory. The leader undoes a unit with a longer reply and reports its size, and the next request
+//! names that. So no reply of a unit that took effect is ever dropped.
 
 use super::native::Native;
 use super::runner::Runner;
@@ -27,6 +31,8 @@ const BYTES_MAX: usize = 1 << 20;
 const UNITS_MAX: usize = 1024;
 /// After a request of which only some units ran, the next one has at most this many times as many.
 const RESENT_FACTOR: usize = 32;
+/// The reply that a first request reserves, if the buffers can spare it. Bytes.
+const FIRST_REPLY_BYTES: usize = 64 << 10;
 
 /// A request that is in the table of data commands.
 #[derive(Clone, Debug)]
@@ -67,6 +73,12 @@ pub struct Batch {
     is_one_command: bool,
     /// The executor has asked for a script.
     sends_scripts: bool,
+    /// The memory that the node can spare for a reply of unknown size. `None`: the leader may not understand a limit.
+    spare_bytes: Option<usize>,
+    /// The memory that the first unit's reply is known to need; 0: unknown.
+    needed_bytes: usize,
+    /// The size of the last reply. The next request may reserve twice as much, so that a long batch needs few of them.
+    last_reply_bytes: usize,
     /// A native request could not answer these commands.
     avoids_native: bool,
     /// `None`: the cluster runs programs.
@@ -239,6 +251,21 @@ impl Batch {
         self.version2 = watched.map(version2::State::new);
     }
 
+    /// Sets how much the next request may reserve for a reply of unknown size. `None`: it names no limit.
+    pub(crate) fn set_spare_bytes(&mut self, bytes: Option<usize>) {
+        self.spare_bytes = bytes;
+    }
+
+    /// The longest reply that the current request has named.
+    pub(crate) fn reply_bytes_max(&self) -> Option<usize> {
+        self.program.reply_bytes_max.map(|bytes| bytes as usize)
+    }
+
+    /// Whether the first unit was undone, and runs again once there is memory for its reply.
+    pub(crate) fn needs_space(&self) -> bool {
+        self.needed_bytes > 0
+    }
+
     /// Drops the units that have ended.
     pub fn release(&mut self, spares: &mut SpareLists) {
         for unit in self.program.units.drain(..std::mem::take(&mut self.ended)) {
@@ -283,6 +310,7 @@ impl Batch {
     pub fn begin(&mut self, unix_ms: u64) -> Next {
         let limits = [self.part_max, self.resent_max.take()];
         self.part = limits.into_iter().flatten().fold(self.writes.len(), usize::min);
+        self.program.reply_bytes_max = None;
         let is_observed = self.version2.as_ref().is_some_and(version2::State::has_watched_keys);
         if !self.avoids_native
             && !is_observed
@@ -298,11 +326,13 @@ impl Batch {
             return self.ask_version2(part, op, unix_ms);
         }
         self.request = Request::Program;
-        let program = self.encode();
-        match self.writes[..self.part].contains(&true) {
-            true => Next::Ask(RequestOp::Write(Op::Program(program))),
-            false => Next::Ask(RequestOp::ReadProgram(program)),
+        if !self.writes[..self.part].contains(&true) {
+            return Next::Ask(RequestOp::ReadProgram(self.encode()));
         }
+        let wanted = FIRST_REPLY_BYTES.max(2 * self.last_reply_bytes);
+        let limit = self.spare_bytes.map(|spare| wanted.min(spare).max(self.needed_bytes));
+        self.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
+        Next::Ask(RequestOp::Write(Op::Program(self.encode())))
     }
 
     /// The program of the current part. It has the texts of scripts only on request, because they can be long.
@@ -369,7 +399,11 @@ impl Batch {
         let Some(mut outcomes) = outcomes.filter(|outcomes| (1..=self.part).contains(&outcomes.len())) else {
             return Next::Failed(Failure::unexpected(Code::Other));
         };
-        if matches!(outcomes.last(), Some(program::Outcome::NeedsScript(_))) && !self.sends_scripts {
+        self.last_reply_bytes = reply.len();
+        if let [program::Outcome::NeedsSpace(bytes)] = outcomes[..] {
+            self.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
+            outcomes.clear();
+        } else if matches!(outcomes.last(), Some(program::Outcome::NeedsScript(_))) && !self.sends_scripts {
             self.sends_scripts = true;
             outcomes.pop();
         } else if outcomes.len() < self.part {
@@ -426,7 +460,7 @@ impl Batch {
         self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
         let refused = self.program.units.iter().zip(&ended).filter(|(_, ended)| ended.is_at_limit());
         self.refused.extend(refused.map(|(unit, _)| name_of(unit)));
-        self.ended = ended.len();
+        (self.ended, self.needed_bytes) = (ended.len(), 0);
         drop(writes);
         if !self.is_one_command {
             self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));

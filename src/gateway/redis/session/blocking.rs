@@ -184,6 +184,15 @@ impl Session {
         self.request_trial(trial, context);
     }
 
+    /// An attempt has found an element, but no memory for its reply. Returns `false` if no command is blocked, or its time is
+    /// over: it must not say that there was no element.
+    pub(super) fn wait_for_space(&mut self, context: &mut Context<'_>) -> bool {
+        let blocked = self.blocked.as_ref().filter(|blocked| blocked.until.is_none_or(|until| context.now < until));
+        let Some(words) = blocked.map(|blocked| blocked.command.words.clone()) else { return false };
+        self.wait_again(words, context);
+        true
+    }
+
     /// The cluster had this revision after the timeout.
     pub(super) fn try_last_time(&mut self, revision: u64, context: &mut Context<'_>) {
         match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {

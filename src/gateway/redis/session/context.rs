@@ -6,6 +6,7 @@ use crate::redis::subscribers::Position;
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::versions::Capability;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// The node of a session.
@@ -25,6 +26,10 @@ pub trait Node {
     /// The protocol version in force, as far as the node knows.
     fn version(&self) -> u16 {
         if self.has_programs() { PROTOCOL_VERSION_MAX } else { 2 }
+    }
+    /// The memory that a write may reserve for a reply of unknown size, bytes.
+    fn spare_reply_bytes(&self) -> usize {
+        usize::MAX
     }
     /// What INFO shows.
     fn facts(&self) -> Facts;
@@ -106,6 +111,11 @@ impl Context<'_> {
     /// Bytes of replies that the client has not read.
     pub(super) fn unread_bytes(&self) -> usize {
         self.unsent_bytes + self.out.len()
+    }
+
+    /// See [`Node::spare_reply_bytes`]. `None`: programs cannot limit their replies yet.
+    pub(super) fn spare_reply_bytes(&self) -> Option<usize> {
+        Capability::ReplyLimits.is_in(self.node.version()).then(|| self.node.spare_reply_bytes())
     }
 
     pub(super) fn unix_ms(&self) -> u64 {

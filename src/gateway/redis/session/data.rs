@@ -7,7 +7,6 @@ use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
 use crate::redis::run::{Ended, Failure, Next, RedisCommand, Split};
-use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, Served};
 use synod_redis::program;
 use synod_redis::subscribers::Kind;
@@ -55,6 +54,11 @@ pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) ->
 }
 
 impl Session {
+    /// The memory that the current request must reserve for its reply, bytes. Only programs that may write need any.
+    pub(crate) fn reply_bytes_max(&self) -> usize {
+        self.batch.reply_bytes_max().unwrap_or(0)
+    }
+
     pub(super) fn has_room_in_batch(&self) -> bool {
         self.pending.len() < PENDING_MAX
     }
@@ -101,6 +105,7 @@ impl Session {
     pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
         let watched = (!self.watches_by_revision(context)).then(|| self.watched.clone());
         self.batch.prepare(self.protocol, context.grants(), watched);
+        self.batch.set_spare_bytes(context.spare_reply_bytes());
         self.deadline = context.service_time() + context.shared.timeout();
         let next = self.batch.begin(context.unix_ms());
         self.go_on(next, context)
@@ -113,6 +118,7 @@ impl Session {
         if let (Some(tracking), Outcome::Done(Served::Done(done))) = (&mut self.tracking, &outcome) {
             tracking.revision_seen = tracking.revision_seen.max(done.revision);
         }
+        self.batch.set_spare_bytes(context.spare_reply_bytes());
         let unix_ms = context.unix_ms();
         let next = self.batch.receive(outcome, &mut context.shared.runner, unix_ms);
         self.go_on(next, context)
@@ -149,6 +155,12 @@ impl Session {
             self.deadline = context.service_time() + context.shared.timeout();
             next = self.batch.begin(context.unix_ms());
         };
+        let lacks_space = failure.code == Code::Busy && !failure.is_unknown && self.batch.needs_space();
+        if lacks_space && self.wait_for_space(context) {
+            self.pending.pop_front();
+            self.batch.clear();
+            return None;
+        }
         // Earlier steps of the same command may have changed keys.
         let is_half_done = matches!(self.pending.front(), Some(Pending::Split(_))) && self.batch.has_changed_keys();
         let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
@@ -177,15 +189,6 @@ impl Session {
 
     /// Writes the reply of the first unit, and those that have waited only for it.
     fn end_unit(&mut self, ended: Ended, context: &mut Context<'_>) {
-        // Nothing tells in advance how long a program's reply is, so it cannot be refused before it runs.
-        let ended = match ended {
-            Ended::Program(outcome) if context.is_memory_full && outcome.encoded_bytes() > ANSWER_BYTES_MAX => {
-                Ended::Reply(
-                    Error::new("ERR the command ran, but its reply exceeds what is left of --buffer-bytes").into(),
-                )
-            }
-            ended => ended,
-        };
         match (self.pending.pop_front(), ended) {
             (Some(Pending::Split(mut split)), ended) => match split.add(ended) {
                 Some(whole) => self.write_ended(whole, context),
@@ -223,7 +226,7 @@ impl Session {
             Ended::Program(program::Outcome::Reply(reply)) => return self.write_encoded(&reply, context),
             Ended::Program(program::Outcome::Aborted | program::Outcome::Blocked(_)) => Reply::NullArray,
             Ended::Program(program::Outcome::NeedsScript(_)) => error::NO_SCRIPT.into(),
-            Ended::Program(program::Outcome::Committed(_)) => {
+            Ended::Program(program::Outcome::Committed(_) | program::Outcome::NeedsSpace(_)) => {
                 Error::new("ERR the leader sent the reply to another request").into()
             }
         };

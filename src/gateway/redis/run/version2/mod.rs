@@ -186,6 +186,7 @@ fn without_units(program: &Program) -> Program {
         protocol: program.protocol,
         user: program.user.clone(),
         scripts: program.scripts.clone(),
+        reply_bytes_max: None,
         units: Vec::new(),
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct TestNode {
     version: u16,
     /// The node has just started. It finds a leader and the upgrade with its first request.
     pub(super) is_starting: bool,
+    /// `None`: its buffers are empty.
+    pub(super) spare_reply_bytes: Option<usize>,
 }
 
 impl Node for TestNode {
@@ -43,6 +45,10 @@ impl Node for TestNode {
 
     fn version(&self) -> u16 {
         self.version
+    }
+
+    fn spare_reply_bytes(&self) -> usize {
+        self.spare_reply_bytes.unwrap_or(usize::MAX)
     }
 
     fn facts(&self) -> Facts {

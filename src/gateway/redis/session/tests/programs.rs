@@ -35,12 +35,39 @@ fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
 }
 
 #[test]
-fn a_large_reply_is_dropped_at_the_memory_limit() {
+fn a_pop_takes_effect_only_with_memory_for_its_reply() {
+    let (mut store, mut client, job) = (Store::new(), Client::new(), "j".repeat(5_000));
+    let busy = || Some(synod_engine::machine::busy_for(Duration::ZERO));
+    client.talk(&mut store, &format!("RPUSH l {job} {job} {job}"));
+    client.node.spare_reply_bytes = Some(4_096);
+    store.plan = [None, busy()].into();
+    assert!(client.talk(&mut store, "LPOP l").starts_with("-TRYAGAIN"));
+    assert_eq!(client.talk(&mut store, "LLEN l"), ":3");
+    assert_eq!(client.talk(&mut store, "INCR n | LPOP l | INCR n | LLEN l"), format!(":1 $5000 {job} :2 :2"));
+
+    store.plan = [None, busy(), None, busy()].into();
+    assert_eq!(client.talk(&mut store, "BLPOP l 0"), format!("*2 $1 l $5000 {job}"), "it keeps waiting");
+    assert!(store.plan.is_empty());
+    assert_eq!(client.talk(&mut store, "LLEN l"), ":1");
+}
+
+#[test]
+fn a_long_pipeline_of_pops_reserves_more_and_more() {
     let (mut store, mut client) = (Store::new(), Client::new());
-    client.talk(&mut store, "SETRANGE k 1048575 x");
-    client.is_memory_full = true;
-    let replies = client.talk(&mut store, "MGET k k k | STRLEN k");
-    assert!(replies.ends_with("--buffer-bytes :1048576"), "{} bytes", replies.len());
+    (0..100).for_each(|_| drop(client.talk(&mut store, &format!("RPUSH l {}", "j".repeat(10_000)))));
+    store.requests = 0;
+    assert_eq!(client.talk(&mut store, &["LPOP l"; 100].join(" | ")).matches("$10000").count(), 100);
+    assert!(store.requests <= 6, "{} requests", store.requests);
+}
+
+#[test]
+fn before_the_upgrade_a_large_reply_is_delivered_even_at_the_memory_limit() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    store.log.upgrade(synod_proto::versions::Capability::LargeValues.version());
+    client.talk(&mut store, "SETRANGE k 2999999 x");
+    (client.is_memory_full, client.node.spare_reply_bytes, store.requests) = (true, Some(4_096), 0);
+    assert!(client.talk(&mut store, "GETDEL k").starts_with("$3000000 "));
+    assert_eq!(store.requests, 1, "an older leader could not read a limit");
 }
 
 #[test]
