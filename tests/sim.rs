@@ -21,6 +21,7 @@ fn run(options: &Options) -> Report {
 const EVENTS: &[&str] = &[
     "transactions",
     "programs",
+    "costs checked",
     "chains",
     "chains discarded",
     "keys expired",

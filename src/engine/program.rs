@@ -143,8 +143,8 @@ pub trait View {
     /// Lets this unit add data beyond the quota. A view without a quota ignores this.
     fn allow(&mut self, _: Allowance) {}
 
-    /// Makes sure that a reply of `bytes`, for the units so far and this one, can be kept for a repeat. After an error, the
-    /// unit must be undone. A view that keeps no reply has space for any.
+    /// Must precede [`View::end_unit`]. The reply has `bytes`, for the units so far and this one, so the whole cost is known:
+    /// a leader checks it here. After an error, the unit must be undone.
     fn reserve_reply(&mut self, _bytes: usize) -> Result<(), Stop> {
         Ok(())
     }

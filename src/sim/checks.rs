@@ -16,6 +16,7 @@
 //! | `programs` | the effects of programs, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
 //! | `time` | expiry and uncertain writes, against real time |
+//! | `costs` | what each entry takes against what its leader has admitted |
 //! | `quota` | the data against the memory quota |
 //! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
@@ -25,6 +26,7 @@
 
 mod chains;
 mod configurations;
+mod costs;
 mod elections;
 mod expected;
 mod log_growth;
@@ -54,6 +56,7 @@ pub(super) use watches::WatchPosition;
 use super::narrate;
 use super::report::{Counts, Violation};
 use configurations::Configurations;
+use costs::Costs;
 use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
@@ -99,6 +102,7 @@ pub(super) struct Checks {
     programs: Programs,
     builds: Builds,
     quota: QuotaCheck,
+    costs: Costs,
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
@@ -258,6 +262,7 @@ impl Checks {
             programs: Programs::default(),
             builds: Builds::new(nodes),
             quota: QuotaCheck::default(),
+            costs: Costs::default(),
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
@@ -350,6 +355,7 @@ impl Checks {
         counts.marks("leases expired with keys", leases.expiries);
         counts.marks("programs on leased keys", leases.effects);
         counts.marks("transactions", self.operations.transactions());
+        counts.marks("costs checked", self.costs.checked);
         counts.marks("programs", self.programs.checked);
         counts.marks("configurations", self.newest_configuration().number - 1);
         counts.marks("chains", self.chains.whole);

@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 76] = [
+pub const RULES: [(&str, &str); 77] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -282,6 +282,7 @@ pub const RULES: [(&str, &str); 76] = [
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
+    ("writes-fit-their-cost", "a write that takes more than its leader has checked can fill a disk or the memory"),
     ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
     ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),
     ("expire-without-writes", "a key must go soon after its time, also while nobody writes"),

@@ -207,7 +207,7 @@ fn the_quota_knows_the_growth_of_each_action() {
     log.write(put("a", "1"));
     for action in [grant("l", 9), Action::attach("a", "l"), attached("b", "l")] {
         let (op, before) = (op([action]), log.state.data_usage());
-        let growth_max = growth_max(&op);
+        let growth_max = usage::growth_max(&op);
         assert!(op.adds_data());
         log.write(op);
         assert!((before + 1..=before + growth_max).contains(&log.state.data_usage()));

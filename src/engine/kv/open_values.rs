@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use synod_proto::kv::Effect;
 
-/// Shorter values are not noted. They add at most as much to a reply as its overhead, which is counted.
+/// Shorter values are not noted by key, which would cost most writes more than the exact bound is worth.
 const NOTED_BYTES_MIN: usize = 64;
 /// Maximum keys of one group. They take about 8 MiB.
 const KEYS_MAX: usize = 128 << 10;
@@ -21,6 +21,8 @@ pub(crate) struct OpenValues {
     by_key: BTreeMap<u64, OpenLength>,
     /// For all other keys: what the writes may do whose keys found no space.
     of_any: OpenLength,
+    /// The longest value below [`NOTED_BYTES_MIN`]. Any key may get it.
+    short_bytes: usize,
 }
 
 /// The same for one key, bytes.
@@ -54,6 +56,7 @@ impl OpenValues {
 
     fn add(&mut self, key: &[u8], longest: usize, appended: usize) {
         if longest < NOTED_BYTES_MIN && appended == 0 {
+            self.short_bytes = self.short_bytes.max(longest);
             return;
         }
         let length = match self.by_key.len() < KEYS_MAX {
@@ -68,7 +71,10 @@ impl OpenLength {
     /// What all `groups` may do to `key`.
     pub(crate) fn of<'a>(key: &[u8], groups: impl IntoIterator<Item = &'a OpenValues>) -> OpenLength {
         let hash = hash(key);
-        let lengths = groups.into_iter().map(|group| group.by_key.get(&hash).copied().unwrap_or(group.of_any));
+        let lengths = groups.into_iter().map(|group| {
+            let noted = group.by_key.get(&hash).copied().unwrap_or(group.of_any);
+            OpenLength { longest: noted.longest.max(group.short_bytes), ..noted }
+        });
         lengths.fold(OpenLength::default(), OpenLength::and)
     }
 

@@ -6,13 +6,17 @@
 //!
 //! `units-fit-memory`: A unit is stopped before its changes take more memory than the data leaves free at any member.
 
+use super::cost::WriteCost;
 use super::effect::EFFECTS_BYTES_MAX;
+use super::replies::REPLY_OVERHEAD_BYTES;
 use super::txn::ANSWER_BYTES_MAX;
 use crate::program::{Allowance, HEAP_BYTES, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 
+/// Upper bound on the bytes of a command beside its effects and its reply.
+pub(crate) const COMMAND_HEAD_BYTES: usize = 128;
 /// Maximum bytes of effects and reply in an entry that holds nothing else.
 pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
 
@@ -75,14 +79,10 @@ impl UnitLimits {
 /// What the leader has left for a program.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryRoom<'a> {
-    /// Decides whether the program may add this many bytes to the usage.
-    pub(crate) quota: &'a dyn Fn(u64, Allowance) -> Result<(), Stop>,
-    /// Whether a reply of this many bytes can be kept.
-    pub(crate) can_keep: &'a dyn Fn(usize) -> bool,
+    /// Decides whether the program may have this cost.
+    pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
     /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`].
     pub(crate) entry_bytes: usize,
-    /// Whether the disks of a quorum can take a chain of this many bytes. No delete could overtake one that is stuck.
-    pub(crate) has_disk_space: &'a dyn Fn(usize) -> bool,
 }
 
 /// A program up to the end of its present unit.
@@ -90,6 +90,9 @@ pub(crate) struct EntryRoom<'a> {
 pub(super) struct Progress {
     pub(super) effect_bytes: usize,
     pub(super) reply_bytes: usize,
+    /// What the program adds to the usage; 0 if the present unit adds nothing.
+    pub(super) data_bytes: u64,
+    pub(super) allowance: Allowance,
     /// Whether an earlier unit has a part in the reply.
     pub(super) has_earlier_units: bool,
     /// Whether the present unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
@@ -105,22 +108,20 @@ impl EntryRoom<'_> {
 
     /// Decides whether the present unit may end.
     pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
-        let Progress { effect_bytes, reply_bytes, .. } = progress;
-        let keep = || (self.can_keep)(reply_bytes).then_some(()).ok_or(Stop::Later);
-        if fits(effect_bytes, reply_bytes, self.entry_bytes) {
-            return keep();
-        }
-        if progress.has_earlier_units {
-            return Err(Stop::Later);
-        }
+        let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
-        let logged_bytes = effect_bytes + if is_logged { reply_bytes } else { 0 };
-        if logged_bytes > self.entry_bytes && !(self.has_disk_space)(logged_bytes) {
-            Err(Stop::DiskFull)
-        } else if is_logged && reply_bytes <= ANSWER_BYTES_MAX {
-            keep()
+        if progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes) {
+            Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {
-            Ok(()) // nodes hold the reply beside the state
+            let logged_bytes = if is_logged { reply_bytes } else { 0 };
+            // Nodes hold a longer reply beside the state.
+            let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
+            let cost = WriteCost {
+                log_bytes: (COMMAND_HEAD_BYTES + effect_bytes + logged_bytes) as u64,
+                data_bytes,
+                reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
+            };
+            (self.admit)(cost, progress.allowance)
         } else if limits.has_chains {
             Err(Stop::UnitBytes(limits.bytes))
         } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {

@@ -525,9 +525,13 @@ impl View for Run<'_> {
     }
 
     fn reserve_reply(&mut self, bytes: usize) -> Result<(), Stop> {
+        // A unit that has met a bound fails for that reason.
+        let growth = if self.meter.stopped.is_none() { self.keys.growth() } else { 0 };
         let progress = Progress {
             effect_bytes: self.effects.as_bytes().len(),
             reply_bytes: bytes,
+            data_bytes: if growth > 0 { self.growth + growth } else { 0 },
+            allowance: self.allowance,
             has_earlier_units: self.has_reply,
             removes_data: self.removes_data,
         };
@@ -545,10 +549,7 @@ impl View for Run<'_> {
         let growth = self.keys.growth();
         let checked = match (&self.meter.stopped, self.terms.access) {
             (Some(stop), _) => Err(stop.clone()),
-            (None, Access::Write(has_space)) if growth > 0 => {
-                let total = self.growth + growth;
-                has_space(total).and_then(|()| self.room.map_or(Ok(()), |room| (room.quota)(total, self.allowance)))
-            }
+            (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
             (None, _) => Ok(()),
         };
         if checked.is_ok() {

@@ -33,7 +33,7 @@ impl State {
     }
 
     /// [`State::usage`] without the kept replies, which have a limit of their own.
-    pub(crate) fn data_usage(&self) -> u64 {
+    pub fn data_usage(&self) -> u64 {
         self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.collection_overhead_bytes() + self.lease_usage()
     }
 
@@ -125,7 +125,7 @@ impl State {
 }
 
 /// The most that `op` adds to [`State::data_usage`], whichever writes run before it.
-pub(crate) fn growth_max(op: &Op) -> u64 {
+pub(super) fn growth_max(op: &Op) -> u64 {
     match op {
         Op::Put { key, value, .. } | Op::Cas { key, value, .. } => new_key(key, value.len()),
         Op::Load(load) => {

@@ -24,8 +24,6 @@ pub(super) struct Agreement<'a> {
     pub(super) is_backlogged: bool,
     /// Number of nodes in a quorum.
     pub(super) quorum: usize,
-    /// Whether the disks of a quorum have space for the write at hand; `true` where there is none.
-    pub(super) has_disk_space: bool,
     /// The last heartbeat that this node has received, for the write at hand if it is forwarded.
     pub(super) heartbeat: HeartbeatId,
     pub(super) identity: &'a Identity,
@@ -43,7 +41,6 @@ impl<'a> Agreement<'a> {
             open_bytes,
             is_backlogged: replica.is_backlogged(),
             quorum: replica.membership().quorum(),
-            has_disk_space: true,
             heartbeat: HeartbeatId::default(),
             identity,
         }

@@ -71,8 +71,6 @@ pub struct Machine {
     pub(super) is_halted: bool,
     /// So many keys have expired in this turn that the next entries are left to the next one.
     pub(super) is_pausing: bool,
-    /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
-    pub(super) room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
     /// The slot of the snapshot that this process started from; 0: none.
@@ -116,7 +114,6 @@ impl Machine {
             has_caught_up: false,
             is_halted: false,
             is_pausing: false,
-            room_at_quorum: 0,
             expired_before: 0,
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
@@ -514,7 +511,6 @@ impl Machine {
 
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
     pub(super) fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.room_at_quorum = 0;
         self.update_peers(now, directives);
         self.check_own_state(now, directives);
         self.replica.release(now, &mut self.out);

@@ -15,6 +15,7 @@
 //!    record that it covers. Any number of turns may pass during a sync.
 //! 5. Wait until `deadline` at most.
 
+mod admission;
 mod agreement;
 mod apply_guard;
 mod applying;

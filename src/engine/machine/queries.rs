@@ -4,17 +4,22 @@ use super::agreement::Agreement;
 use super::identity::Identity;
 use super::io::Input;
 use super::machine::Machine;
-use crate::kv::{Overlay, Run, State};
+use crate::kv::{Overlay, Run, State, WriteCost};
 use std::sync::Arc;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_paxos::{Incarnation, LogTime, NodeId, Replica};
+use synod_paxos::{Entry, Incarnation, LogTime, NodeId, Replica, Slot};
 use synod_proto::wire::Hello;
 
 impl Machine {
     /// Who this node is, and what it knows of its peers' identities.
     pub fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// The entries that this leader has proposed and not applied, each with the cost that it has admitted for their writes.
+    pub fn open_costs(&self) -> impl Iterator<Item = (Slot, &Entry, WriteCost)> {
+        self.clients.writes.open_costs()
     }
 
     /// This node's own HELLO, to a peer or (`None`) to a client.

@@ -11,9 +11,8 @@
 //! which quota counts (`capacity`), and the default (`node::memory`).
 
 use super::memory::is_quota_lowered;
-use crate::kv::{Op, State, growth_max, lock};
+use crate::kv::{Op, State, lock};
 use crate::program::Allowance;
-use std::ops::Add;
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
 use synod_proto::wire::request::QUOTA_DETAIL;
@@ -52,49 +51,28 @@ pub(super) struct QuotaCheck<'a> {
     pub(super) limit: (u64, NodeId),
 }
 
-/// The most that some writes add to the usage, bytes.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Growth {
-    pub(super) data: u64,
-    pub(super) replies: u64,
-}
-
 impl Quota {
     /// No limit.
     pub const NONE: Quota = Quota { bytes: u64::MAX, is_explicit: false };
 }
 
-impl Add for Growth {
-    type Output = Growth;
-
-    fn add(self, other: Growth) -> Growth {
-        Growth { data: self.data + other.data, replies: self.replies + other.replies }
-    }
-}
-
 impl QuotaCheck<'_> {
-    /// `data-fits-quota`: the most that `op` adds to the data. `pending`: the same for all writes that are proposed
-    /// before it and not applied.
+    /// `data-fits-quota`: whether `op` may add `growth` bytes to the data. `pending`: the most that all writes add which are
+    /// proposed before it and not applied.
     ///
     /// # Errors
     /// The detail of its refusal.
-    pub(super) fn admit(&self, op: &Op, pending: u64) -> Result<u64, String> {
-        let growth = growth_max(op);
-        if growth == 0 {
-            return Ok(0);
-        }
-        let checked = self.check(growth, pending, Allowance::Quota).or_else(|detail| match op {
+    pub(super) fn admit(&self, op: &Op, (growth, allowance): (u64, Allowance), pending: u64) -> Result<(), String> {
+        self.check(growth, pending, allowance).or_else(|detail| match op {
             // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
             Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
             // A cleanup job needs its lock.
             Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
             _ => Err(detail),
-        });
-        checked.map(|()| growth)
+        })
     }
 
-    /// As [`QuotaCheck::admit`], for a write that adds `growth` bytes of data.
-    pub(super) fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
+    fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let (limit, node) = self.limit;
         // A lowered quota is what real memory can hold, and replies take that too.
         let used = pending + if is_quota_lowered(limit) { self.state.usage() } else { self.state.data_usage() };

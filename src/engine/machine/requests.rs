@@ -3,6 +3,7 @@
 //!
 //! Not here: the queues and the replies (`clients`), and whether this node serves at all (`availability`).
 
+use super::admission::{Admission, Disks};
 use super::agreement::Agreement;
 use super::availability::Availability;
 use super::batch_wait::Disk;
@@ -83,15 +84,6 @@ impl Machine {
             if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
                 return reply(requester, refusal, &agreement, directives);
             }
-        }
-        if let Some(bytes) = self.clients.disk_space_needed(&request)
-            && bytes > self.room_at_quorum
-        {
-            // Asking for twice as much answers the question for the other writes of this turn, too.
-            if self.replica.has_room_at_quorum(2 * bytes) {
-                self.room_at_quorum = 2 * bytes;
-            }
-            agreement.has_disk_space = bytes <= self.room_at_quorum || self.replica.has_room_at_quorum(bytes);
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
@@ -278,15 +270,12 @@ impl Machine {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let (state, limit) = (&self.state, self.quota_limit());
             let times = self.time.unit_times(stamps);
-            let next = NextEntry {
-                slot: self.replica.first_open(),
-                stamps,
-                times: &times,
+            let admission = Admission {
+                disks: Disks::of(&self.replica, self.settings.disk_reserve),
                 quota: QuotaCheck { state, limit },
                 reply_room: self.reply_room(),
-                replica: &self.replica,
-                disk_reserve: self.clients.disk_space_for_data(),
             };
+            let next = NextEntry { slot: self.replica.first_open(), stamps, times: &times, state, admission };
             let Clients { writes, runner, .. } = &mut self.clients;
             let Some(mut batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {
                 return;

@@ -2,6 +2,7 @@
 
 use super::super::narrate;
 use super::super::node::SimNode;
+use super::costs::usage_of;
 use super::quota::{Excess, data_bytes};
 use super::replies::check_runs_once;
 use super::{CheckResult, Checks, SlotState, fail};
@@ -48,6 +49,7 @@ impl Checks {
             let text = format!("{node} holds {} {}, at most {} are allowed", over.held, over.what, over.most);
             return fail("queues-are-bounded", text);
         }
+        self.costs.on_turn(machine);
         self.check_lease_length(node, machine)?;
         self.check_confirmed_round(node, machine)?;
         let applied = machine.state().applied();
@@ -135,7 +137,7 @@ impl Checks {
                 created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
             }
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
-            let data_before = data_bytes(&self.reference);
+            let (data_before, before) = (data_bytes(&self.reference), usage_of(&self.reference));
             let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
             if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
                 let what = if is_whole { "ends a whole chain, which is dropped" } else { "applies a broken chain" };
@@ -178,6 +180,7 @@ impl Checks {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
             self.quota.check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
+            self.costs.check((slot, entry), content.commands(), [before, usage_of(&self.reference)])?;
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ pub(super) use reply::{
 };
 
 use super::agreement::Agreement;
-use super::io::{Directive, Input, RESERVE_FOR_VOTES, Settings};
+use super::io::{Directive, Input, Settings};
 use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
 use crate::limits::SWEEP;
@@ -87,7 +87,6 @@ pub(super) struct Clients {
     request_timeout: Duration,
     queue_requests: usize,
     queue_bytes: usize,
-    disk_reserve: u64,
 }
 
 /// Numbers of requests that wait, for the status and the checks of bounds.
@@ -119,7 +118,6 @@ impl Clients {
             request_timeout: settings.request_timeout,
             queue_requests: settings.queue_requests,
             queue_bytes: settings.queue_bytes,
-            disk_reserve: settings.disk_reserve,
         }
     }
 
@@ -207,22 +205,6 @@ impl Clients {
         requests >= self.queue_requests || bytes + request_bytes > self.queue_bytes || crowds
     }
 
-    /// Free disk space that a quorum must have before `request` is queued, bytes; `None` for a read. Queued writes are
-    /// proposed first, so their bytes count as well. Writes that add data leave the reserve alone. Deletes, and the
-    /// sessions that they need, may use most of it: they are what frees a full disk. The rest is for votes.
-    pub(super) fn disk_space_needed(&self, request: &Request) -> Option<u64> {
-        let reserve = match request.op.write()?.adds_data() {
-            true => self.disk_reserve,
-            false => self.disk_reserve / RESERVE_FOR_VOTES,
-        };
-        Some(reserve + (self.writes.queue().bytes() + request_bytes(request).max(request.op.payload_bytes())) as u64)
-    }
-
-    /// The same for a unit of a program that adds data.
-    pub(super) fn disk_space_for_data(&self) -> u64 {
-        self.disk_reserve + self.writes.queue().bytes() as u64
-    }
-
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
     /// slot, at any node.
     fn queue(
@@ -258,9 +240,6 @@ impl Clients {
             }
             RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
                 return Err(reply::no_place_for_session());
-            }
-            RequestOp::Write(_) | RequestOp::WriteOnce { .. } if !agreement.has_disk_space => {
-                return Err(not_done(Code::NoSpace));
             }
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } => {
                 let command = command(request);

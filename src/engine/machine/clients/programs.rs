@@ -21,23 +21,19 @@ use super::reply::refuse;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::{
-    Access, Command, EntryRoom, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
+    COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitTimes, WriteCost, Writer,
 };
+use crate::machine::admission::Admission;
 use crate::machine::log_time::Stamps;
-use crate::machine::quota::{Growth, QuotaCheck};
-use crate::machine::reply_room::ReplyRoom;
-use crate::program::Stop;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use synod_paxos::{Ballot, Entry, Replica, Slot};
+use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
 use synod_proto::wire::{Code, Outcome};
 
-/// Upper bound on the bytes of a command beside its effects and its reply.
-const COMMAND_HEAD_BYTES: usize = 128;
 /// A program runs only in a batch up to this size, so that its effects fit without a chain.
 const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD_BYTES;
 
@@ -74,24 +70,8 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) slot: Slot,
     pub(in crate::machine) stamps: Stamps,
     pub(in crate::machine) times: &'a UnitTimes,
-    pub(in crate::machine) quota: QuotaCheck<'a>,
-    pub(in crate::machine) reply_room: ReplyRoom,
-    pub(in crate::machine) replica: &'a Replica,
-    /// The free disk space that a quorum must keep after a write that adds data, bytes.
-    pub(in crate::machine) disk_reserve: u64,
-}
-
-impl NextEntry<'_> {
-    fn has_disk_space(&self, bytes: usize) -> bool {
-        self.replica.has_room_at_quorum(self.disk_reserve.saturating_add(bytes as u64))
-    }
-
-    /// Whether a reply of `bytes` to `command` can be kept, after the writes that add `pending`.
-    pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
-        let state = self.quota.state;
-        let used = state.kept_reply_bytes() + pending.replies;
-        self.reply_room.check_total(state, (command, bytes), used)
-    }
+    pub(in crate::machine) state: &'a State,
+    pub(in crate::machine) admission: Admission<'a>,
 }
 
 /// What becomes of a program.
@@ -99,11 +79,13 @@ pub(super) enum Prepared {
     /// The command that takes its place.
     Propose {
         op: Op,
-        /// The most that its effects add to the usage, bytes.
-        growth: u64,
+        /// What was admitted for it.
+        cost: WriteCost,
         /// Its reply, if the command does not have it.
         large_reply: Option<Bytes>,
     },
+    /// Its number has run, or never will. The log says which.
+    Decided,
     /// It stays first in the queue, and the batch ends.
     Wait,
     /// It was undone, and needs this larger attempt.
@@ -176,16 +158,15 @@ impl Programs {
         }
     }
 
-    /// Runs the program of `command`, which will join `batch`. `pending`: the most that the writes before it add to the
-    /// usage.
+    /// Runs the program of `command`, which will join `batch`. `before`: see [`Admission::check`].
     pub(super) fn prepare(
         &mut self,
         (command, call): (&Command, Call<'_>),
         (batch, next): (&Batch, &NextEntry<'_>),
-        pending: Growth,
+        before: WriteCost,
         runner: &mut Runner,
     ) -> Prepared {
-        let (state, (stamp, unix_ms)) = (next.quota.state, next.stamps);
+        let (state, (stamp, unix_ms)) = (next.state, next.stamps);
         let Writer::Client { id, valid_until } = command.writer else {
             return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
         };
@@ -198,8 +179,7 @@ impl Programs {
             return self.wait_for(*slot);
         }
         if state.clients().is_decided((id, valid_until), command.number, stamp.time) {
-            let (op, growth, large_reply) = (Op::Settle, 0, None);
-            return Prepared::Propose { op, growth, large_reply };
+            return Prepared::Decided;
         }
         if !state.clients().has_place_for(id) {
             return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
@@ -218,22 +198,19 @@ impl Programs {
             }
         }
         self.mark_native_writes(batch, next.slot);
-        let has_space = |_| next.has_disk_space(0).then_some(()).ok_or(Stop::DiskFull);
-        let refusal = Cell::new(None);
-        let room = EntryRoom {
-            quota: &|growth, allowance| next.quota.check(growth, pending.data, allowance).map_err(Stop::OverQuota),
-            can_keep: &|bytes| {
-                let checked = next.check_reply(command, (REPLY_OVERHEAD_BYTES + bytes) as u64, pending);
-                checked.map_err(|outcome| refusal.set(Some(outcome))).is_ok()
-            },
-            entry_bytes: UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes()),
-            has_disk_space: &|bytes| next.has_disk_space(bytes),
+        let (admitted, shortage) = (Cell::new(WriteCost::default()), Cell::new(None));
+        let admit = |cost, allowance| {
+            let checked = next.admission.check(command, (cost, allowance), before);
+            checked.inspect_err(|refused| shortage.set(Some(refused.clone())))?;
+            admitted.set(admitted.get().max(cost));
+            Ok(())
         };
+        let entry_bytes = UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes());
+        let room = EntryRoom { admit: &admit, entry_bytes };
         let terms = Terms {
             slot: next.slot,
             unix_ms: unix_ms.unwrap_or(0),
             seed: Terms::seed_of(command),
-            access: Access::Write(&has_space),
             ..runner.terms(state, stamp.time)
         };
         let call = Call { room: Some(room), ..call };
@@ -249,15 +226,14 @@ impl Programs {
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
-            End::Later => return refusal.take().map_or(Prepared::Wait, Prepared::Refuse),
+            End::Later => return shortage.take().map_or(Prepared::Wait, |shortage| Prepared::Refuse(shortage.into())),
             End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }
         let (slot, base) = (next.slot, effects.base);
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
-        let (op, growth) = (Op::Effects(effects), ran.growth);
-        Prepared::Propose { op, growth, large_reply }
+        Prepared::Propose { op: Op::Effects(effects), cost: admitted.get(), large_reply }
     }
 
     fn wait_for(&mut self, slot: Slot) -> Prepared {

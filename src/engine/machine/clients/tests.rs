@@ -5,6 +5,7 @@ use super::*;
 use crate::kv::SessionRef;
 use crate::kv::{Applied, EntryContent};
 use crate::machine::RequestId;
+use crate::machine::admission::{Admission, Disks};
 use crate::machine::identity::Identity;
 use crate::machine::quota::QuotaCheck;
 use crate::machine::reply_room::ReplyRoom;
@@ -75,7 +76,6 @@ impl Node {
             open_bytes: 0,
             quorum: 2,
             heartbeat: Default::default(),
-            has_disk_space: true,
             identity: &self.identity,
         };
         call(&mut self.clients, &agreement, &mut self.directives)
@@ -104,14 +104,17 @@ impl Node {
 
     fn propose(&mut self) -> ProposedBatch {
         let (state, limit) = (&State::new(), (u64::MAX, OWN));
+        let replica = Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN])));
         let next = NextEntry {
             slot: Slot(1),
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
-            quota: QuotaCheck { state, limit },
-            reply_room: ReplyRoom::new(u64::MAX, 1),
-            replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
-            disk_reserve: 0,
+            state,
+            admission: Admission {
+                disks: Disks::of(&replica, 0),
+                quota: QuotaCheck { state, limit },
+                reply_room: ReplyRoom::new(u64::MAX, 1),
+            },
         };
         let batch = self.with(|clients, agreement, directives| {
             clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)
@@ -284,23 +287,4 @@ fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
     assert!(matches!(node.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
     (4..100).for_each(|number| node.request(client(number), put(10_000)));
     assert_eq!((node.outcomes(), node.clients.waiting().writes), (vec![], 99));
-}
-
-#[test]
-fn deletes_may_use_the_disk_reserve_and_writes_that_add_data_may_not() {
-    let node = Node::leading();
-    let needed = |op| {
-        let request = Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op };
-        node.clients.disk_space_needed(&request)
-    };
-    let put = RequestOp::Write(Op::Put {
-        key: Bytes::from_static(b"k"),
-        value: Bytes::new(),
-        if_absent: false,
-        want_previous: false,
-    });
-    let reserve = Settings::new(OWN, vec![OWN]).disk_reserve;
-    assert!(needed(put) > Some(reserve));
-    assert!(needed(delete()) < Some(reserve));
-    assert_eq!(needed(get()), None);
 }

@@ -11,10 +11,10 @@ use super::reply::{Requester, check_valid_until, not_done, refuse, refused, repl
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Command, Done, Op, OpenLength, OpenValues, State};
+use crate::kv::{Answer, Applied, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
-use crate::machine::quota::Growth;
+use crate::program::Allowance;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,8 +53,7 @@ pub(in crate::machine) struct Writes {
 pub(in crate::machine) struct ProposedBatch {
     pub(in crate::machine) entry: Entry,
     pub(super) waiters: Vec<Waiter>,
-    /// The most that its writes add to the usage.
-    pub(super) growth: Growth,
+    cost: WriteCost,
     values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
@@ -69,9 +68,9 @@ struct Forming<'a> {
     bytes: usize,
     /// The size of the values that its transactions rebuild.
     rebuilt_bytes: usize,
-    /// The most that the open entries add to the usage, and the same for this one.
-    open_growth: Growth,
-    growth: Growth,
+    /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
+    open_cost: WriteCost,
+    cost: WriteCost,
     values: OpenValues,
     /// Bytes of the large replies that are held for other entries.
     held_bytes: usize,
@@ -118,6 +117,11 @@ impl Writes {
 
     pub(super) fn proposed_batches(&self) -> usize {
         self.proposed.len()
+    }
+
+    /// The proposed entries that are not applied, each with the cost of its writes. A chain appears as its last part.
+    pub(in crate::machine) fn open_costs(&self) -> impl Iterator<Item = (Slot, &Entry, WriteCost)> {
+        self.proposed.iter().map(|(slot, batch)| (*slot, &batch.entry, batch.cost))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -181,14 +185,15 @@ impl Writes {
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
+        let open_cost = self.proposed.values().fold(WriteCost::default(), |sum, open| sum + open.cost);
         let mut forming = Forming {
             next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
             bytes: 0,
             rebuilt_bytes: 0,
-            open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
-            growth: Growth::default(),
+            open_cost: WriteCost { log_bytes: 0, ..open_cost },
+            cost: WriteCost::default(),
             values: OpenValues::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
             large_replies: BTreeMap::new(),
@@ -203,7 +208,7 @@ impl Writes {
         Some(ProposedBatch {
             entry,
             waiters: forming.waiters,
-            growth: forming.growth,
+            cost: forming.cost,
             values: forming.values,
             large_replies: forming.large_replies,
         })
@@ -272,9 +277,9 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let (waiters, growth, large_replies) = (Vec::new(), Growth::default(), BTreeMap::new());
+        let (waiters, cost, large_replies) = (Vec::new(), WriteCost::default(), BTreeMap::new());
         self.proposed
-            .insert(slot, ProposedBatch { entry, waiters, growth, values: OpenValues::default(), large_replies });
+            .insert(slot, ProposedBatch { entry, waiters, cost, values: OpenValues::default(), large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
@@ -396,9 +401,13 @@ impl Forming<'_> {
         programs: &mut Programs,
         runner: &mut Runner,
     ) -> Result<Offered, Outcome> {
-        let (command, pending) = (&write.command, self.open_growth + self.growth);
+        let (command, before) = (&write.command, self.open_cost + self.cost);
         check_valid_until(command, self.next.stamps.0.time)?;
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
+        let admit = |command: &Command| {
+            let cost = WriteCost::of(command, self.next.state, open);
+            self.next.admission.check(command, (cost, Allowance::Quota), before).map(|()| cost)
+        };
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
             if is_full && write.attempt != Attempt::First {
@@ -413,16 +422,16 @@ impl Forming<'_> {
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };
-            let (op, growth, large_reply) =
-                match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {
-                    Prepared::Propose { op, growth, large_reply } => (op, growth, large_reply),
+            let (op, cost, large_reply) =
+                match programs.prepare((command, call), (&self.batch, self.next), before, runner) {
+                    Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
+                    Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
                     Prepared::Wait => return Ok(Offered::Later),
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
-            let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op, open));
             self.values.note(&op);
-            self.growth = self.growth + Growth { data, replies };
+            self.cost = self.cost + cost;
             let command = Command { op, ..*command };
             self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
             self.bytes += command_bytes(&command);
@@ -431,33 +440,22 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let rebuilt_bytes = self.next.quota.state.rebuilt_bytes(&command.op, open);
+            let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
             if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > REBUILT_BYTES_MAX {
                 return Ok(Offered::Later);
             }
-            let data = match self.next.quota.admit(&command.op, pending.data) {
-                Ok(growth) => growth,
-                // A repeat adds nothing, and must get the first reply even if that write has filled the quota.
-                Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
-                Err(detail) => return Err(over_quota(detail)),
-            };
-            let replies = self.next.quota.state.reply_bytes_max(&command.op, open);
-            self.next.check_reply(command, replies, pending)?;
+            let cost = admit(command)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
             self.values.note(&command.op);
             programs.on_native_write(batch_bytes, self.next.slot);
-            self.growth = self.growth + Growth { data, replies };
+            self.cost = self.cost + cost;
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
     }
-}
-
-fn over_quota(detail: String) -> Outcome {
-    refuse(Code::NoSpace, detail)
 }
 
 fn undecodable(error: DecodeError) -> Outcome {

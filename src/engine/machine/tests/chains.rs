@@ -1,15 +1,16 @@
 //! Changes that exceed one entry.
 
 use super::cluster::{Cluster, others};
-use super::programs::{hold_votes, program, reply, write};
-use crate::kv::SessionRef;
+use super::programs::{answer, hold_votes, program, reply, write};
+use crate::kv::testing::put_of;
+use crate::kv::{Op, SessionRef};
 use crate::machine::{Input, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
-use synod_proto::wire::{Request, RequestOp};
+use synod_proto::wire::{Code, Request, RequestOp};
 
 const SOON: Duration = Duration::from_millis(200);
 
@@ -119,6 +120,27 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "spread k 40"), "the disks of a quorum are full;");
     assert_eq!(cluster.machine(leader).state().keys(), 0);
+}
+
+#[test]
+fn each_large_write_meets_the_disk_check_with_its_true_size() {
+    let (mut cluster, leader) = started();
+    let reserve = cluster.machine(leader).settings.disk_reserve;
+    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + 19_000_000));
+    cluster.run(SOON);
+    let puts = ["a", "b", "c"].map(|key| cluster.write(leader, put_of(key, vec![0; 8_000_000])));
+    cluster.run(5 * SOON);
+    assert_eq!(puts.map(|put| answer(&cluster, put).err()), [None, None, Some(Code::NoSpace)]);
+
+    // Deletes may use most of the reserve, and writes that add data none of it.
+    for (free_bytes, refusal) in [(reserve, None), (reserve / 4, Some(Code::NoSpace))] {
+        (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), free_bytes));
+        cluster.run(SOON);
+        let writes = [put_of("d", "x"), Op::Del { key: "a".into(), want_previous: false }];
+        let writes = writes.map(|op| cluster.write(leader, op));
+        cluster.run(SOON);
+        assert_eq!(writes.map(|write| answer(&cluster, write).err()), [Some(Code::NoSpace), refusal]);
+    }
 }
 
 #[test]

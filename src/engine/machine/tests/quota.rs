@@ -1,15 +1,21 @@
 //! Which writes a full quota admits.
 
 use crate::kv::testing::{ClientLog, put_of};
-use crate::kv::{Action, Condition, Op, Txn};
+use crate::kv::{Action, Command, Condition, Op, OpenLength, Txn, WriteCost, Writer};
 use crate::machine::quota::QuotaCheck;
+use crate::program::Allowance;
 use std::time::Duration;
 use synod_paxos::NodeId;
 
 /// Runs a write if a quota of 100,000 bytes admits it.
 fn run(log: &mut ClientLog, op: Op) -> bool {
     let check = QuotaCheck { state: &log.state, limit: (100_000, NodeId(1)) };
-    check.admit(&op, 0).map(|_| log.write(op)).is_ok()
+    let cost = WriteCost::of(
+        &Command { writer: Writer::Session(Default::default()), number: 1, low: 1, op: op.clone() },
+        &log.state,
+        |key| OpenLength::of(key, []),
+    );
+    check.admit(&op, (cost.data_bytes, Allowance::Quota), 0).map(|()| log.write(op)).is_ok()
 }
 
 fn txn(txn: Txn) -> Op {

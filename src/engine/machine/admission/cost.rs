@@ -1,0 +1,101 @@
+//! The one check of a write's whole cost, when its turn in a batch has come.
+//!
+//! `writes-fit-their-cost`: A leader proposes a write only if the disks, the quota and the space for kept replies can take
+//! its [`WriteCost`], beside that of the writes before it. No write takes more than that cost. A refused one has no effect.
+
+use crate::kv::{Command, WriteCost};
+use crate::machine::clients::{not_done, refuse};
+use crate::machine::io::RESERVE_FOR_VOTES;
+use crate::machine::quota::QuotaCheck;
+use crate::machine::reply_room::ReplyRoom;
+use crate::program::{Allowance, Stop};
+use synod_paxos::Replica;
+use synod_proto::wire::body::BODY_BYTES_MAX;
+use synod_proto::wire::{Code, Outcome};
+
+/// The limits that a leader applies to its next batch.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::machine) struct Admission<'a> {
+    pub(in crate::machine) disks: Disks<'a>,
+    pub(in crate::machine) quota: QuotaCheck<'a>,
+    pub(in crate::machine) reply_room: ReplyRoom,
+}
+
+/// The free space of a quorum, after the open entries.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::machine) struct Disks<'a> {
+    replica: &'a Replica,
+    /// `--disk-reserve`.
+    reserve_bytes: u64,
+    /// A quorum is known to have this much, so that most writes need not ask for each member.
+    sure_bytes: u64,
+}
+
+/// What the cluster lacks for a write.
+#[derive(Clone, Debug)]
+pub(in crate::machine) enum Shortage {
+    Disk,
+    /// With the words for the client.
+    Quota(String),
+    /// With the refusal.
+    Replies(Outcome),
+}
+
+impl Admission<'_> {
+    /// Decides whether `command` may take `cost`. `before`: the cost of the writes that are not applied, without the log bytes
+    /// of the open entries, which [`Disks`] counts.
+    pub(in crate::machine) fn check(
+        &self,
+        command: &Command,
+        (cost, allowance): (WriteCost, Allowance),
+        before: WriteCost,
+    ) -> Result<(), Shortage> {
+        let state = self.quota.state;
+        // A repeat must get the first reply, even if that write has filled the quota.
+        let adds_data = cost.data_bytes > 0 && !state.clients().is_key_used(command);
+        if !self.disks.can_take(before.log_bytes + cost.log_bytes, adds_data) {
+            return Err(Shortage::Disk);
+        }
+        if adds_data {
+            self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes).map_err(Shortage::Quota)?;
+        }
+        let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
+        self.reply_room.check_total(state, (command, cost.reply_bytes), kept_bytes).map_err(Shortage::Replies)
+    }
+}
+
+impl<'a> Disks<'a> {
+    /// The replica counts an entry when it sends it, and it has sent all open ones whenever a batch may be formed.
+    pub(in crate::machine) fn of(replica: &'a Replica, reserve_bytes: u64) -> Disks<'a> {
+        let plenty = reserve_bytes.saturating_add(BODY_BYTES_MAX as u64);
+        Disks { replica, reserve_bytes, sure_bytes: if replica.has_room_at_quorum(plenty) { plenty } else { 0 } }
+    }
+
+    /// Writes that add data leave the reserve alone. Deletes, and the sessions that they need, may use most of it: they are what
+    /// frees a full disk. The rest is for votes.
+    fn can_take(&self, bytes: u64, adds_data: bool) -> bool {
+        let reserve = if adds_data { self.reserve_bytes } else { self.reserve_bytes / RESERVE_FOR_VOTES };
+        let needed = reserve.saturating_add(bytes);
+        needed <= self.sure_bytes || self.replica.has_room_at_quorum(needed)
+    }
+}
+
+impl From<Shortage> for Outcome {
+    fn from(shortage: Shortage) -> Outcome {
+        match shortage {
+            Shortage::Disk => not_done(Code::NoSpace),
+            Shortage::Quota(detail) => refuse(Code::NoSpace, detail),
+            Shortage::Replies(refusal) => refusal,
+        }
+    }
+}
+
+impl From<Shortage> for Stop {
+    fn from(shortage: Shortage) -> Stop {
+        match shortage {
+            Shortage::Disk => Stop::DiskFull,
+            Shortage::Quota(detail) => Stop::OverQuota(detail),
+            Shortage::Replies(_) => Stop::Later, // there is no space for an error either
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Admission: whether a write is proposed.
+
+mod cost;
+
+pub(super) use cost::{Admission, Disks};

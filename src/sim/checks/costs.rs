@@ -1,0 +1,57 @@
+//! `writes-fit-their-cost`: no entry takes more of the log, the quota or the kept replies than its leader has admitted.
+//!
+//! The costs are read after each turn. That misses only the entries of a single node that syncs within its turn.
+
+use super::{CheckResult, fail};
+use std::collections::BTreeMap;
+use synod_engine::kv::{State, WriteCost};
+use synod_engine::machine::Machine;
+use synod_paxos::{Entry, Slot};
+use synod_proto::kv::Command;
+use synod_proto::wire::body::command_bytes;
+
+/// The costs that leaders have admitted.
+#[derive(Debug, Default)]
+pub(super) struct Costs {
+    /// By the slot and checksum of the entry.
+    admitted: BTreeMap<(Slot, u32), WriteCost>,
+    /// Number of entries that were checked.
+    pub(super) checked: u64,
+}
+
+/// The data and the kept replies of a state, bytes.
+pub(super) fn usage_of(state: &State) -> (u64, u64) {
+    (state.data_usage(), state.usage() - state.data_usage())
+}
+
+impl Costs {
+    /// A node has ended a turn.
+    pub(super) fn on_turn(&mut self, machine: &Machine) {
+        self.admitted.extend(machine.open_costs().map(|(slot, entry, cost)| ((slot, entry.crc), cost)));
+    }
+
+    /// The chosen `entry` has applied `commands`, and changed [`usage_of`] from `before` to `after`.
+    pub(super) fn check(
+        &mut self,
+        (slot, entry): (Slot, &Entry),
+        commands: &[Command],
+        [before, after]: [(u64, u64); 2],
+    ) -> CheckResult {
+        let Some(cost) = self.admitted.remove(&(slot, entry.crc)).filter(|_| !commands.is_empty()) else {
+            return Ok(());
+        };
+        self.checked += 1;
+        let taken = WriteCost {
+            log_bytes: commands.iter().map(command_bytes).sum::<usize>() as u64,
+            data_bytes: after.0.saturating_sub(before.0),
+            reply_bytes: after.1.saturating_sub(before.1),
+        };
+        if taken.log_bytes <= cost.log_bytes
+            && taken.data_bytes <= cost.data_bytes
+            && taken.reply_bytes <= cost.reply_bytes
+        {
+            return Ok(());
+        }
+        fail("writes-fit-their-cost", format!("slot {slot} takes {taken:?}, but its leader has admitted {cost:?}"))
+    }
+}
