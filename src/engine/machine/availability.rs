@@ -1,8 +1,9 @@
 //! Whether this node serves a request at all, whatever its role: it may be unfounded, removed, diverged or shutting down.
 //!
-//! Not here: queue limits (`clients`), quotas (`quota`), and protocol versions (`upgrade`).
+//! Not here: queue limits (`queues`), quotas (`quota`), and protocol versions (`upgrade`).
 
-use super::clients::{check, not_done, not_founded, not_member};
+use super::admission::check;
+use super::clients::{not_done, not_founded, not_member};
 use super::identity::Identity;
 use crate::kv::State;
 use synod_paxos::{Health, Replica};

@@ -2,8 +2,9 @@
 //!
 //! Not here: whether the node accepts it (`identity::join`).
 
+use super::admission::check;
 use super::agreement::Agreement;
-use super::clients::{Requester, check, not_done, refuse, reply};
+use super::clients::{Requester, not_done, refuse, reply};
 use super::identity::InitRefusal;
 use super::io::Directive;
 use super::machine::Machine;

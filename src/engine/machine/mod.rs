@@ -2,7 +2,7 @@
 //!
 //! [`Machine`] routes inputs to parts that own their state: [`synod_paxos`] agrees on entries, [`crate::kv`] applies
 //! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
-//! `log_time` stamps entries, `watches` reports changes, and `members` decides about other members and leaders.
+//! `admission` decides which writes are proposed, `log_time` stamps entries, `watches` reports changes, and `members` decides about other members and leaders.
 //! Imports go one way: the parts know `io`, `machine` knows the parts, and only the files that connect several parts
 //! (such as `members`, `capacity` and `status`) know `machine`. One loop calls it, [`crate::turn`], in a real
 //! node and in the simulator. How to drive it:

@@ -36,9 +36,10 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, check, delayed_forward, explain_large, not_done, not_founded, not_member, not_supported, refuse, reply,
+    Requester, delayed_forward, explain_large, not_done, not_founded, not_member, not_supported, refuse, reply,
 };
 
+use super::admission::{QueueLimits, check};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, Settings};
 use super::reply_shares::ReplyShares;
@@ -66,8 +67,6 @@ use writes::Writes;
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
-/// Requests above this size may fill only three quarters of `queue_bytes`. Bytes.
-const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
 /// Everything that waits for clients at this node.
 #[derive(Debug)]
@@ -83,10 +82,9 @@ pub(super) struct Clients {
     /// Role and leader when [`Clients::on_agreement`] last saw them.
     role: Role,
     leader: Option<NodeId>,
-    /// For these see [`Settings`].
+    /// See [`Settings`].
     request_timeout: Duration,
-    queue_requests: usize,
-    queue_bytes: usize,
+    queue_limits: QueueLimits,
 }
 
 /// Numbers of requests that wait, for the status and the checks of bounds.
@@ -116,8 +114,7 @@ impl Clients {
             role: Role::Follower,
             leader: None,
             request_timeout: settings.request_timeout,
-            queue_requests: settings.queue_requests,
-            queue_bytes: settings.queue_bytes,
+            queue_limits: QueueLimits::new(settings),
         }
     }
 
@@ -198,11 +195,7 @@ impl Clients {
     pub(super) fn is_full(&self, request_bytes: usize) -> bool {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
-        let bytes = waiting.write_bytes.max(waiting.relay_bytes);
-        // One request counts as at most half, so that the largest fits the smallest queue.
-        let is_large = request_bytes > LARGE_REQUEST_BYTES;
-        let crowds = is_large && bytes + request_bytes.min(self.queue_bytes / 2) > self.queue_bytes / 4 * 3;
-        requests >= self.queue_requests || bytes + request_bytes > self.queue_bytes || crowds
+        !self.queue_limits.admit(request_bytes, (requests, waiting.write_bytes.max(waiting.relay_bytes)))
     }
 
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
@@ -219,7 +212,7 @@ impl Clients {
         let bytes = request_bytes(&request);
         match request.op {
             RequestOp::GetStale { .. } | RequestOp::QueryStale { .. }
-                if self.waiting().reads >= self.queue_requests =>
+                if self.waiting().reads >= self.queue_limits.requests =>
             {
                 return Err(not_done(Code::Busy));
             }

@@ -4,14 +4,13 @@
 //! * `never-deny-proposed-write`: "Not done" means that the write was never proposed, and never will be. After it was
 //!   proposed, only the state machine can refuse it. If its leader steps down, its outcome is unknown.
 
-use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
 use crate::kv::{Command, HoldsCollection, Op, Refusal, State, Writer};
 use crate::machine::agreement::Agreement;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Directive, RequestId};
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId};
+use synod_paxos::NodeId;
 use synod_proto::wire::request::{LARGE_DETAIL, REPLIES_DETAIL};
 use synod_proto::wire::{Code, Outcome, Reply, Request};
 
@@ -178,34 +177,6 @@ pub(in crate::machine) fn explain_large(request: &Request, reason: String) -> St
         true => format!("{LARGE_DETAIL}; {reason}"),
         false => reason,
     }
-}
-
-/// Whether a request is valid as far as that does not depend on the replicated state.
-///
-/// # Errors
-/// The outcome with which the request is refused.
-pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
-    request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail })
-}
-
-/// Whether the leader proposes `command` with the stamp `now`.
-///
-/// # Errors
-/// The refusal of a write whose client has a wrong reading of log time. Too far ahead, it would keep the client's record for
-/// too long. Too far behind, as after an outage, the log would answer `number_forgotten`, and the client would give up.
-pub(super) fn check_valid_until(command: &Command, now: LogTime) -> Result<(), Outcome> {
-    let Writer::Client { valid_until, .. } = command.writer else {
-        return Ok(());
-    };
-    let (ahead_ms, behind_ms) = (valid_until.0.saturating_sub(now.0), now.0.saturating_sub(valid_until.0));
-    let words = if ahead_ms > VALID_MS_REFUSED {
-        format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
-    } else if behind_ms > GRACE_MS && command.op != Op::Settle {
-        format!("the write's time limit is {behind_ms} ms behind log time: read log time again")
-    } else {
-        return Ok(());
-    };
-    Err(refuse(Code::TooEarly, words))
 }
 
 /// Refuses a forwarded write that may have been on its way for long. The next attempt names a newer heartbeat.

@@ -179,7 +179,7 @@ fn a_backlogged_follower_forwards_reads() {
 #[test]
 fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
     let mut node = Node::new(Role::Follower, PEER, true);
-    node.clients.queue_requests = 3;
+    node.clients.queue_limits.requests = 3;
     for (request, op) in (1..).zip([get(), get(), delete(), delete()]) {
         node.request(client(request), op);
     }
@@ -277,7 +277,7 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
 #[test]
 fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
     let mut node = Node::leading();
-    node.clients.queue_bytes = 4 << 20;
+    node.clients.queue_limits.bytes = 4 << 20;
     let put = |bytes| {
         let (key, value) = (Bytes::from_static(b"k"), vec![0; bytes].into());
         RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })

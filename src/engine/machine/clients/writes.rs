@@ -7,11 +7,12 @@
 use super::attempt::Attempt;
 use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
 use super::programs::{NextEntry, Prepared, Programs};
-use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
+use super::reply::{Requester, not_done, refuse, refused, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
+use crate::machine::admission::check_valid_until;
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::program::Allowance;

@@ -1,0 +1,35 @@
+//! Whether a request is valid, whatever the load and the data.
+
+use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
+use crate::kv::{Command, Op, Writer};
+use crate::machine::clients::refuse;
+use synod_paxos::LogTime;
+use synod_proto::wire::{Code, Outcome, Request};
+
+/// Whether a request is valid as far as that does not depend on the replicated state.
+///
+/// # Errors
+/// The outcome with which the request is refused.
+pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
+    request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail })
+}
+
+/// Whether the leader proposes `command` with the stamp `now`.
+///
+/// # Errors
+/// The refusal of a write whose client has a wrong reading of log time. Too far ahead, it would keep the client's record for
+/// too long. Too far behind, as after an outage, the log would answer `number_forgotten`, and the client would give up.
+pub(in crate::machine) fn check_valid_until(command: &Command, now: LogTime) -> Result<(), Outcome> {
+    let Writer::Client { valid_until, .. } = command.writer else {
+        return Ok(());
+    };
+    let (ahead_ms, behind_ms) = (valid_until.0.saturating_sub(now.0), now.0.saturating_sub(valid_until.0));
+    let words = if ahead_ms > VALID_MS_REFUSED {
+        format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
+    } else if behind_ms > GRACE_MS && command.op != Op::Settle {
+        format!("the write's time limit is {behind_ms} ms behind log time: read log time again")
+    } else {
+        return Ok(());
+    };
+    Err(refuse(Code::TooEarly, words))
+}
