@@ -2,7 +2,7 @@
 //!
 //! Applying never looks at these numbers, so they may change between versions.
 //!
-//! Not here: which quota counts, and which writes are refused (`machine::quota`).
+//! Not here: which quota counts, and which writes are refused (`machine::admission::quota`).
 
 use super::command::{Command, Op, VALUE_BYTES_MAX, Writer};
 use super::elements::elements_bytes;

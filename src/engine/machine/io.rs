@@ -1,7 +1,7 @@
 //! The inputs, directives and settings of the machine.
 
-use super::memory::Memory;
-use super::quota::Quota;
+use super::admission::memory::Memory;
+use super::admission::quota::Quota;
 use super::survey::Survey;
 use crate::kv::query::PAGE_BYTES;
 use crate::limits::OVERLAY_BYTES;

@@ -8,6 +8,7 @@
 //!
 //! Not here: the path of a client's request (`requests`), and applying entries (`applying`).
 
+use super::admission::memory::RealMemory;
 use super::agreement::Agreement;
 use super::batch_wait::BatchWait;
 use super::clients::{Clients, Requester, not_done, not_member};
@@ -16,7 +17,6 @@ use super::io::{Directive, Input, Note, Settings};
 use super::lag::Lag;
 use super::leadership::Leadership;
 use super::log_time::{Demand, Timekeeper};
-use super::memory::RealMemory;
 use super::notices::Notices;
 use super::pauses::ServiceClock;
 use super::reports::Reports;

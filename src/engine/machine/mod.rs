@@ -4,7 +4,7 @@
 //! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
 //! `admission` decides which writes are proposed, `log_time` stamps entries, `watches` reports changes, and `members` decides about other members and leaders.
 //! Imports go one way: the parts know `io`, `machine` knows the parts, and only the files that connect several parts
-//! (such as `members`, `capacity` and `status`) know `machine`. One loop calls it, [`crate::turn`], in a real
+//! (such as `members`, `admission::capacity` and `status`) know `machine`. One loop calls it, [`crate::turn`], in a real
 //! node and in the simulator. How to drive it:
 //!
 //! 1. Call `step` once for each input, in the order of arrival, with the time at which the turn began.
@@ -19,10 +19,8 @@ mod admission;
 mod agreement;
 mod apply_guard;
 mod applying;
-mod availability;
 mod batch_wait;
 mod bounds;
-mod capacity;
 mod chains;
 mod clients;
 mod damage;
@@ -35,16 +33,12 @@ mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;
 mod members;
-mod memory;
 mod node_list;
 mod notices;
 mod pauses;
 mod progress;
 mod queries;
-mod quota;
 mod reconfiguration;
-mod reply_room;
-mod reply_shares;
 mod reports;
 mod requests;
 mod shutdown;
@@ -59,17 +53,17 @@ mod upgrade;
 mod views;
 mod watches;
 
+pub use admission::memory::{Memory, is_quota_lowered};
+pub use admission::quota::{Quota, QuotaView};
+pub use admission::reply_room::SMALL_REPLY_BYTES;
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
 pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Directive, Input, Note, RequestId, Settings};
 pub use machine::Machine;
-pub use memory::{Memory, is_quota_lowered};
 pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};
 pub use pauses::ServiceClock;
-pub use quota::{Quota, QuotaView};
-pub use reply_room::SMALL_REPLY_BYTES;
 pub use status::Status;
 pub use survey::{Answer, Probe, Survey};
 pub(crate) use translate::{completed_batch, content as decode_entry};

@@ -3,15 +3,15 @@
 //!
 //! Not here: the queues and the replies (`clients`), and whether this node serves at all (`availability`).
 
+use super::admission::availability::Availability;
+use super::admission::quota::QuotaCheck;
 use super::admission::{Admission, Disks};
 use super::agreement::Agreement;
-use super::availability::Availability;
 use super::batch_wait::Disk;
 use super::clients::{Clients, NextEntry, Requester, delayed_forward, not_done, reply};
 use super::io::{Directive, RequestId};
 use super::log_time::Stamps;
 use super::machine::Machine;
-use super::quota::QuotaCheck;
 use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};

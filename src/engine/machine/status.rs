@@ -1,10 +1,10 @@
 //! The status of a node: plain data for the debug port, STATUS and `synod status`.
 
+use super::admission::quota::QuotaView;
 use super::clients::ReadIndexCounts;
 use super::identity::ReadLeaseView;
 use super::machine::Machine;
 use super::notices;
-use super::quota::QuotaView;
 use std::time::Duration;
 use synod_paxos::read_lease::BlockingReadLease;
 use synod_paxos::time::Time;

@@ -3,11 +3,11 @@
 //! `writes-fit-their-cost`: A leader proposes a write only if the disks, the quota and the space for kept replies can take
 //! its [`WriteCost`], beside that of the writes before it. No write takes more than that cost. A refused one has no effect.
 
+use super::quota::QuotaCheck;
+use super::reply_room::ReplyRoom;
 use crate::kv::{Command, WriteCost};
 use crate::machine::clients::{not_done, refuse};
 use crate::machine::io::RESERVE_FOR_VOTES;
-use crate::machine::quota::QuotaCheck;
-use crate::machine::reply_room::ReplyRoom;
 use crate::program::{Allowance, Stop};
 use synod_paxos::Replica;
 use synod_proto::wire::body::BODY_BYTES_MAX;

@@ -45,8 +45,14 @@
 //!
 //! Not here: what the state machine refuses after a write is chosen, such as a reused number (`kv::clients`).
 
+pub(super) mod availability;
+mod capacity;
 mod cost;
+pub(super) mod memory;
 mod queues;
+pub(super) mod quota;
+pub(super) mod reply_room;
+pub(super) mod reply_shares;
 mod validity;
 
 pub(super) use cost::{Admission, Disks};

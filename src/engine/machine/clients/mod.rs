@@ -39,10 +39,10 @@ pub(super) use reply::{
     Requester, delayed_forward, explain_large, not_done, not_founded, not_member, not_supported, refuse, reply,
 };
 
+use super::admission::reply_shares::ReplyShares;
 use super::admission::{QueueLimits, check};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, Settings};
-use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
 use crate::limits::SWEEP;
 use attempt::{Attempt, Connection};

@@ -6,8 +6,8 @@
 //!   one still has its majority.
 
 use super::plan::{self, names};
+use crate::machine::admission::memory::is_quota_lowered;
 use crate::machine::machine::Machine;
-use crate::machine::memory::is_quota_lowered;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId};

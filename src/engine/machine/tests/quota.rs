@@ -2,7 +2,7 @@
 
 use crate::kv::testing::{ClientLog, put_of};
 use crate::kv::{Action, Command, Condition, Op, OpenLength, Txn, WriteCost, Writer};
-use crate::machine::quota::QuotaCheck;
+use crate::machine::admission::quota::QuotaCheck;
 use crate::program::Allowance;
 use std::time::Duration;
 use synod_paxos::NodeId;

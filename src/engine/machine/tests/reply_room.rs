@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, others};
 use crate::kv::{Action, Expect, Op, SessionRef, Txn};
-use crate::machine::reply_room::OTHERS_DETAIL;
+use crate::machine::admission::reply_room::OTHERS_DETAIL;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};

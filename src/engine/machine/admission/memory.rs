@@ -29,7 +29,7 @@ pub struct Memory {
 
 /// What a node knows of its real memory.
 #[derive(Debug, Default)]
-pub(super) struct RealMemory {
+pub(in crate::machine) struct RealMemory {
     /// The last measurement, and the highest usage that it allows. `None`: the system does not say.
     last: Option<(Memory, u64)>,
     /// Whether a shortage was logged, and its end was not.
@@ -60,31 +60,31 @@ pub fn is_quota_lowered(quota_bytes: u64) -> bool {
 }
 
 /// A configured quota, one byte lower if it would look lowered.
-pub(super) fn unmarked(quota_bytes: u64) -> u64 {
+pub(in crate::machine) fn unmarked(quota_bytes: u64) -> u64 {
     quota_bytes - u64::from(is_quota_lowered(quota_bytes))
 }
 
 impl RealMemory {
     /// The last measurement.
-    pub(super) fn last(&self) -> Option<Memory> {
+    pub(in crate::machine) fn last(&self) -> Option<Memory> {
         self.last.map(|(memory, _)| memory)
     }
 
     /// `quota-fits-memory`: the configured quota, or what the memory can hold if that is less.
-    pub(super) fn quota_bytes(&self, configured_bytes: u64) -> u64 {
+    pub(in crate::machine) fn quota_bytes(&self, configured_bytes: u64) -> u64 {
         let configured = unmarked(configured_bytes);
         let lowered = |(_, usage_max): (Memory, u64)| usage_max.saturating_sub(0xff) & !0xff | LOWERED_MARK;
         self.last.map_or(configured, |last| lowered(last).min(configured))
     }
 
     /// By how much the memory allows `usage` to grow.
-    pub(super) fn spare_bytes(&self, usage: u64) -> u64 {
+    pub(in crate::machine) fn spare_bytes(&self, usage: u64) -> u64 {
         self.last.map_or(u64::MAX, |(_, usage_max)| usage_max.saturating_sub(usage))
     }
 
     /// Takes a measurement at this `usage`. The bytes of the `history` are no overhead, because it yields to data.
     /// Returns whether the node is short of memory, if that has changed.
-    pub(super) fn measure(
+    pub(in crate::machine) fn measure(
         &mut self,
         memory: Memory,
         (usage, history): (u64, u64),

@@ -11,10 +11,10 @@
 
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
-use super::io::RequestId;
 use super::reply_room::{ReplyRoom, SMALL_REPLY_BYTES};
 use crate::kv::command::IN_FLIGHT_MAX;
 use crate::kv::{Command, Op, OpenLength, OpenValues, REPLY_OVERHEAD_BYTES, State};
+use crate::machine::io::RequestId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +34,7 @@ const KEY_BYTES: u64 = 640;
 
 /// The accounts of all users.
 #[derive(Debug)]
-pub(super) struct ReplyShares {
+pub(in crate::machine) struct ReplyShares {
     /// The user of the next request.
     next: Option<(RequestId, u64)>,
     clients: HashMap<u128, Held, FixedState>,
@@ -65,7 +65,7 @@ struct Held {
 }
 
 impl ReplyShares {
-    pub(super) fn new(seed: u64) -> ReplyShares {
+    pub(in crate::machine) fn new(seed: u64) -> ReplyShares {
         ReplyShares {
             next: None,
             clients: HashMap::with_hasher(FixedState::with_seed(seed)),
@@ -78,17 +78,17 @@ impl ReplyShares {
     }
 
     /// The request `id`, which comes next, is of `user`.
-    pub(super) fn expect(&mut self, id: RequestId, user: u64) {
+    pub(in crate::machine) fn expect(&mut self, id: RequestId, user: u64) {
         self.next = Some((id, user));
     }
 
     /// The user of a request, if one was named.
-    pub(super) fn take_user(&mut self, id: RequestId) -> Option<u64> {
+    pub(in crate::machine) fn take_user(&mut self, id: RequestId) -> Option<u64> {
         self.next.take().filter(|(named, _)| *named == id).map(|(_, user)| user)
     }
 
     /// Charges `user` for the reply to a write, or refuses the write.
-    pub(super) fn admit(
+    pub(in crate::machine) fn admit(
         &mut self,
         now: Time,
         (user, request): (u64, &Request),
@@ -130,7 +130,7 @@ impl ReplyShares {
     }
 
     /// `state` has applied an entry with these commands.
-    pub(super) fn on_applied<B>(&mut self, now: Time, commands: &[Command<B>], state: &State) {
+    pub(in crate::machine) fn on_applied<B>(&mut self, now: Time, commands: &[Command<B>], state: &State) {
         if self.clients.is_empty() {
             return;
         }

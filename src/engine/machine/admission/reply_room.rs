@@ -6,11 +6,11 @@
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
-use super::clients::refuse;
 use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::REPLIES_BYTES_MAX;
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, State};
+use crate::machine::clients::refuse;
 use synod_proto::units::round_size;
 use synod_proto::wire::request::REPLIES_DETAIL;
 use synod_proto::wire::{Code, Outcome};
@@ -18,7 +18,7 @@ use synod_proto::wire::{Code, Outcome};
 /// A kept reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
 /// The detail of a refusal begins with this if the replies of other clients are in the way.
-pub(super) const OTHERS_DETAIL: &str = "too many replies are kept for clients";
+pub(in crate::machine) const OTHERS_DETAIL: &str = "too many replies are kept for clients";
 /// The room is this fraction of the quota.
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
@@ -34,7 +34,7 @@ const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 
 /// The limits for kept replies.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReplyRoom {
+pub(in crate::machine) struct ReplyRoom {
     bytes: u64,
     /// Nodes that serve clients. A node cannot know the users at the others, so each has its part of a user's share.
     members: u64,
@@ -44,7 +44,7 @@ pub(super) struct ReplyRoom {
 }
 
 impl ReplyRoom {
-    pub(super) fn new(quota_bytes: u64, members: usize) -> ReplyRoom {
+    pub(in crate::machine) fn new(quota_bytes: u64, members: usize) -> ReplyRoom {
         let members = members.max(1) as u64;
         let least = ROOM_BYTES_MIN.max(members * ROOM_PER_MEMBER_BYTES_MIN);
         let part = |fraction: u64| (quota_bytes / fraction).min(ROOM_BYTES_MAX).max(least);
@@ -57,7 +57,7 @@ impl ReplyRoom {
     }
 
     /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
-    pub(super) fn check_total(
+    pub(in crate::machine) fn check_total(
         self,
         state: &State,
         (command, bytes): (&Command, u64),
@@ -68,7 +68,7 @@ impl ReplyRoom {
     }
 
     /// The same beside the `used` bytes of its user at this node. `unapplied`: the bytes expected for the client's other writes.
-    pub(super) fn check_share(
+    pub(in crate::machine) fn check_share(
         self,
         state: &State,
         (command, bytes, unapplied): (&Command, u64, u64),
@@ -79,23 +79,23 @@ impl ReplyRoom {
     }
 
     /// What one user may hold at this node after a reply of `bytes` to `command`.
-    pub(super) fn share_bytes<B>(self, command: &Command<B>, bytes: u64) -> u64 {
+    pub(in crate::machine) fn share_bytes<B>(self, command: &Command<B>, bytes: u64) -> u64 {
         self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes
     }
 
     /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
-    pub(super) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
+    pub(in crate::machine) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
         ReplyRoom { carried_bytes: former_bytes.saturating_sub(self.bytes).min(kept_bytes), ..self }
     }
 
     /// The room and the replies that it carries over from a larger one.
-    pub(super) fn total_bytes(self) -> u64 {
+    pub(in crate::machine) fn total_bytes(self) -> u64 {
         self.bytes + self.carried_bytes
     }
 
     /// Whether replies of `kept_bytes` fill more than a quarter of one member's part. Small amounts never do, so `room` is
     /// rarely computed.
-    pub(super) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
+    pub(in crate::machine) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
         kept_bytes > ROOM_PER_MEMBER_BYTES_MIN / 4 && {
             let room = room();
             kept_bytes > room.bytes / room.members / 4

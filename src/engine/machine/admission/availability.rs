@@ -2,26 +2,26 @@
 //!
 //! Not here: queue limits (`queues`), quotas (`quota`), and protocol versions (`upgrade`).
 
-use super::admission::check;
-use super::clients::{not_done, not_founded, not_member};
-use super::identity::Identity;
 use crate::kv::State;
+use crate::machine::admission::check;
+use crate::machine::clients::{not_done, not_founded, not_member};
+use crate::machine::identity::Identity;
 use synod_paxos::{Health, Replica};
 use synod_proto::wire::{Code, Outcome, Request};
 
 /// The parts of a node that decide whether it serves clients.
-pub(super) struct Availability<'a> {
-    pub(super) identity: &'a Identity,
-    pub(super) replica: &'a Replica,
-    pub(super) state: &'a State,
+pub(in crate::machine) struct Availability<'a> {
+    pub(in crate::machine) identity: &'a Identity,
+    pub(in crate::machine) replica: &'a Replica,
+    pub(in crate::machine) state: &'a State,
     /// Whether a shutdown has begun.
-    pub(super) is_ending: bool,
+    pub(in crate::machine) is_ending: bool,
 }
 
 impl Availability<'_> {
     /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
     /// sound.
-    pub(super) fn check_request(&self, request: &Request) -> Result<(), Outcome> {
+    pub(in crate::machine) fn check_request(&self, request: &Request) -> Result<(), Outcome> {
         check(request)?;
         let is_sound = self.replica.digests().health() == Health::Sound;
         let refusal = match request.op.is_stale_read() {
@@ -37,7 +37,7 @@ impl Availability<'_> {
     }
 
     /// Why this node serves no linearizable request at present, whatever its role.
-    pub(super) fn refusal(&self) -> Option<Code> {
+    pub(in crate::machine) fn refusal(&self) -> Option<Code> {
         if self.is_ending || !self.identity.is_member() {
             Some(Code::ShuttingDown)
         } else if self.replica.digests().health() != Health::Sound {
@@ -51,7 +51,7 @@ impl Availability<'_> {
 
     /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
     /// backup until the first leader has raised it.
-    pub(super) fn check_own_data(&self) -> Result<(), Outcome> {
+    pub(in crate::machine) fn check_own_data(&self) -> Result<(), Outcome> {
         match self.identity.check_belongs() {
             Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
             Ok(()) => Ok(()),
@@ -62,7 +62,7 @@ impl Availability<'_> {
     }
 
     /// Whether a request for a watch is valid, and this node's state is that of its cluster.
-    pub(super) fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
+    pub(in crate::machine) fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
         check(request)?;
         if self.is_ending {
             return Err(not_done(Code::ShuttingDown));

@@ -45,10 +45,10 @@ pub struct QuotaView {
 
 /// The quota that a leader applies to its next batch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct QuotaCheck<'a> {
-    pub(super) state: &'a State,
+pub(in crate::machine) struct QuotaCheck<'a> {
+    pub(in crate::machine) state: &'a State,
     /// In bytes, and the node whose quota it is.
-    pub(super) limit: (u64, NodeId),
+    pub(in crate::machine) limit: (u64, NodeId),
 }
 
 impl Quota {
@@ -62,7 +62,12 @@ impl QuotaCheck<'_> {
     ///
     /// # Errors
     /// The detail of its refusal.
-    pub(super) fn admit(&self, op: &Op, (growth, allowance): (u64, Allowance), pending: u64) -> Result<(), String> {
+    pub(in crate::machine) fn admit(
+        &self,
+        op: &Op,
+        (growth, allowance): (u64, Allowance),
+        pending: u64,
+    ) -> Result<(), String> {
         self.check(growth, pending, allowance).or_else(|detail| match op {
             // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
             Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),

@@ -2,11 +2,11 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use super::io::{Directive, Note};
-use super::machine::Machine;
 use super::memory::{Memory, unmarked};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
+use crate::machine::io::{Directive, Note};
+use crate::machine::machine::Machine;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
 
@@ -32,7 +32,7 @@ impl Machine {
     }
 
     /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
-    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
+    pub(in crate::machine) fn quota_limit(&self) -> (u64, NodeId) {
         let view = self.quota();
         match (view.is_enforced, self.settings.quota.is_explicit) {
             (true, _) => view.lowest,
@@ -42,7 +42,7 @@ impl Machine {
     }
 
     /// `units-fit-memory`. Learners apply every chain too, so their quotas count here.
-    pub(super) fn update_unit_limits(&mut self) {
+    pub(in crate::machine) fn update_unit_limits(&mut self) {
         let learners = self.replica.membership().learners().iter();
         let reported = learners.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
         let (quota, node) = reported.fold(self.quota().lowest, Ord::min);
@@ -58,11 +58,11 @@ impl Machine {
     }
 
     /// The quota that this node applies and reports.
-    pub(super) fn own_quota_bytes(&self) -> u64 {
+    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
         self.memory.quota_bytes(self.settings.quota.bytes)
     }
 
-    pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
+    pub(in crate::machine) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
         let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
         self.fit_history();
@@ -85,19 +85,19 @@ impl Machine {
     }
 
     /// Old values get only the memory that the data leaves.
-    pub(super) fn fit_history(&mut self) {
+    pub(in crate::machine) fn fit_history(&mut self) {
         let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
         self.state.set_history_budget(self.history_limit.min(spare));
     }
 
-    pub(super) fn reply_room(&self) -> ReplyRoom {
+    pub(in crate::machine) fn reply_room(&self) -> ReplyRoom {
         let members = self.replica.membership();
         let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
         room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
     }
 
     /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
-    pub(super) fn note_reply_room(&mut self) {
+    pub(in crate::machine) fn note_reply_room(&mut self) {
         self.reply_bytes_max = self.reply_room().total_bytes();
     }
 
