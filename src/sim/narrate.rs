@@ -221,7 +221,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 75] = [
+pub const RULES: [(&str, &str); 77] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -284,6 +284,7 @@ pub const RULES: [(&str, &str); 75] = [
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
     ("accepted-data-comes-out", "what the store has accepted can be exported, imported, and popped at a full quota"),
     ("quota-fits-memory", "a node must not report a quota that its real memory cannot hold"),
+    ("writes-fit-their-cost", "a write that takes more than its leader has checked can fill a disk or the memory"),
     ("data-fits-quota", "every voter holds all data, so no write may take it beyond the lowest quota"),
     ("upgrade-with-all", "a build that does not know the version in force cannot apply the log any more"),
     ("expire-without-writes", "a key must go soon after its time, also while nobody writes"),
@@ -319,6 +320,11 @@ pub const RULES: [(&str, &str); 75] = [
     (
         "ordinary-requests-succeed",
         "a healthy cluster must serve a request, whatever its connection has met and whatever other clients do",
+    ),
+    ("write-that-ran-is-answered", "a removed element exists only in its reply, so a node must never drop that"),
+    (
+        "large-replies-leave-space",
+        "clients that do not read their large replies must not stop the small commands of others",
     ),
     ("queues-are-bounded", "whatever clients and peers send, the memory of a node must stay within its limits"),
     ("directory-is-bounded", "the disk space of a node must stay proportional to its data"),

@@ -8,6 +8,7 @@
 //!
 //! Not here: the path of a client's request (`requests`), and applying entries (`applying`).
 
+use super::admission::memory::RealMemory;
 use super::agreement::Agreement;
 use super::batch_wait::BatchWait;
 use super::clients::{Clients, Requester, not_done, not_member};
@@ -16,7 +17,6 @@ use super::io::{Directive, Input, Note, Settings};
 use super::lag::Lag;
 use super::leadership::Leadership;
 use super::log_time::{Demand, Timekeeper};
-use super::memory::RealMemory;
 use super::notices::Notices;
 use super::pauses::ServiceClock;
 use super::reports::Reports;
@@ -76,8 +76,6 @@ pub struct Machine {
     pub(super) stranded: Option<String>,
     /// So many keys have expired in this turn that the next entries are left to the next one.
     pub(super) is_pausing: bool,
-    /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
-    pub(super) room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
     /// The slot of the snapshot that this process started from; 0: none.
@@ -123,7 +121,6 @@ impl Machine {
             is_halted: false,
             stranded: None,
             is_pausing: false,
-            room_at_quorum: 0,
             expired_before: 0,
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
@@ -537,7 +534,6 @@ impl Machine {
 
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
     pub(super) fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.room_at_quorum = 0;
         self.update_peers(now, directives);
         self.check_own_state(now, directives);
         self.replica.release(now, &mut self.out);

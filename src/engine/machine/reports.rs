@@ -5,6 +5,7 @@
 //!
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
+use super::admission::memory::is_quota_lowered;
 use super::identity::Weakness;
 use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};

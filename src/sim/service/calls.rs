@@ -119,7 +119,7 @@ impl Service<'_> {
         Ok(serde_json::from_str(text.lines().last().unwrap_or_default()).expect("the body is one line of JSON"))
     }
 
-    fn read_until(&mut self, connection: u64, is_whole: impl Fn(&str) -> bool) -> Result<String, Violation> {
+    pub(super) fn read_until(&mut self, connection: u64, is_whole: impl Fn(&str) -> bool) -> Result<String, Violation> {
         let deadline = self.world.cluster.now + 2 * REPLY_TIMEOUT;
         loop {
             let text = String::from_utf8_lossy(&self.world.cluster.sockets[&connection]);

@@ -36,12 +36,13 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, check, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse,
+    Requester, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse,
     refuse_for, reply,
 };
 
+use super::admission::{QueueLimits, check};
 use super::agreement::Agreement;
-use super::io::{Directive, Input, RESERVE_FOR_VOTES, RequestId, Settings};
+use super::io::{Directive, Input, RequestId, Settings};
 use crate::kv::{Author, Command, Op, State};
 use crate::limits::SWEEP;
 use attempt::{Attempt, Connection};
@@ -65,8 +66,6 @@ use writes::Writes;
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
-/// Programs above this size may fill only half of `queue_bytes`, because they can wait for long. Bytes.
-const LARGE_PROGRAM_BYTES: usize = 16 << 10;
 
 /// Everything that waits for clients at this node.
 #[derive(Debug)]
@@ -83,11 +82,9 @@ pub(super) struct Clients {
     /// Role and leader when [`Clients::on_agreement`] last saw them.
     role: Role,
     leader: Option<NodeId>,
-    /// For these see [`Settings`].
+    /// See [`Settings`].
     request_timeout: Duration,
-    queue_requests: usize,
-    queue_bytes: usize,
-    disk_reserve: u64,
+    queue_limits: QueueLimits,
 }
 
 /// Numbers of requests that wait, for the status and the checks of bounds.
@@ -117,9 +114,7 @@ impl Clients {
             role: Role::Follower,
             leader: None,
             request_timeout: settings.request_timeout,
-            queue_requests: settings.queue_requests,
-            queue_bytes: settings.queue_bytes,
-            disk_reserve: settings.disk_reserve,
+            queue_limits: QueueLimits::new(settings),
         }
     }
 
@@ -175,9 +170,7 @@ impl Clients {
         let is_stale = request.op.is_stale_read();
         let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
         self.runner.slow.on_demand(Some(connection));
-        let result = if self.is_crowding(&request) {
-            Err(refuse(Code::Busy, "too many large commands or scripts are waiting".into()))
-        } else if is_stale || agreement.role.keeps_clients() {
+        let result = if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, (request, author), deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
             Err(not_done(Code::Busy))
@@ -208,34 +201,11 @@ impl Clients {
         self.runner.service_time(now) + time
     }
 
-    /// Whether `request` is a large program, and would take space that is kept for other requests.
-    fn is_crowding(&self, request: &Request) -> bool {
-        matches!(request.op.write(), Some(Op::Program(program)) if program.len() > LARGE_PROGRAM_BYTES)
-            && self.is_full(self.queue_bytes / 2)
-    }
-
     /// Whether a further request of this size would exceed the bounds of what waits.
     pub(super) fn is_full(&self, request_bytes: usize) -> bool {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
-        let bytes = waiting.write_bytes.max(waiting.relay_bytes) + request_bytes;
-        requests >= self.queue_requests || bytes > self.queue_bytes
-    }
-
-    /// Free disk space that a quorum must have before `request` is queued, bytes; `None` for a read. Queued writes are
-    /// proposed first, so their bytes count as well. Writes that add data leave the reserve alone. Deletes, and the
-    /// sessions that they need, may use most of it: they are what frees a full disk. The rest is for votes.
-    pub(super) fn disk_space_needed(&self, request: &Request) -> Option<u64> {
-        let reserve = match request.op.write()?.adds_data() {
-            true => self.disk_reserve,
-            false => self.disk_reserve / RESERVE_FOR_VOTES,
-        };
-        Some(reserve + (self.writes.queue().bytes() + request_bytes(request).max(request.op.payload_bytes())) as u64)
-    }
-
-    /// The same for a unit of a program that adds data.
-    pub(super) fn disk_space_for_data(&self) -> u64 {
-        self.disk_reserve + self.writes.queue().bytes() as u64
+        !self.queue_limits.admit(request_bytes, (requests, waiting.write_bytes.max(waiting.relay_bytes)))
     }
 
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
@@ -252,7 +222,7 @@ impl Clients {
         let bytes = request_bytes(&request);
         match request.op {
             RequestOp::GetStale { .. } | RequestOp::QueryStale { .. }
-                if self.waiting().reads >= self.queue_requests =>
+                if self.waiting().reads >= self.queue_limits.requests =>
             {
                 return Err(not_done(Code::Busy));
             }
@@ -273,9 +243,6 @@ impl Clients {
             }
             RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
                 return Err(reply::no_place_for_session());
-            }
-            RequestOp::Write(_) | RequestOp::WriteOnce { .. } if !agreement.has_disk_space => {
-                return Err(not_done(Code::NoSpace));
             }
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } => {
                 let command = command(request);

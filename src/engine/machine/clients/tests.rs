@@ -5,9 +5,10 @@ use super::*;
 use crate::kv::SessionRef;
 use crate::kv::{Applied, EntryContent};
 use crate::machine::RequestId;
+use crate::machine::admission::quota::QuotaCheck;
+use crate::machine::admission::reply_room::ReplyRoom;
+use crate::machine::admission::{Admission, Disks};
 use crate::machine::identity::Identity;
-use crate::machine::quota::QuotaCheck;
-use crate::machine::reply_room::ReplyRoom;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
@@ -75,7 +76,6 @@ impl Node {
             open_bytes: 0,
             quorum: 2,
             heartbeat: Default::default(),
-            has_disk_space: true,
             identity: &self.identity,
         };
         call(&mut self.clients, &agreement, &mut self.directives)
@@ -104,15 +104,18 @@ impl Node {
 
     fn propose(&mut self) -> ProposedBatch {
         let (state, limit) = (&State::new(), (QuotaLimit::configured(u64::MAX), OWN));
+        let replica = Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN])));
         let next = NextEntry {
             slot: Slot(1),
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
-            quota: QuotaCheck { state, limit },
-            reply_room: ReplyRoom::new(limit.0),
-            held: None,
-            replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
-            disk_reserve: 0,
+            state,
+            admission: Admission {
+                disks: Disks::of(&replica, 0),
+                quota: QuotaCheck { state, limit },
+                reply_room: ReplyRoom::new(limit.0),
+ held: None,
+            },
         };
         let batch = self.with(|clients, agreement, directives| {
             clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)
@@ -177,7 +180,7 @@ fn a_backlogged_follower_forwards_reads() {
 #[test]
 fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
     let mut node = Node::new(Role::Follower, PEER, true);
-    node.clients.queue_requests = 3;
+    node.clients.queue_limits.requests = 3;
     for (request, op) in (1..).zip([get(), get(), delete(), delete()]) {
         node.request(client(request), op);
     }
@@ -273,20 +276,16 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
 }
 
 #[test]
-fn deletes_may_use_the_disk_reserve_and_writes_that_add_data_may_not() {
-    let node = Node::leading();
-    let needed = |op| {
-        let request = Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op };
-        node.clients.disk_space_needed(&request)
+fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
+    let mut node = Node::leading();
+    node.clients.queue_limits.bytes = 4 << 20;
+    let put = |bytes| {
+        let (key, value) = (Bytes::from_static(b"k"), vec![0; bytes].into());
+        RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
     };
-    let put = RequestOp::Write(Op::Put {
-        key: Bytes::from_static(b"k"),
-        value: Bytes::new(),
-        if_absent: false,
-        want_previous: false,
-    });
-    let reserve = Settings::new(OWN, vec![OWN]).disk_reserve;
-    assert!(needed(put) > Some(reserve));
-    assert!(needed(delete()) < Some(reserve));
-    assert_eq!(needed(get()), None);
+    assert!(!node.clients.is_full(request_bytes(&Request::without_session(put(16 << 20)))), "the largest fits");
+    (0..4).for_each(|number| node.request(client(number), put(1_000_000)));
+    assert!(matches!(node.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
+    (4..100).for_each(|number| node.request(client(number), put(10_000)));
+    assert_eq!((node.outcomes(), node.clients.waiting().writes), (vec![], 99));
 }

@@ -7,15 +7,16 @@
 use super::attempt::Attempt;
 use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
 use super::programs::{NextEntry, Prepared, Programs};
-use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
+use super::reply::{Requester, not_done, refuse, refused, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State};
+use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
+use crate::machine::admission::check_valid_until;
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
-use crate::machine::quota::Growth;
-use crate::machine::reply_shares::OpenShares;
+use crate::program::Allowance;
+use crate::machine::admission::reply_shares::OpenShares;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,8 +56,7 @@ pub(in crate::machine) struct Writes {
 pub(in crate::machine) struct ProposedBatch {
     pub(in crate::machine) entry: Entry,
     pub(super) waiters: Vec<Waiter>,
-    /// The most that its writes add to the usage.
-    pub(super) growth: Growth,
+    cost: WriteCost,
     shares: OpenShares,
     values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
@@ -72,9 +72,9 @@ struct Forming<'a> {
     bytes: usize,
     /// The size of the values that its transactions rebuild.
     rebuilt_bytes: usize,
-    /// The most that the open entries add to the usage, and the same for this one.
-    open_growth: Growth,
-    growth: Growth,
+    /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
+    open_cost: WriteCost,
+    cost: WriteCost,
     /// The same for the kept replies of each user.
     open_shares: OpenShares,
     shares: OpenShares,
@@ -124,6 +124,11 @@ impl Writes {
 
     pub(super) fn proposed_batches(&self) -> usize {
         self.proposed.len()
+    }
+
+    /// The proposed entries that are not applied, each with the cost of its writes. A chain appears as its last part.
+    pub(in crate::machine) fn open_costs(&self) -> impl Iterator<Item = (Slot, &Entry, WriteCost)> {
+        self.proposed.iter().map(|(slot, batch)| (*slot, &batch.entry, batch.cost))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -187,15 +192,16 @@ impl Writes {
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
+        let open_cost = self.proposed.values().fold(WriteCost::default(), |sum, open| sum + open.cost);
         let mut forming = Forming {
             next: *next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
             bytes: 0,
             rebuilt_bytes: 0,
-            open_growth: self.proposed.values().fold(Growth::default(), |sum, open| sum + open.growth),
-            growth: Growth::default(),
-            open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.quota.state),
+            open_cost: WriteCost { log_bytes: 0, ..open_cost },
+            cost: WriteCost::default(),
+            open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.state),
             shares: OpenShares::default(),
             values: OpenValues::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
@@ -211,7 +217,7 @@ impl Writes {
         Some(ProposedBatch {
             entry,
             waiters: forming.waiters,
-            growth: forming.growth,
+            cost: forming.cost,
             shares: forming.shares,
             values: forming.values,
             large_replies: forming.large_replies,
@@ -281,9 +287,9 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let (waiters, growth, large_replies) = (Vec::new(), Growth::default(), BTreeMap::new());
+        let (waiters, cost, large_replies) = (Vec::new(), WriteCost::default(), BTreeMap::new());
         let (shares, values) = Default::default();
-        self.proposed.insert(slot, ProposedBatch { entry, waiters, growth, shares, values, large_replies });
+        self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, shares, values, large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
@@ -405,10 +411,14 @@ impl Forming<'_> {
         programs: &mut Programs,
         runner: &mut Runner,
     ) -> Result<Offered, Outcome> {
-        let (command, pending) = (&write.command, self.open_growth + self.growth);
+        let (command, before) = (&write.command, self.open_cost + self.cost);
         check_valid_until(command, self.next.stamps.0.time)?;
-        let (author, replies_before) = (self.take_author(&write.author), self.growth.replies);
+        let (author, replies_before) = (self.take_author(&write.author), self.cost.reply_bytes);
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
+        let admit = |command: &Command| {
+            let cost = WriteCost::of(command, self.next.state, open);
+            self.next.admission.check(command, (cost, Allowance::Quota), before).map(|()| cost)
+        };
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
             if is_full && write.attempt != Attempt::First {
@@ -423,16 +433,16 @@ impl Forming<'_> {
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };
-            let (op, growth, large_reply) =
-                match programs.prepare((command, call), (&self.batch, &self.next), pending, runner) {
-                    Prepared::Propose { op, growth, large_reply } => (op, growth, large_reply),
+            let (op, cost, large_reply) =
+                match programs.prepare((command, call), (&self.batch, &self.next), before, runner) {
+                    Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
+                    Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
                     Prepared::Wait => return Ok(Offered::Later),
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
-            let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op, open));
             self.values.note(&op);
-            self.growth = self.growth + Growth { data, replies };
+            self.cost = self.cost + cost;
             let command = Command { op, ..*command };
             self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
             self.bytes += command_bytes(&command);
@@ -441,29 +451,22 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let rebuilt_bytes = self.next.quota.state.rebuilt_bytes(&command.op, open);
+            let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
             if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > REBUILT_BYTES_MAX {
                 return Ok(Offered::Later);
             }
-            let data = match self.next.quota.admit(&command.op, pending.data) {
-                Ok(growth) => growth,
-                // A repeat adds nothing, and must get the first reply even if that write has filled the quota.
-                Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
-                Err(detail) => return Err(over_quota(detail)),
-            };
-            let replies = self.next.quota.state.reply_bytes_max(&command.op, open);
-            self.next.check_reply(command, replies, pending)?;
+            let cost = admit(command)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
             self.values.note(&command.op);
             programs.on_native_write(batch_bytes, self.next.slot);
-            self.growth = self.growth + Growth { data, replies };
+            self.cost = self.cost + cost;
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
         if let Some(author) = author {
             self.batch.set_author(&author);
-            self.shares.add_write(author, self.growth.replies - replies_before);
+            self.shares.add_write(author, self.cost.reply_bytes - replies_before);
         }
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
@@ -472,19 +475,15 @@ impl Forming<'_> {
     /// The author that the batch will name for the next write, if any. Its share then applies.
     #[inline]
     fn take_author(&mut self, author: &Author) -> Option<Author> {
-        let state = self.next.quota.state;
-        self.next.held = None;
+        let state = self.next.state;
+        self.next.admission.held = None;
         if author.is_nobody() || !state.has(Capability::Authors) {
             return None;
         }
         let author = Some(state.users().shortened(author)).filter(|author| !author.is_nobody())?;
-        self.next.held = Some(OpenShares::held_by(&author, state, [&self.open_shares, &self.shares]));
+        self.next.admission.held = Some(OpenShares::held_by(&author, state, [&self.open_shares, &self.shares]));
         Some(author)
     }
-}
-
-fn over_quota(detail: String) -> Outcome {
-    refuse(Code::NoSpace, detail)
 }
 
 fn undecodable(error: DecodeError) -> Outcome {

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, others};
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX};
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
-use crate::machine::reply_room::ReplyRoom;
+use crate::machine::admission::reply_room::ReplyRoom;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};

@@ -9,7 +9,7 @@
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
-use super::clients::refuse_for;
+use crate::machine::clients::refuse_for;
 use super::quota::Quota;
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
@@ -34,7 +34,7 @@ type Checked = Result<(), (RefusalCause, String)>;
 
 /// The limits for kept replies.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReplyRoom {
+pub(in crate::machine) struct ReplyRoom {
     bytes: u64,
     /// Bytes of kept replies that count against no limit, because a larger room admitted them. Otherwise a falling quota
     /// would stop even deletes until they expire.
@@ -42,7 +42,7 @@ pub(super) struct ReplyRoom {
 }
 
 impl ReplyRoom {
-    pub(super) fn new(quota: QuotaLimit) -> ReplyRoom {
+    pub(in crate::machine) fn new(quota: QuotaLimit) -> ReplyRoom {
         let part = |fraction: u64| (quota.bytes() / fraction).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
         let bytes = match quota.bytes() {
             bytes if bytes == Quota::NONE.bytes => bytes,
@@ -55,7 +55,7 @@ impl ReplyRoom {
     /// Whether a reply of `bytes` to `command` can be kept. `used`: the bytes of all clients. `held`: what the command's
     /// author holds, if it names one. Both include the open entries.
     #[inline]
-    pub(super) fn check(
+    pub(in crate::machine) fn check(
         self,
         state: &State,
         (command, bytes): (&Command, u64),
@@ -97,23 +97,23 @@ impl ReplyRoom {
     }
 
     /// This room, or one of `bytes_max` if that is smaller.
-    pub(super) fn at_most(self, bytes_max: u64) -> ReplyRoom {
+    pub(in crate::machine) fn at_most(self, bytes_max: u64) -> ReplyRoom {
         ReplyRoom { bytes: self.bytes.min(bytes_max), ..self }
     }
 
     /// This room after it has shrunk from `former_bytes`, while replies of `kept_bytes` are kept.
-    pub(super) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
+    pub(in crate::machine) fn shrunk_from(self, former_bytes: u64, kept_bytes: u64) -> ReplyRoom {
         ReplyRoom { carried_bytes: former_bytes.saturating_sub(self.bytes).min(kept_bytes), ..self }
     }
 
     /// The room and the replies that it carries over from a larger one.
-    pub(super) fn total_bytes(self) -> u64 {
+    pub(in crate::machine) fn total_bytes(self) -> u64 {
         self.bytes + self.carried_bytes
     }
 
     /// Whether replies of `kept_bytes` fill more than a quarter of the room. Small amounts never do, so `room` is rarely
     /// computed.
-    pub(super) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
+    pub(in crate::machine) fn is_crowded(kept_bytes: u64, room: impl FnOnce() -> ReplyRoom) -> bool {
         kept_bytes > ROOM_BYTES_MIN / 4 && kept_bytes > room().bytes / 4
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use super::io::{Directive, Note};
-use super::machine::Machine;
+use crate::machine::io::{Directive, Note};
+use crate::machine::machine::Machine;
 use super::memory::Memory;
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
@@ -41,7 +41,7 @@ impl Machine {
     }
 
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
-    pub(super) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
+    pub(in crate::machine) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
         let view = self.quota();
         match (view.is_enforced, self.settings.quota.is_explicit) {
             (true, _) => (view.lowest_limit(), view.lowest.1),
@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// `units-fit-memory`. Learners apply every chain too, so their memory counts here.
-    pub(super) fn update_unit_limits(&mut self) {
+    pub(in crate::machine) fn update_unit_limits(&mut self) {
         let (own, members) = (self.settings.node, self.replica.membership());
         let peers = members.voters().iter().chain(members.learners()).filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
@@ -77,7 +77,7 @@ impl Machine {
     }
 
     /// A member, which may be this node, has measured its memory.
-    pub(super) fn on_free_memory(&mut self, node: NodeId, bytes: u64) {
+    pub(in crate::machine) fn on_free_memory(&mut self, node: NodeId, bytes: u64) {
         if self.replica.membership().is_member(node) {
             self.reports.note_free_memory(node, bytes, self.state.usage());
         }
@@ -89,11 +89,11 @@ impl Machine {
     }
 
     /// The quota that this node applies and reports.
-    pub(super) fn own_quota_bytes(&self) -> u64 {
+    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
         self.memory.quota(self.settings.quota.bytes).bytes()
     }
 
-    pub(super) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
+    pub(in crate::machine) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
         let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
         self.on_free_memory(self.settings.node, memory.free_bytes());
@@ -117,13 +117,13 @@ impl Machine {
     }
 
     /// Old values get only the memory that the data leaves, and recent changes a share of all memory.
-    pub(super) fn fit_history(&mut self) {
+    pub(in crate::machine) fn fit_history(&mut self) {
         let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
         self.state.set_history_budget(self.history_limit.min(spare));
         self.state.fit_changes(self.memory.last().map(|memory| memory.limit));
     }
 
-    pub(super) fn reply_room(&self) -> ReplyRoom {
+    pub(in crate::machine) fn reply_room(&self) -> ReplyRoom {
         let room = ReplyRoom::new(self.quota_limit().0).at_most(self.reply_room_limit);
         room.shrunk_from(self.reply_bytes_max, self.state.kept_reply_bytes())
     }
@@ -134,7 +134,7 @@ impl Machine {
     }
 
     /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
-    pub(super) fn note_reply_room(&mut self) {
+    pub(in crate::machine) fn note_reply_room(&mut self) {
         self.reply_bytes_max = self.reply_room().total_bytes();
     }
 

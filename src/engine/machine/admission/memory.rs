@@ -29,7 +29,7 @@ pub struct Memory {
 
 /// What a node knows of its real memory.
 #[derive(Debug, Default)]
-pub(super) struct RealMemory {
+pub(in crate::machine) struct RealMemory {
     /// The last measurement, and the highest usage that it allows. `None`: the system does not say.
     last: Option<(Memory, u64)>,
     /// Whether a shortage was logged, and its end was not.
@@ -42,7 +42,7 @@ impl Memory {
         self.used > self.limit - self.reserve() / 2
     }
 
-    pub(super) fn free_bytes(self) -> u64 {
+    pub(in crate::machine) fn free_bytes(self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
 
@@ -65,24 +65,24 @@ pub fn is_quota_lowered(quota_bytes: u64) -> bool {
 
 impl RealMemory {
     /// The last measurement.
-    pub(super) fn last(&self) -> Option<Memory> {
+    pub(in crate::machine) fn last(&self) -> Option<Memory> {
         self.last.map(|(memory, _)| memory)
     }
 
     /// `quota-fits-memory`: the configured quota, or what the memory can hold if that is less.
-    pub(super) fn quota(&self, configured_bytes: u64) -> QuotaLimit {
+    pub(in crate::machine) fn quota(&self, configured_bytes: u64) -> QuotaLimit {
         let configured = QuotaLimit::configured(configured_bytes);
         self.last.map_or(configured, |(_, usage_max)| QuotaLimit::lowered(usage_max).min(configured))
     }
 
     /// By how much the memory allows `usage` to grow.
-    pub(super) fn spare_bytes(&self, usage: u64) -> u64 {
+    pub(in crate::machine) fn spare_bytes(&self, usage: u64) -> u64 {
         self.last.map_or(u64::MAX, |(_, usage_max)| usage_max.saturating_sub(usage))
     }
 
     /// Takes a measurement at this `usage`. The bytes of the `history` are no overhead, because it yields to data.
     /// Returns whether the node is short of memory, if that has changed.
-    pub(super) fn measure(
+    pub(in crate::machine) fn measure(
         &mut self,
         memory: Memory,
         (usage, history): (u64, u64),

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 /// The most that the writes of some entries add for each user. It is empty without users.
 #[derive(Debug, Default)]
-pub(super) struct OpenShares(BTreeMap<Author, Held>);
+pub(in crate::machine) struct OpenShares(BTreeMap<Author, Held>);
 
 impl OpenShares {
     /// The sums over several entries. A user who was new in one of them may have a number in `state` by now.
-    pub(super) fn sum<'a>(entries: impl Iterator<Item = &'a OpenShares>, state: &State) -> OpenShares {
+    pub(in crate::machine) fn sum<'a>(entries: impl Iterator<Item = &'a OpenShares>, state: &State) -> OpenShares {
         let mut sum = OpenShares::default();
         for (author, held) in entries.flat_map(|entry| &entry.0) {
             sum.add(state.users().shortened(author), *held);
@@ -20,12 +20,12 @@ impl OpenShares {
     }
 
     /// Counts a write with a reply of at most `bytes`. It may also need a new record.
-    pub(super) fn add_write(&mut self, author: Author, bytes: u64) {
+    pub(in crate::machine) fn add_write(&mut self, author: Author, bytes: u64) {
         self.add(author, Held { bytes, records: 1 });
     }
 
     /// The most that `author` holds once all of `open` is applied after `state`.
-    pub(super) fn held_by(author: &Author, state: &State, open: [&OpenShares; 2]) -> Held {
+    pub(in crate::machine) fn held_by(author: &Author, state: &State, open: [&OpenShares; 2]) -> Held {
         let applied = match author {
             Author::Number(number) => state.held_by(*number),
             Author::Name(_) => Held::default(),
