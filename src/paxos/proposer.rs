@@ -110,6 +110,18 @@ pub(crate) struct Open {
     repeated: usize,
     /// When ACCEPT was last sent to the nodes that have not voted.
     pub sent_at: Time,
+    /// The last round that had begun when ACCEPT was first sent.
+    round: u64,
+    /// The same for the last copy to each peer that was sent another one.
+    resent: BTreeMap<NodeId, u64>,
+}
+
+impl Open {
+    /// Whether the last copy for `peer` has arrived or is lost, given the last round that the peer has `answered`.
+    /// Connections keep their order, so a later heartbeat cannot overtake it.
+    pub(crate) fn has_left_link(&self, peer: NodeId, answered: u64) -> bool {
+        answered > *self.resent.get(&peer).unwrap_or(&self.round)
+    }
 }
 
 impl Phase2 {
@@ -144,7 +156,8 @@ impl Phase2 {
             self.phase1_chosen_upto
         );
         self.open_bytes += entry.body.len();
-        let before = self.open.insert(slot, Open { entry, votes: VoterSet::EMPTY, repeated: 0, sent_at: now });
+        let open = Open { entry, votes: VoterSet::EMPTY, repeated: 0, sent_at: now, round: 0, resent: BTreeMap::new() };
+        let before = self.open.insert(slot, open);
         assert!(before.is_none(), "one-entry-per-ballot: slot {slot} proposed twice at ballot {}", self.ballot);
         self.next_slot = self.next_slot.max(slot.next());
     }
@@ -163,6 +176,16 @@ impl Phase2 {
         let open = self.open.get_mut(&slot)?;
         (self.sent_upto, open.sent_at) = (slot, now);
         Some((slot, open.entry.clone()))
+    }
+
+    /// The first ACCEPT of `slot` leaves after the heartbeats of `round`.
+    pub(crate) fn on_sent(&mut self, slot: Slot, round: u64) {
+        self.open.entry(slot).and_modify(|open| open.round = round);
+    }
+
+    /// Another ACCEPT of `slot` leaves for `peer` after the heartbeats of `round`.
+    pub(crate) fn on_resent(&mut self, slot: Slot, peer: NodeId, round: u64) {
+        self.open.entry(slot).and_modify(|open| _ = open.resent.insert(peer, round));
     }
 
     /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.

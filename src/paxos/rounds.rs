@@ -69,6 +69,11 @@ impl Rounds {
         self.last
     }
 
+    /// The last round that `node` has answered; 0: none.
+    pub(crate) fn answered_by(&self, node: NodeId) -> u64 {
+        self.answered.get(&node).copied().unwrap_or(0)
+    }
+
     /// Number of the last round that a quorum confirmed.
     pub(crate) fn confirmed(&self) -> u64 {
         self.confirmed
@@ -94,7 +99,7 @@ impl Rounds {
         let highest = self.answered.entry(from).or_insert(0);
         *highest = (*highest).max(round.min(self.last));
         // The highest round that a quorum has reached is confirmed.
-        let answered = |node| self.answered.get(&node).copied().unwrap_or(0);
+        let answered = |node| self.answered_by(node);
         let reached = reached_by_quorum(members, answered);
         if reached > self.confirmed {
             let mut quorum = VoterSet::EMPTY;

@@ -1,6 +1,10 @@
 //! Phase 2: the leader proposes entries, counts the votes, and repeats an ACCEPT that gets no quorum.
 //!
-//! An entry passes through [`Replica::propose`], `send_accept`, `on_accepted` and `add_votes`, in this order.
+//! An entry passes through [`Replica::propose`], `send_accept`, `on_accepted` and `add_votes`, in this order. Invariants:
+//! * `resend-after-arrival`: The timer sends an ACCEPT again only to a peer that has answered a later round. On a slow link,
+//!   each needless copy would delay the votes and so cause further copies.
+//! * `progress-is-no-timeout`: A heartbeat follows every half megabyte of entries. Its answer needs no sync, so the leader
+//!   hears its followers for as long as a transfer advances.
 //!
 //! Not here: heartbeats and read rounds (`heartbeats`), and the end of a leadership (`step_down`).
 
@@ -176,10 +180,15 @@ impl Replica {
         let ballot = leader.phase2.ballot;
         leader.schedule.on_proposed(now);
         leader.rounds.propose(slot);
+        leader.phase2.on_sent(slot, leader.rounds.last());
         leader.followers.on_proposed(record_bytes(&entry));
+        let needs_heartbeat = leader.schedule.on_bytes_sent(entry.body.len(), self.config.part_bytes / 2);
         let message = self.accept_message(ballot, slot, entry.clone());
         for node in self.others() {
             out.send(node, message.clone());
+            if needs_heartbeat {
+                self.send_heartbeat_to(now, node, out);
+            }
         }
         self.accept_own(ballot, slot, &entry, out);
     }
@@ -331,7 +340,8 @@ impl Replica {
 
     /// Sends open slots without progress again: the same entry at the same ballot.
     fn resend_overdue(&mut self, now: Time, out: &mut Outbox) {
-        let after = resend_after(&self.config);
+        // While no round can begin, all heartbeats have the same number, and their answers show nothing.
+        let (after, has_rounds) = (resend_after(&self.config), self.may_confirm_reads());
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
@@ -342,8 +352,13 @@ impl Replica {
             if bytes > RESEND_BYTES.max(open.entry.body.len()) {
                 break; // the rest is sent after the same time
             }
-            for node in self.others().filter(|node| !self.config.membership.has(open.votes, *node)) {
-                out.send(node, self.accept_message(ballot, slot, open.entry.clone()));
+            for node in self.others() {
+                if let Proposer::Leader(leader) = &self.proposer
+                    && !self.config.membership.has(open.votes, node)
+                    && (!has_rounds || open.has_left_link(node, leader.rounds.answered_by(node)))
+                {
+                    self.resend(now, node, slot, open.entry.clone(), out);
+                }
             }
             let voted = self.config.membership.has(open.votes, self.config.node);
             // This node's own acceptor may have restarted, or have disk space again.
@@ -354,19 +369,30 @@ impl Replica {
     }
 
     /// A new link to `peer`: sends the open slots for which the peer has not voted.
-    pub(super) fn resend_open_to(&mut self, peer: NodeId, out: &mut Outbox) {
+    pub(super) fn resend_open_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         let Proposer::Leader(leader) = &self.proposer else {
             return;
         };
-        let ballot = leader.phase2.ballot;
-        let mut bytes = 0;
+        let (mut bytes, mut missing) = (0, Vec::new());
         for (slot, open) in leader.phase2.iter_open() {
             bytes += open.entry.body.len();
             if bytes > RESEND_BYTES.max(open.entry.body.len()) {
                 break;
             }
             if !self.config.membership.has(open.votes, peer) {
-                out.send(peer, self.accept_message(ballot, slot, open.entry.clone()));
+                missing.push((slot, open.entry.clone()));
+            }
+        }
+        missing.into_iter().for_each(|(slot, entry)| self.resend(now, peer, slot, entry, out));
+    }
+
+    fn resend(&mut self, now: Time, peer: NodeId, slot: Slot, entry: Entry, out: &mut Outbox) {
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.phase2.on_resent(slot, peer, leader.rounds.last());
+            let (ballot, is_long) = (leader.phase2.ballot, entry.body.len() >= self.config.part_bytes / 2);
+            out.send(peer, self.accept_message(ballot, slot, entry));
+            if is_long {
+                self.send_heartbeat_to(now, peer, out);
             }
         }
     }

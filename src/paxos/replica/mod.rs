@@ -427,7 +427,7 @@ impl Replica {
     fn resend_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         if self.config.membership.contains(peer) {
             self.send_recover(peer, out);
-            self.resend_open_to(peer, out);
+            self.resend_open_to(now, peer, out);
             self.resend_campaign(peer, out);
         }
         if self.config.membership.is_member(peer) {

@@ -18,19 +18,28 @@ pub(super) struct RoundSchedule {
     full_round: (u64, Time),
     /// When the last round for reads began.
     read_round_at: Option<Time>,
+    /// Bytes of the entries that were sent since all peers last got a heartbeat.
+    sent_bytes: usize,
 }
 
 impl RoundSchedule {
     pub(super) fn new(now: Time) -> RoundSchedule {
-        RoundSchedule { last_entry_at: now, full_round: (0, now), read_round_at: None }
+        RoundSchedule { last_entry_at: now, full_round: (0, now), read_round_at: None, sent_bytes: 0 }
     }
 
     pub(super) fn on_proposed(&mut self, now: Time) {
         self.last_entry_at = now;
     }
 
+    /// An entry of `bytes` is sent. Returns whether a heartbeat must follow it, as one does after each `bytes_max`.
+    pub(super) fn on_bytes_sent(&mut self, bytes: usize, bytes_max: usize) -> bool {
+        let sent_bytes = self.sent_bytes + bytes;
+        self.sent_bytes = if sent_bytes < bytes_max { sent_bytes } else { 0 };
+        sent_bytes >= bytes_max
+    }
+
     pub(super) fn on_full_round(&mut self, now: Time, round: u64) {
-        self.full_round = (round, now);
+        (self.full_round, self.sent_bytes) = ((round, now), 0);
     }
 
     /// When the next round with all peers is due: after `heartbeat`, or earlier if a round with fewer is not confirmed.
