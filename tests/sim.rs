@@ -63,6 +63,8 @@ const EVENTS: &[&str] = &[
     "dials the wrong node",
     "syncs in the background",
     "leads with a slow disk",
+    "uploads at a follower",
+    "uploads to slow disks",
 ];
 
 /// The new seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and
@@ -180,6 +182,20 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
         missing(&total).is_empty()
     });
     assert!(is_covered, "these never happened: {:?}", missing(&total));
+}
+
+#[test]
+fn beside_large_writes_on_slow_links_small_ones_succeed_and_the_leader_stays() {
+    let mut total = Counts::default();
+    let is_reached = (1..=100).any(|seed| {
+        let options =
+            Options { fault_duration: Duration::ZERO, nodes: Some(3), members: Some(false), ..Options::new(seed) };
+        if !options.has_service_phase() {
+            total += &run(&options).counts;
+        }
+        total.marked("uploads at a follower") >= 4 && total.marked("uploads to slow disks") >= 2
+    });
+    assert!(is_reached, "{total:?}");
 }
 
 #[test]

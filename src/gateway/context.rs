@@ -9,6 +9,7 @@ use crate::cluster::collector::Purpose;
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
+use crate::local_client::Now;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
 use crate::redis::session::ClientInfo;
@@ -110,6 +111,11 @@ impl Context<'_> {
     /// The reading of the clock by which requests time out (`pause-is-no-overload`).
     pub(crate) fn service_time(&self) -> Time {
         self.shared.service_clock.read(self.now)
+    }
+
+    /// The time for a local client.
+    pub(crate) fn clocks(&self) -> Now {
+        Now { real: self.now, clock: self.shared.service_clock }
     }
 
     /// Records a request, and decides whether it may begin. If not, it is answered.

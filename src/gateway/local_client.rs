@@ -3,6 +3,9 @@
 //! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 //!
+//! Operations time out by the service clock (`pause-is-no-overload`). The machine ends the last attempt, because only it sees a
+//! transfer advance (`progress-is-no-timeout`).
+//!
 //! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
 //! of the first without running. So a client and its id are made together, and last as long as the connection. No
 //! outcome leaves anything behind that could fail the next operation (`ordinary-requests-succeed`).
@@ -11,11 +14,30 @@ use crate::kept_replies::{KeptReplies, Occasion};
 use std::time::Duration;
 use synod_client::machine::FirstAttempt;
 use synod_client::{Cause, ClientMachine, Effect, End, Input, Options, WriteId};
-use synod_engine::machine::Machine;
+use synod_engine::machine::{Machine, ServiceClock};
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, Op};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
+
+/// During a pause, the timer of an operation fires at most this often.
+const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
+/// However long the cluster pauses, no attempt of a write starts more than this after its timeout, in real time. So a client
+/// whose connection has broken knows how long to wait.
+const PAUSED_WRITE_MAX: Duration = Duration::from_secs(5);
+
+/// The present time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Now {
+    pub(crate) real: Time,
+    pub(crate) clock: ServiceClock,
+}
+
+impl Now {
+    fn service_time(&self) -> Time {
+        self.clock.read(self.real)
+    }
+}
 
 /// What this node knows of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,7 +48,7 @@ pub(crate) struct ClusterView {
     pub(crate) log_time: LogTime,
     /// See [`Machine::are_replies_crowded`].
     pub(crate) are_replies_crowded: bool,
-    /// When this was so.
+    /// When this was so, by the service clock.
     pub(crate) at: Time,
 }
 
@@ -38,7 +60,7 @@ impl ClusterView {
             version: machine.state().version(),
             log_time: machine.log_time(now),
             are_replies_crowded: machine.are_replies_crowded(),
-            at: now,
+            at: machine.service_clock().read(now),
         }
     }
 }
@@ -66,6 +88,14 @@ pub(crate) struct LocalClient {
     operations: u64,
     /// Id of the last request.
     request_id: u64,
+    /// The machine has that request, and will answer it.
+    is_asking: bool,
+    /// When the operation's time is up, by the service clock.
+    ends_at: Time,
+    /// See [`PAUSED_WRITE_MAX`].
+    attempts_until: Time,
+    /// What turns a deadline into real time. If a pause follows, the timer fires early and is set again.
+    paused: Duration,
     /// The last reply to the operation, if it was a refusal.
     refusal: Option<Outcome>,
     /// Why the fate of an attempt is unknown, from the first such reply.
@@ -110,7 +140,7 @@ impl LocalClient {
 
     /// Begins an operation that ends within `timeout`. `new_id` gives an id that has never been used. No other operation
     /// may be under way.
-    pub(crate) fn begin(&mut self, now: Time, task: Task, timeout: Duration, new_id: impl FnOnce() -> u128) -> Next {
+    pub(crate) fn begin(&mut self, now: Now, task: Task, timeout: Duration, new_id: impl FnOnce() -> u128) -> Next {
         let client = self.client.get_or_insert_with(|| {
             let client_id = new_id();
             ClientMachine::within_node(Options {
@@ -124,11 +154,13 @@ impl LocalClient {
         }
         (self.refusal, self.lost) = (None, None);
         self.operations += 1;
-        let (token, deadline) = (self.operations, now + timeout);
+        let (token, deadline) = (self.operations, now.service_time() + timeout);
+        (self.is_asking, self.ends_at, self.attempts_until) = (false, deadline, now.real + timeout + PAUSED_WRITE_MAX);
+        self.paused = now.clock.paused(now.real);
         let input = match task {
-            Task::Request(op) => match client.begin_first(now, token, op, deadline) {
+            Task::Request(op) => match client.begin_first(now.service_time(), token, op, deadline) {
                 Ok((first, request)) => {
-                    self.request_id = first.request_id;
+                    (self.request_id, self.is_asking) = (first.request_id, true);
                     self.first = Some(first);
                     self.kept.on_request(&request);
                     return Next::Ask(self.request_id, request);
@@ -140,17 +172,20 @@ impl LocalClient {
         self.step(now, input)
     }
 
-    /// When [`LocalClient::on_deadline`] is due.
+    /// When [`LocalClient::on_deadline`] is due, in real time.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        if let Some(first) = &self.first {
-            return Some(first.deadline);
-        }
-        let client = self.client.as_ref().filter(|_| self.is_busy());
-        client.and_then(ClientMachine::deadline)
+        let deadline = match &self.first {
+            Some(first) => first.deadline,
+            None => self.client.as_ref().filter(|_| self.is_busy())?.deadline()?,
+        };
+        (!self.is_asking || deadline < self.ends_at).then(|| deadline + self.paused)
     }
 
     /// A backoff is over, or the operation's time is up.
-    pub(crate) fn on_deadline(&mut self, now: Time) -> Next {
+    pub(crate) fn on_deadline(&mut self, now: Now) -> Next {
+        if self.deadline().is_none() {
+            return Next::Wait;
+        }
         if let Some(client) = &mut self.client {
             client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
         }
@@ -158,10 +193,11 @@ impl LocalClient {
     }
 
     /// The answer to one request.
-    pub(crate) fn on_reply(&mut self, now: Time, request_id: u64, reply: Reply) -> Next {
+    pub(crate) fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> Next {
         if request_id != self.request_id || !self.is_busy() {
             return Next::Wait; // the operation that it belongs to has ended
         }
+        self.is_asking = false;
         if let Outcome::Done(_) = reply.outcome {
             self.kept.on_done(&reply);
         }
@@ -187,7 +223,7 @@ impl LocalClient {
         let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
         match final_code {
             // An earlier attempt may have taken the last of the space. Settling it needs none.
-            Some(Code::NoSpace) if self.client.as_mut().is_some_and(|client| client.settle_doubtful_write(now)) => next,
+            Some(Code::NoSpace) if self.settle_doubtful_write(now) => next,
             Some(_) => self.give_up().unwrap_or(next),
             None => next,
         }
@@ -195,13 +231,17 @@ impl LocalClient {
 
     /// Takes back the attempt of a write that [`Next::Ask`] has asked for, and makes no further one. If an earlier attempt is
     /// in doubt, the write is settled.
-    pub(crate) fn withhold(&mut self, now: Time, request_id: u64) -> Next {
+    fn withhold(&mut self, now: Now, request_id: u64) -> Next {
         let outcome = not_done(Code::Busy, "slow commands or scripts have paused the cluster for too long".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
-        match self.client.as_mut().is_some_and(|client| client.settle_doubtful_write(now)) {
+        match self.settle_doubtful_write(now) {
             true => next,
             false => self.give_up().unwrap_or(next),
         }
+    }
+
+    fn settle_doubtful_write(&mut self, now: Now) -> bool {
+        self.client.as_mut().is_some_and(|client| client.settle_doubtful_write(now.service_time()))
     }
 
     /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
@@ -223,15 +263,21 @@ impl LocalClient {
         Some((self.request_id + 1, request))
     }
 
-    fn step(&mut self, now: Time, input: Input) -> Next {
+    fn step(&mut self, now: Now, input: Input) -> Next {
+        self.paused = now.clock.paused(now.real + PAUSED_TIMER_EVERY);
         let mut effects = Vec::new();
         if let Some(client) = &mut self.client {
             if let Some(first) = self.first.take() {
-                client.take_over(now, first);
+                client.take_over(now.service_time(), first);
             }
-            client.step(now, input, &mut effects);
+            client.step(now.service_time(), input, &mut effects);
         }
-        self.next(effects).unwrap_or(Next::Wait)
+        match self.next(effects) {
+            Some(Next::Ask(id, request)) if now.real > self.attempts_until && may_change_keys(&request.op) => {
+                self.withhold(now, id)
+            }
+            next => next.unwrap_or(Next::Wait),
+        }
     }
 
     /// Ends the operation without another attempt.
@@ -244,7 +290,7 @@ impl LocalClient {
     fn next(&mut self, effects: Vec<Effect>) -> Option<Next> {
         effects.into_iter().find_map(|effect| match effect {
             Effect::Send { request_id, frame: Frame::Request(request), .. } => {
-                self.request_id = request_id;
+                (self.request_id, self.is_asking) = (request_id, true);
                 self.kept.on_request(&request);
                 Some(Next::Ask(request_id, request))
             }
@@ -267,6 +313,10 @@ impl LocalClient {
             End::Unknown(_) => Outcome::Unknown { code: self.lost.unwrap_or(Code::DeadlinePassed) },
         }
     }
+}
+
+fn may_change_keys(op: &RequestOp) -> bool {
+    op.write().is_some_and(|op| *op != Op::Settle)
 }
 
 /// Whether this is the result of an operation. A write that another client has settled has none.
@@ -292,7 +342,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use synod_paxos::{NodeId, Slot};
-    use synod_proto::kv::{Done, Previous, SessionRef};
+    use synod_proto::kv::{Done, Previous};
     use synod_proto::wire::request::REPLIES_DETAIL;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
@@ -300,6 +350,10 @@ mod tests {
 
     fn at(ms: u64) -> Time {
         Time::from_millis(ms)
+    }
+
+    fn unpaused(real: Time) -> Now {
+        Now { real, ..Now::default() }
     }
 
     fn del() -> Task {
@@ -351,27 +405,35 @@ mod tests {
     /// A client whose session is open, with a write on its way under the returned id.
     fn writing() -> (LocalClient, u64, Request) {
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-        let (id, request) = asked(client.on_reply(at(1), id, opened()));
+        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+        let (id, request) = asked(client.on_reply(unpaused(at(1)), id, opened()));
         (client, id, request)
     }
 
     /// Refuses every attempt, or leaves its fate open, until the operation ends; the time and the outcome.
     fn end_of(client: &mut LocalClient, mut id: u64, reply: &Reply) -> (Time, Outcome) {
         let mut now = at(1);
-        let mut next = client.on_reply(now, id, reply.clone());
+        let mut next = client.on_reply(unpaused(now), id, reply.clone());
         loop {
             match next {
                 Next::End(outcome) => return (now, outcome),
                 Next::Ask(asked, _) => {
                     id = asked;
-                    next = client.on_reply(now, id, reply.clone());
+                    next = client.on_reply(unpaused(now), id, reply.clone());
                 }
                 Next::Wait => {
                     now = client.deadline().expect("an operation is under way");
-                    next = client.on_deadline(now);
+                    next = client.on_deadline(unpaused(now));
                 }
             }
+        }
+    }
+
+    /// The outcome of an operation that gets a reply when its time is up.
+    fn end_after(client: &mut LocalClient, now: Time, id: u64, reply: Reply) -> Outcome {
+        match client.on_reply(unpaused(now), id, reply) {
+            Next::Wait if client.deadline().is_some_and(|due| due <= now) => ended(client.on_deadline(unpaused(now))),
+            next => ended(next),
         }
     }
 
@@ -379,12 +441,12 @@ mod tests {
     fn the_first_write_opens_the_session_and_the_end_closes_it() {
         let mut client = LocalClient::default();
         assert!(client.close(TIMEOUT).is_none());
-        let (id, open) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (id, open) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         assert_eq!((open.op, open.session.id, open.number), (RequestOp::Write(Op::Open), ID, 0));
-        let (id, write) = asked(client.on_reply(at(1), id, opened()));
+        let (id, write) = asked(client.on_reply(unpaused(at(1)), id, opened()));
         assert_eq!((write.session.opened, write.number, write.low), (Slot(7), 1, 1));
-        assert!(matches!(ended(client.on_reply(at(2), id, written())), Outcome::Done(_)));
-        let (_, second) = asked(client.begin(at(3), del(), TIMEOUT, || 1));
+        assert!(matches!(ended(client.on_reply(unpaused(at(2)), id, written())), Outcome::Done(_)));
+        let (_, second) = asked(client.begin(unpaused(at(3)), del(), TIMEOUT, || 1));
         assert_eq!((second.session.id, second.number, second.low), (ID, 2, 2));
         let (_, close) = client.close(TIMEOUT).unwrap();
         assert_eq!((close.op, close.session.id), (RequestOp::Write(Op::Close), ID));
@@ -394,10 +456,10 @@ mod tests {
     #[test]
     fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() {
         let (mut client, id, first) = writing();
-        assert!(matches!(client.on_reply(at(2), id, refused(Code::NoLeader)), Next::Wait));
-        let (id, second) = asked(client.on_deadline(client.deadline().unwrap()));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, refused(Code::NoLeader)), Next::Wait));
+        let (id, second) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
         assert_eq!((second.session, second.number, second.op), (first.session, 1, first.op));
-        assert!(matches!(ended(client.on_reply(at(60), id, written())), Outcome::Done(_)));
+        assert!(matches!(ended(client.on_reply(unpaused(at(60)), id, written())), Outcome::Done(_)));
     }
 
     #[test]
@@ -406,16 +468,16 @@ mod tests {
         let (mut client, id, _) = writing();
         assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome.clone()));
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome));
     }
 
     #[test]
     fn a_refusal_after_a_lost_attempt_leaves_the_outcome_unknown() {
         let (mut client, id, _) = writing();
-        assert!(matches!(client.on_reply(at(2), id, lost()), Next::Wait));
-        let (id, _) = asked(client.on_deadline(client.deadline().unwrap()));
-        let end = ended(client.on_reply(at(20), id, refused(Code::SessionExpired)));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, lost()), Next::Wait));
+        let (id, _) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
+        let end = ended(client.on_reply(unpaused(at(20)), id, refused(Code::SessionExpired)));
         assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
     }
 
@@ -424,29 +486,27 @@ mod tests {
         for code in [Code::ShuttingDown, Code::NoSpace] {
             let refusal = refused(code);
             let (mut client, id, _) = writing();
-            assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
+            assert_eq!(ended(client.on_reply(unpaused(at(2)), id, refusal.clone())), refusal.outcome);
             assert!(client.close(TIMEOUT).is_some(), "the session is still open");
             let mut client = LocalClient::default();
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-            assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            assert_eq!(ended(client.on_reply(unpaused(at(2)), id, refusal.clone())), refusal.outcome);
             assert_eq!(client.deadline(), None, "no session is opened for nobody");
-            let (id, _) = asked(client.begin(at(3), del(), TIMEOUT, || ID));
-            let (_, write) = asked(client.on_reply(at(4), id, opened()));
+            let (id, _) = asked(client.begin(unpaused(at(3)), del(), TIMEOUT, || ID));
+            let (_, write) = asked(client.on_reply(unpaused(at(4)), id, opened()));
             assert_eq!((write.session.opened, write.number), (Slot(7), 1));
         }
     }
 
     #[test]
-    fn an_answer_that_never_comes_is_unknown_for_a_write_and_nothing_for_a_read() {
-        let (mut client, ..) = writing();
-        let end = ended(client.on_deadline(at(5000)));
-        assert_eq!(end, Outcome::Unknown { code: Code::DeadlinePassed });
-        let mut reader = LocalClient::default();
-        let (id, request) = asked(reader.begin(at(0), get(), TIMEOUT, || ID));
-        assert_eq!((request.session, request.number), (SessionRef::default(), 0));
-        let end = ended(reader.on_deadline(at(5000)));
-        assert_eq!(end, not_done(Code::Expired, String::new()));
-        assert!(matches!(reader.on_reply(at(9000), id, written()), Next::Wait), "too late");
+    fn only_the_machine_ends_the_last_attempt_and_its_late_reply_counts() {
+        let code = Code::DeadlinePassed;
+        for late in [written(), reply(Outcome::Unknown { code }), refused(Code::Expired)] {
+            let (mut client, id, _) = writing();
+            assert_eq!(client.deadline(), None);
+            assert!(matches!(client.on_deadline(unpaused(at(5000))), Next::Wait));
+            assert_eq!(end_after(&mut client, at(9000), id, late.clone()), late.outcome);
+        }
     }
 
     /// A cluster of version 2, as seen at `now`.
@@ -461,15 +521,15 @@ mod tests {
             let failure = if code.is_unknown() { unknown(code) } else { refused(code) };
             let mut client = LocalClient::default();
             client.set_cluster(cluster(70_000, at(0)));
-            let (id, first) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-            ended(client.on_reply(at(0), id, written()));
-            let (id, second) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+            let (id, first) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            ended(client.on_reply(unpaused(at(0)), id, written()));
+            let (id, second) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
             let (now, _) = end_of(&mut client, id, &failure);
-            let (id, third) = asked(client.begin(now, del(), TIMEOUT, || ID));
+            let (id, third) = asked(client.begin(unpaused(now), del(), TIMEOUT, || ID));
             let name = |request: &Request| (request.session.id, request.number);
             assert!(name(&third) > name(&second) && name(&second) > name(&first), "{code:?}");
             assert_eq!(third.low, third.number, "{code:?}: no earlier reply is kept");
-            assert_eq!(ended(client.on_reply(now, id, written())), written().outcome);
+            assert_eq!(ended(client.on_reply(unpaused(now), id, written())), written().outcome);
         }
     }
 
@@ -478,13 +538,13 @@ mod tests {
         let mut client = LocalClient::default();
         client.keep_unknown_writes();
         client.set_cluster(cluster(70_000, at(0)));
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         let (now, _) = end_of(&mut client, id, &lost());
-        let (mut id, _) = asked(client.begin(now, del(), TIMEOUT, || ID));
+        let (mut id, _) = asked(client.begin(unpaused(now), del(), TIMEOUT, || ID));
         for (detail, low) in [("", 1), (REPLIES_DETAIL, 2)] {
-            client.on_reply(now, id, reply(not_done(Code::Busy, detail.into())));
+            client.on_reply(unpaused(now), id, reply(not_done(Code::Busy, detail.into())));
             let again;
-            (id, again) = asked(client.on_deadline(client.deadline().unwrap()));
+            (id, again) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
             assert_eq!((again.number, again.low), (2, low));
         }
     }
@@ -495,13 +555,13 @@ mod tests {
         for (settled, end) in [(written(), written()), (done(Answer::Never), refusal.clone())] {
             let mut client = LocalClient::default();
             client.set_cluster(cluster(70_000, at(0)));
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-            client.on_reply(at(1), id, lost());
-            let (id, _) = asked(client.on_deadline(at(100)));
-            assert!(matches!(client.on_reply(at(101), id, refusal.clone()), Next::Wait));
-            let (id, settle) = asked(client.on_deadline(at(300)));
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            client.on_reply(unpaused(at(1)), id, lost());
+            let (id, _) = asked(client.on_deadline(unpaused(at(100))));
+            assert!(matches!(client.on_reply(unpaused(at(101)), id, refusal.clone()), Next::Wait));
+            let (id, settle) = asked(client.on_deadline(unpaused(at(300))));
             assert_eq!(settle.op.write(), Some(&Op::Settle));
-            assert_eq!(ended(client.on_reply(at(301), id, settled)), end.outcome);
+            assert_eq!(ended(client.on_reply(unpaused(at(301)), id, settled)), end.outcome);
         }
     }
 
@@ -510,14 +570,14 @@ mod tests {
         for is_in_doubt in [false, true] {
             let mut client = LocalClient::default();
             client.set_cluster(cluster(70_000, at(0)));
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-            client.on_reply(at(1), id, if is_in_doubt { lost() } else { refused(Code::Busy) });
-            let (id, _) = asked(client.on_deadline(at(500)));
-            let mut next = client.withhold(at(500), id);
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            client.on_reply(unpaused(at(1)), id, if is_in_doubt { lost() } else { refused(Code::Busy) });
+            let (id, _) = asked(client.on_deadline(unpaused(at(500))));
+            let mut next = client.withhold(unpaused(at(500)), id);
             if is_in_doubt {
-                let (id, settle) = asked(client.on_deadline(at(1_500)));
+                let (id, settle) = asked(client.on_deadline(unpaused(at(1_500))));
                 assert_eq!(settle.op.write(), Some(&Op::Settle));
-                next = client.on_reply(at(1_501), id, done(Answer::Never));
+                next = client.on_reply(unpaused(at(1_501)), id, done(Answer::Never));
             }
             assert!(matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. }));
         }
@@ -527,10 +587,10 @@ mod tests {
     fn the_address_of_a_leader_does_not_delay_the_next_attempt() {
         let (mut client, id, _) = writing();
         let refusal = Reply { leader: Some((NodeId(2), "db2:7001".into())), ..refused(Code::NoLeader) };
-        assert!(matches!(client.on_reply(at(2), id, refusal), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, refusal), Next::Wait));
         let again = client.deadline().unwrap();
         assert!(again < at(100), "{again}");
-        asked(client.on_deadline(again));
+        asked(client.on_deadline(unpaused(again)));
     }
 
     #[test]
@@ -538,16 +598,16 @@ mod tests {
         for (code, log_time) in [(Code::TooLate, 210_000), (Code::TooEarly, 1_000)] {
             let mut client = LocalClient::default();
             client.set_cluster(cluster(200_000, at(0)));
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-            assert!(matches!(client.on_reply(at(1), id, refused(code)), Next::Wait));
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            assert!(matches!(client.on_reply(unpaused(at(1)), id, refused(code)), Next::Wait));
             client.set_cluster(cluster(log_time, at(1000)));
-            let (id, second) = asked(client.on_deadline(at(1000)));
+            let (id, second) = asked(client.on_deadline(unpaused(at(1000))));
             let RequestOp::WriteOnce { valid_until, .. } = second.op else {
                 panic!("{second:?}");
             };
             assert_eq!((second.number, valid_until), (2, LogTime(log_time + 5_000)));
-            assert_eq!(ended(client.on_reply(at(1001), id, written())), written().outcome);
-            asked(client.begin(at(1002), get(), TIMEOUT, || ID));
+            assert_eq!(ended(client.on_reply(unpaused(at(1001)), id, written())), written().outcome);
+            asked(client.begin(unpaused(at(1002)), get(), TIMEOUT, || ID));
         }
     }
 
@@ -555,33 +615,33 @@ mod tests {
     fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
         let mut client = LocalClient::default();
         client.set_cluster(cluster(70_000, at(0)));
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
-        assert_eq!(ended(client.on_reply(at(1), id, written())), written().outcome);
+        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+        assert_eq!(ended(client.on_reply(unpaused(at(1)), id, written())), written().outcome);
         assert_eq!(client.deadline(), None);
 
-        let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, || ID));
+        let (lost_id, first) = asked(client.begin(unpaused(at(2)), del(), TIMEOUT, || ID));
         assert_eq!((first.number, first.low), (2, 2));
-        assert!(matches!(client.on_reply(at(3), id, written()), Next::Wait), "an old reply");
-        assert!(matches!(client.on_reply(at(3), lost_id, lost()), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(3)), id, written()), Next::Wait), "an old reply");
+        assert!(matches!(client.on_reply(unpaused(at(3)), lost_id, lost()), Next::Wait));
         client.set_cluster(cluster(71_000, at(100)));
-        let (id, second) = asked(client.on_deadline(at(100)));
+        let (id, second) = asked(client.on_deadline(unpaused(at(100))));
         assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));
-        assert_eq!(ended(client.on_reply(at(101), id, written())), written().outcome);
+        assert_eq!(ended(client.on_reply(unpaused(at(101)), id, written())), written().outcome);
 
-        let (id, _) = asked(client.begin(at(102), del(), TIMEOUT, || ID));
-        let settled = ended(client.on_reply(at(103), id, done(Answer::Never)));
+        let (id, _) = asked(client.begin(unpaused(at(102)), del(), TIMEOUT, || ID));
+        let settled = ended(client.on_reply(unpaused(at(103)), id, done(Answer::Never)));
         assert!(matches!(settled, Outcome::NotDone { .. }), "{settled:?}");
 
-        asked(client.begin(at(200), del(), TIMEOUT, || ID));
-        assert_eq!(client.deadline(), Some(at(5200)));
-        assert!(matches!(ended(client.on_deadline(at(5200))), Outcome::Unknown { .. }));
+        let (id, _) = asked(client.begin(unpaused(at(200)), del(), TIMEOUT, || ID));
+        assert_eq!(client.deadline(), None);
+        assert!(matches!(end_after(&mut client, at(5200), id, lost()), Outcome::Unknown { .. }));
         assert_eq!(client.unknown_write().map(|write| write.number), Some(4));
     }
 
     #[test]
     fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         assert_eq!(end_of(&mut client, id, &lost()), (at(5000), not_done(Code::Expired, String::new())));
     }
 
@@ -590,7 +650,7 @@ mod tests {
         let mut client = LocalClient::default();
         client.keep_unknown_writes();
         client.set_cluster(cluster(70_000, at(0)));
-        let (id, write) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (id, write) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         let valid_until = LogTime(76_000);
         assert!(
             matches!(write.op, RequestOp::WriteOnce { valid_until: until, .. } if until == valid_until),
@@ -604,7 +664,7 @@ mod tests {
         assert_eq!(unknown, expected);
 
         let mut another = LocalClient::default();
-        let (_, settle) = asked(another.begin(at(0), Task::Settle(unknown), TIMEOUT, || 1));
+        let (_, settle) = asked(another.begin(unpaused(at(0)), Task::Settle(unknown), TIMEOUT, || 1));
         assert_eq!((settle.session.id, settle.number), (ID, 1));
         assert_eq!(settle.op, RequestOp::WriteOnce { valid_until, op: Op::Settle });
         assert!(another.close(TIMEOUT).is_none(), "there is no session to close");

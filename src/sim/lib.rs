@@ -46,6 +46,7 @@
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
 //! | `liveness` | the end of a run: faults end, and every request must be served |
 //! | `service` | after that: connections meet every refusal, and must be served as if they were new |
+//! | `service::load` | or else: large writes on slow links, beside which small ones must be served |
 //! | `checks` | what must hold after each step |
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`text`], [`diagram`] | requests and replies as text, and Mermaid's syntax; other tools use them, too |

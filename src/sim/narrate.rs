@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 74] = [
+pub const RULES: [(&str, &str); 76] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -321,6 +321,8 @@ pub const RULES: [(&str, &str); 74] = [
     ("directory-is-bounded", "the disk space of a node must stay proportional to its data"),
     ("passing-error-costs-no-file", "a node gives up no file for a read error that passes"),
     ("scrub-finds-damage", "damage that is not found in time may destroy the last good copy"),
+    ("resend-after-arrival", "copies of an entry that is still on its way fill a slow link, and stop all writes"),
+    ("progress-is-no-timeout", "a large write must not fail or cost the leadership while its transfer advances"),
     ("files-between-syncs", "a disk on which a sync hangs would block the event loop"),
     ("sound-disk-starts", "a node must start if its disk is undamaged"),
     ("halt-needs-cause", "no fault explains why the node stopped itself"),

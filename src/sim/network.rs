@@ -1,4 +1,4 @@
-//! The network: loss, duplication, delay, reordering and cuts.
+//! The network: loss, duplication, delay, bandwidth, reordering and cuts.
 //!
 //! Each frame between nodes may be lost, duplicated, delayed or reordered by itself. That is more than a TCP connection
 //! would do, and agreement must tolerate it. Some guarantees of TCP are kept, because nodes rely on them:
@@ -11,12 +11,16 @@ use super::faults::{Fault, FaultSet};
 use super::prng::{Prng, Stream};
 use super::report::Counts;
 use fastrand::Rng;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::FrameType;
+
+/// A frame of this size holds data, and not only the state of the protocol.
+const BULK_BYTES_MIN: usize = 1 << 10;
 
 /// A node or a client, as an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +57,7 @@ pub(super) struct Connection {
     pub(super) acceptor: usize,
     /// Arrival time of the last frame in each direction: to the acceptor, to the dialler.
     pub(super) last: [Time; 2],
-    /// End of a stall in each direction. Frames sent before it arrive after it.
+    /// End of a stall in each direction, or of the transmission of the last frame. Frames sent before it arrive after it.
     pub(super) stalled_until: [Time; 2],
     /// Any port but the binary one carries a byte stream instead of frames.
     pub(super) port: Port,
@@ -76,6 +80,10 @@ pub(super) struct Network {
     pub conditions: Conditions,
     /// Whether every heartbeat is lost.
     pub loses_heartbeats: bool,
+    /// What each connection between nodes carries in each direction; `None`: any amount.
+    pub bytes_per_second: Option<u64>,
+    /// By sender and receiver: the bytes of the long frames that have used that bandwidth.
+    pub bulk_bytes: BTreeMap<(Host, Host), usize>,
     nodes: usize,
     /// By sender and receiver: since when this direction is cut.
     cut: Vec<Option<Time>>,
@@ -155,6 +163,8 @@ impl Network {
         Network {
             conditions: Conditions::healthy(&mut prng.stream(Stream::Conditions, 0, 0)),
             loses_heartbeats: false,
+            bytes_per_second: None,
+            bulk_bytes: BTreeMap::new(),
             nodes,
             cut: vec![None; nodes * nodes],
             client_cut: vec![false; nodes * clients],
@@ -217,6 +227,15 @@ impl Network {
     /// Restores all links of clients.
     pub(crate) fn heal_clients(&mut self) {
         self.client_cut.fill(false);
+    }
+
+    /// How long a frame between nodes occupies its connection; `None`: the bandwidth is unlimited.
+    pub(super) fn transmit(&mut self, way: (Host, Host), bytes: usize) -> Option<Duration> {
+        let bytes_per_second = self.bytes_per_second?;
+        if bytes >= BULK_BYTES_MIN {
+            *self.bulk_bytes.entry(way).or_default() += bytes;
+        }
+        Some(Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second))
     }
 
     /// Draws the delivery of a frame between nodes.

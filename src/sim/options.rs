@@ -133,6 +133,11 @@ impl Options {
         self.service.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }
 
+    /// Whether a run without the service phase ends with the load phase. A small α would hold up every chain.
+    pub(crate) fn has_load_phase(&self) -> bool {
+        self.service.is_none() && self.faults == FaultSet::ALL && !self.changes_members()
+    }
+
     /// Whether a fault of the plan is injected.
     pub fn keeps_fault(&self, number: u32) -> bool {
         self.keep_faults.as_ref().is_none_or(|kept| kept.contains(&number))

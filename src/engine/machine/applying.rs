@@ -56,6 +56,9 @@ impl Machine {
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
             let (content, applied) = self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
             self.clients.shares.on_applied(now, content.commands(), &self.state);
+            if entry.kind == EntryKind::Part {
+                self.clients.on_chain_part(now);
+            }
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 match applied {

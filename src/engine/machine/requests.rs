@@ -52,7 +52,7 @@ impl Machine {
             return reply(requester, list, &agreement, directives);
         }
         if let RequestOp::ReplyPart { offset } = request.op {
-            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, directives);
+            return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
         }
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, directives);

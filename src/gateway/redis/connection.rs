@@ -22,26 +22,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
-use synod_proto::kv::Op;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Reply, Request, RequestOp};
-
-/// During a pause, the timer of a request fires at most this often.
-const PAUSED_TIMER_EVERY: Duration = Duration::from_millis(20);
-/// However long the cluster pauses, no attempt of a write starts more than this after its timeout, in real time. So a client
-/// whose connection has broken knows how long to wait.
-const PAUSED_WRITE_MAX: Duration = Duration::from_secs(5);
+use synod_proto::wire::{Frame, Reply, Request};
 
 /// A connection of the Redis port.
 #[derive(Debug)]
 pub(crate) struct RedisSession {
     commands: session::Session,
-    /// It runs on the service clock, so that announced pauses do not count towards `--redis-timeout`.
     cluster: LocalClient,
-    /// What turns its deadline into real time. If a pause follows, the timer fires early and is set again.
-    paused: Duration,
-    /// See [`PAUSED_WRITE_MAX`].
-    attempts_until: Time,
     /// When input last arrived, or a wait ended.
     active_at: Time,
 }
@@ -56,13 +44,7 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession {
-            commands,
-            cluster: LocalClient::default(),
-            paused: Duration::ZERO,
-            attempts_until: now,
-            active_at: now,
-        }
+        RedisSession { commands, cluster: LocalClient::default(), active_at: now }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -77,21 +59,14 @@ impl RedisSession {
                 crate::audit::deletion(context, &op);
             }
             self.cluster.set_cluster(context.shared.redis.cluster);
-            self.attempts_until = context.now + timeout + PAUSED_WRITE_MAX;
-            let next =
-                self.cluster.begin(context.service_time(), Task::Request(op), timeout, || context.shared.random_id());
+            let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
     }
 
     /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
     fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
-        self.paused = context.shared.service_clock.paused(context.now + PAUSED_TIMER_EVERY);
         match next {
-            Next::Ask(id, request) if context.now > self.attempts_until && may_change_keys(&request.op) => {
-                let next = self.cluster.withhold(context.service_time(), id);
-                return self.follow(context, next);
-            }
             Next::Ask(id, request) => admit(context, id, request),
             Next::Wait => {}
             Next::End(outcome) => {
@@ -124,10 +99,6 @@ impl RedisSession {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
     }
-}
-
-fn may_change_keys(op: &RequestOp) -> bool {
-    op.write().is_some_and(|op| *op != Op::Settle)
 }
 
 /// Most replies are far smaller than their bound, so the memory must be free but is not reserved.
@@ -175,7 +146,7 @@ impl Session for RedisSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.cluster.on_reply(context.service_time(), request, reply);
+        let next = self.cluster.on_reply(context.clocks(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
 
@@ -196,7 +167,7 @@ impl Session for RedisSession {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let of_command = self.cluster.deadline().map(|deadline| deadline + self.paused).or(self.commands.timeout());
+        let of_command = self.cluster.deadline().or(self.commands.timeout());
         earliest([of_command, self.silence_deadline()])
     }
 
@@ -212,7 +183,7 @@ impl Session for RedisSession {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
             session.cluster.set_cluster(context.shared.redis.cluster);
-            let next = session.cluster.on_deadline(context.service_time());
+            let next = session.cluster.on_deadline(context.clocks());
             session.follow(context, next)
         });
     }

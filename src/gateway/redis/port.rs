@@ -53,7 +53,7 @@ impl RedisPort {
     /// Notes the state of the machine. `clients`: the number of connections.
     pub(crate) fn observe(&mut self, config: &Config, machine: &Machine, clients: usize, now: Time) {
         let (state, facts) = (machine.state(), &mut self.facts);
-        self.cluster = ClusterView { at: machine.service_clock().read(now), ..ClusterView::of(machine, now) };
+        self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
         self.version = machine.cluster_version();
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());

@@ -6,10 +6,12 @@
 //!   connection, and whatever other clients do short of real overload.
 //!
 //! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
-//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP.
+//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP. `load`: the phase that other
+//! runs end with.
 
 mod calls;
 mod dialect;
+pub(super) mod load;
 mod neighbour;
 mod refusals;
 mod resident;
@@ -73,6 +75,19 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 
+/// Silences all clients, ends all cuts, and adds two hosts. Returns the first of them.
+fn replace_clients(world: &mut World, rng: &mut Rng) -> Result<usize, Violation> {
+    let host = world.cluster.clients.len();
+    world.clients.stop(&mut world.cluster)?;
+    for name in FIRST_NAME..FIRST_NAME + 2 {
+        let mix = Mix::draw(1, rng); // it is never used
+        let client = SimClient::new(name, 0, world.cluster.nodes.len(), mix, world.cluster.prng);
+        world.cluster.clients.push(client);
+    }
+    world.cluster.network.renew(world.cluster.clients.len(), world.cluster.prng);
+    Ok(host)
+}
+
 /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
 fn await_health(world: &mut World, version: u16) -> Result<(), Violation> {
     let (begun, mut steady) = (world.cluster.now, (None, world.cluster.now));
@@ -118,14 +133,7 @@ impl Service<'_> {
     /// Ends the remaining faults, and restarts every node with the newest build and a quota.
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
-        let host = world.cluster.clients.len();
-        world.clients.stop(&mut world.cluster)?;
-        for name in FIRST_NAME..FIRST_NAME + 2 {
-            let mix = Mix::draw(1, &mut rng); // it is never used
-            let client = SimClient::new(name, 0, world.cluster.nodes.len(), mix, world.cluster.prng);
-            world.cluster.clients.push(client);
-        }
-        world.cluster.network.renew(world.cluster.clients.len(), world.cluster.prng);
+        let host = replace_clients(world, &mut rng)?;
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let usage = machines.map(|machine: &Machine| machine.state().usage()).max();
         let (bytes, is_explicit) = (usage.unwrap_or(0) + FREE_BYTES, true);

@@ -135,6 +135,13 @@ impl LargeReplies {
         }
     }
 
+    /// Keeps the reply that `requester` fetches at least `until` then.
+    pub(super) fn extend(&mut self, requester: Requester, until: Time) {
+        if let Requester::Peer { node, relay } = requester {
+            self.fetched.entry((node, relay)).and_modify(|fetched| fetched.deadline = fetched.deadline.max(until));
+        }
+    }
+
     /// Drops the replies that no client waits for any more.
     pub(super) fn drop_expired(&mut self, now: Time) {
         self.fetched.retain(|_, fetched| now < fetched.deadline);

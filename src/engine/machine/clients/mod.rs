@@ -7,6 +7,8 @@
 //!   `queue_bytes`.
 //! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown". Deadlines are
 //!   times of the service clock (`pause-is-no-overload`).
+//! * `progress-is-no-timeout`: A request does not time out while its own transfer advances: its chain, or the parts of its
+//!   reply. Queued writes keep their deadlines, and no part of a write is sent after its own.
 //! * A request that a peer forwarded is never forwarded again.
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
@@ -64,6 +66,8 @@ use writes::Writes;
 
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
+/// After a part of its transfer, a request has at least this time left.
+const PART_TIME: Duration = Duration::from_millis(1_500);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
 /// Programs above this size may fill only half of `queue_bytes`, because they can wait for long. Bytes.
@@ -365,6 +369,19 @@ impl Clients {
         Ok(Request { op, ..request })
     }
 
+    /// A part of a chain was applied. A follower cannot tell whose it is, so all writes that may run wait for the next one.
+    pub(super) fn on_chain_part(&mut self, now: Time) {
+        let until = self.runner.service_time(now) + PART_TIME;
+        self.writes.extend_proposed(until);
+        self.relays.extend_writes(until);
+    }
+
+    /// The next part of a large reply that a peer fetches.
+    pub(super) fn reply_part(&mut self, now: Time, requester: Requester, offset: u32) -> Outcome {
+        self.writes.large_replies.extend(requester, self.runner.service_time(now) + PART_TIME);
+        self.writes.large_replies.part(requester, offset)
+    }
+
     /// Replaces each reply to a peer that is too long for a frame by its first part.
     pub(super) fn split_long_replies(&mut self, now: Time, directives: &mut [Directive]) {
         for directive in directives {
@@ -397,7 +414,7 @@ impl Clients {
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
         {
-            let next = self.relays.add_part(from, relay, *offset, part);
+            let next = self.relays.add_part((from, relay), (*offset, part), self.runner.service_time(now) + PART_TIME);
             directives.extend(next.map(|(id, offset)| Directive::Forward {
                 id,
                 to: from,

@@ -39,6 +39,8 @@ struct Upload {
     bytes: Bytes,
     /// The offset that the leader has last asked for.
     asked: Option<u32>,
+    /// `uncertain-write-is-decided`: the client's own deadline, after which no part is sent.
+    deadline: Time,
 }
 
 /// All relays in flight, by this node's own numbers.
@@ -88,7 +90,7 @@ impl Relays {
         {
             // The leader may have the body from an earlier attempt.
             request.op = RequestOp::WritePart(Box::new(WritePart { body, offset: body.length, bytes: Bytes::new() }));
-            upload = Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None }));
+            upload = Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None, deadline }));
         }
         self.last += 1;
         self.bytes += bytes;
@@ -96,8 +98,8 @@ impl Relays {
         (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
     }
 
-    /// The part of a write that the leader asks for, and the client's request. `None`: there is no such part, or it was
-    /// sent. If the last part were sent twice, one copy could be refused while the other runs.
+    /// The part of a write that the leader asks for, and the client's request. `None`: there is no such part, it is too
+    /// late, or it was sent. If the last part were sent twice, one copy could be refused while the other runs.
     pub(super) fn next_part(
         &mut self,
         now: Time,
@@ -106,8 +108,11 @@ impl Relays {
     ) -> Option<(RequestId, Request)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
-        let Upload { request, body, bytes, asked } = relay.upload.as_deref_mut().filter(is_next)?;
-        *asked = Some(offset);
+        let Upload { request, body, bytes, asked, deadline } = relay.upload.as_deref_mut().filter(is_next)?;
+        (*asked, relay.deadline, relay.has_effect) = (Some(offset), *deadline, false);
+        if now >= *deadline {
+            return None;
+        }
         let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
         let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));
         relay.has_effect = op.has_effect();
@@ -137,14 +142,27 @@ impl Relays {
     }
 
     /// Adds a part of a large reply. Returns the client's request and the offset to ask for, unless the part is not the
-    /// expected one.
-    pub(super) fn add_part(&mut self, from: NodeId, number: u64, offset: u32, part: &[u8]) -> Option<(RequestId, u32)> {
+    /// expected one. The relay then lasts at least `until` that time.
+    pub(super) fn add_part(
+        &mut self,
+        (from, number): (NodeId, u64),
+        (offset, part): (u32, &[u8]),
+        until: Time,
+    ) -> Option<(RequestId, u32)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         if offset as usize != relay.parts.len() || relay.parts.len() + part.len() > REPLY_BYTES_MAX {
             return None;
         }
         relay.parts.extend_from_slice(part);
+        relay.deadline = relay.deadline.max(until);
         Some((relay.id, relay.parts.len() as u32))
+    }
+
+    /// The writes that the leader may have proposed last at least `until` that time.
+    pub(super) fn extend_writes(&mut self, until: Time) {
+        for relay in self.in_flight.values_mut().filter(|relay| relay.has_effect) {
+            relay.deadline = relay.deadline.max(until);
+        }
     }
 
     /// Takes every relay that `is_taken`.
@@ -191,6 +209,7 @@ impl Relay {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kv::testing::put;
     use crate::kv::{Op, SessionRef};
 
     fn request(op: RequestOp) -> Request {
@@ -209,6 +228,17 @@ mod tests {
         assert_eq!(relays.take(leader, number).map(|relay| relay.id), Some(id));
         assert!(relays.take(leader, number).is_none(), "a second answer");
         assert_eq!((relays.len(), relays.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn the_chain_of_another_write_gives_an_upload_no_time_to_send_its_parts() {
+        let (mut relays, ms) = (Relays::new(Start::default(), 100), Time::from_millis);
+        let (id, write) = (RequestId { connection: 1, request: 1 }, RequestOp::Write(put("k", &"v".repeat(500))));
+        let (number, _) = relays.add((id, NodeId(2)), (Time::ZERO, ms(100)), request(write), true);
+        relays.extend_writes(ms(2_000));
+        assert!(relays.next_part(ms(150), (NodeId(2), number), 0).is_none());
+        let ended = relays.take_if(|relay| relay.deadline <= ms(150));
+        assert_eq!(ended[0].lost(Code::DeadlinePassed), not_done(Code::Expired));
     }
 
     #[test]

@@ -343,9 +343,11 @@ impl Writes {
         }
     }
 
-    /// The next part of a large reply that a peer fetches.
-    pub(in crate::machine) fn reply_part(&mut self, requester: Requester, offset: u32) -> Outcome {
-        self.large_replies.part(requester, offset)
+    /// No proposed write times out before `until`.
+    pub(super) fn extend_proposed(&mut self, until: Time) {
+        for waiter in self.proposed.values_mut().flat_map(|batch| &mut batch.waiters) {
+            waiter.deadline = waiter.deadline.max(until);
+        }
     }
 
     /// Gives up the batches that phase 1 did not find. Their slots are free again, and the next batch may take one of

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId, Slot};
+use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
 use synod_proto::wire::{Code, Request, RequestOp};
 
@@ -220,4 +220,36 @@ fn no_answer_has_a_note_in_place_of_a_value() {
     assert_eq!(lengths(guarded), [None]);
     assert_eq!(cas.err(), Some(Code::TooLarge));
     assert_eq!(lengths(lookalike), [Some(0), Some(9), Some(bytes)]);
+}
+
+#[test]
+fn a_write_outlasts_its_deadline_while_its_chain_or_its_reply_advances() {
+    // The chain or the reply gets this number of parts further, each 600 ms after the last.
+    for (holds_chain, parts, is_done) in [(true, 40, true), (false, 40, true), (true, 1, false), (false, 1, false)] {
+        let mut cluster = Cluster::start(&[4; 3]);
+        let leader = cluster.leader();
+        let [follower, absent] = others(leader);
+        cluster.run(SOON);
+        cluster.stop_node(absent);
+        let first_held = Rc::new(Cell::new(cluster.machine(leader).replica().first_open()));
+        let held = Rc::clone(&first_held);
+        cluster.holds = Some(Box::new(move |_, input| match input {
+            Input::Paxos { message: Message::Accepted { last, .. }, .. } => holds_chain && *last >= held.get(),
+            Input::Forward { request, .. } => !holds_chain && matches!(request.op, RequestOp::ReplyPart { .. }),
+            _ => false,
+        }));
+        let (began, write) = (cluster.unix_ms(), cluster.write(follower, program("take k 450000")));
+        for round in 0..40 {
+            cluster.run(3 * SOON);
+            if cluster.reply(write).is_some() {
+                break;
+            } else if round < parts && holds_chain {
+                first_held.set(first_held.get().next()); // the leader sends that part again
+            } else if round < parts {
+                cluster.release_oldest();
+            }
+        }
+        assert!(cluster.unix_ms() - began > 2 * u64::from(cluster.deadline_ms));
+        assert_eq!(answer(&cluster, write).err(), (!is_done).then_some(Code::DeadlinePassed), "{holds_chain}");
+    }
 }

@@ -11,9 +11,9 @@ use synod_proto::wire::{Request, RequestOp};
 
 /// Maximum bytes of a key.
 const KEY_BYTES_MAX: usize = 255;
-/// Maximum time for the node's attempts. It is shorter than the grace of a client record, so the last attempt of a request
-/// that arrives within the minute still finds the record.
-pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for the node's attempts. With the five seconds that pauses may add, it is shorter than the grace of a client
+/// record. So the last attempt of a request that arrives within the minute still finds the record.
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
 /// The name under which the cluster knows a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -170,7 +170,7 @@ impl Session for ApiSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.cluster.on_reply(context.now, request, reply);
+        let next = self.cluster.on_reply(context.clocks(), request, reply);
         self.follow(context, next);
     }
 
@@ -208,12 +208,12 @@ impl Session for ApiSession {
         match &mut self.phase {
             Phase::Running(running) => {
                 self.cluster.set_cluster(cluster_view(context, node, running.name));
-                let next = self.cluster.on_deadline(context.now);
+                let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
             Phase::Waiting(_) => self.wake(context, Ok(None)),
             Phase::Watching(_) if self.cluster.is_busy() => {
-                let next = self.cluster.on_deadline(context.now);
+                let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
             Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
@@ -425,7 +425,7 @@ impl ApiSession {
     /// Begins an operation, which ends within `limit` and within `--request-timeout`.
     fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
         let timeout = context.shared.config.request_timeout.min(limit);
-        let next = (self.cluster).begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
+        let next = (self.cluster).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
         self.follow(context, next);
     }
 

@@ -262,18 +262,18 @@ impl Interpreter {
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
         self.data.keep_unknown_writes();
         let timeout = context.shared.config.request_timeout;
-        let next = self.data.begin(context.now, task, timeout, || context.shared.random_id());
+        let next = self.data.begin(context.clocks(), task, timeout, || context.shared.random_id());
         self.go_on(context, next);
     }
 
     pub(crate) fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.data.on_reply(context.now, request, reply);
+        let next = self.data.on_reply(context.clocks(), request, reply);
         self.go_on(context, next);
     }
 
     pub(crate) fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
-        let next = self.data.on_deadline(context.now);
+        let next = self.data.on_deadline(context.clocks());
         self.go_on(context, next);
     }
 
