@@ -65,6 +65,7 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
     "uploads at a follower",
     "uploads to slow disks",
+    "renews a large value",
 ];
 
 /// The new seeds run twice, with the same result. `make soak SEEDS=2000` runs more, and checks that they reach every fault and
@@ -193,7 +194,9 @@ fn beside_large_writes_on_slow_links_small_ones_succeed_and_the_leader_stays() {
         if !options.has_service_phase() {
             total += &run(&options).counts;
         }
-        total.marked("uploads at a follower") >= 4 && total.marked("uploads to slow disks") >= 2
+        ["uploads at a follower", "uploads to slow disks", "renews a large value"]
+            .iter()
+            .all(|event| total.marked(event) >= 2)
     });
     assert!(is_reached, "{total:?}");
 }

@@ -112,7 +112,7 @@ pub trait Environment<File> {
     /// Reports how far the log is chosen and applied, after each step of the machine.
     fn progress(&mut self, _at: Time, _chosen: Slot, _applied: Slot) {}
 
-    /// Programs have taken this many steps since the last call. A simulated clock advances by their time.
+    /// Programs and entries have taken this many steps since the last call. A simulated clock advances by their time.
     fn worked(&mut self, _steps: u64) {}
 
     /// The request of a client leaves for the leader, under the number `relay`.

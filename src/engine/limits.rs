@@ -24,8 +24,8 @@ pub const LINK_SETTLED: Duration = Duration::from_secs(1);
 pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two measurements of the real memory.
 pub const MEMORY_EVERY: Duration = Duration::from_millis(25);
-/// Maximum bytes of a snapshot written in one turn. The amount equals what the turn appended to the log, but is at least
-/// one block.
+/// Maximum bytes of a snapshot written in one turn for the growth of the log. The amount equals what the turn appended, but is
+/// at least one block.
 pub const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;
 /// A snapshot is synced after this many bytes. Most of them are on the disk by then, because writeback starts after
 /// each block.

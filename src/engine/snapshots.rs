@@ -44,10 +44,12 @@ pub use info::{Offer, SnapshotInfo, SnapshotView};
 
 use super::damage::DamageLog;
 use super::fatal::Fatal;
-use super::limits::{FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
+use super::limits::{
+    FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER, SNAPSHOT_SLICE_MAX_BYTES,
+};
 use crate::kv::State;
 use crate::kv::item::Summary;
-use crate::machine::{Directive, Machine, Note};
+use crate::machine::{Directive, Machine, Note, TURN_COPIED_BYTES};
 use crate::storage::snapshot::{Header, SnapshotWriter, publish};
 use crate::storage::unit::Position;
 use crate::storage::{Failure, Files, Storage, StorageError};
@@ -65,6 +67,9 @@ const SESSION_OVERHEAD_BYTES: u64 = 128;
 /// `snapshot-in-transfer-stays`: the log that is kept for a peer is at most this many times `--snapshot-bytes` longer
 /// than a snapshot.
 const SENDING_LOG: u64 = 3;
+
+/// `copying-counts-as-work`: for the interval and the pace of snapshots, this many copied bytes count as one byte of the log.
+const COPIED_PER_LOG_BYTE: u64 = 4;
 
 /// The snapshots of one directory.
 #[derive(Debug)]
@@ -96,6 +101,9 @@ pub(super) struct Snapshots<Fs: Files> {
     has_removed: bool,
     /// Bytes appended to the log for which the snapshot that is being written has not advanced yet.
     owed_bytes: u64,
+    /// What the machine had copied, as bytes of the log: when the newest was begun, and as far as it has advanced for them.
+    copied_at_begin: u64,
+    copied_and_paid: u64,
 }
 
 /// What the snapshots use of a turn.
@@ -111,6 +119,11 @@ pub(super) struct TurnContext<'a, Fs: Files> {
 impl<Fs: Files> TurnContext<'_, Fs> {
     fn note(&mut self, note: Note) {
         self.directives.push(Directive::Note(note));
+    }
+
+    /// What entries have copied since the start, as bytes of the log.
+    fn copied(&self) -> u64 {
+        self.machine.copied_bytes() / COPIED_PER_LOG_BYTE
     }
 
     fn transfer(&mut self) -> TransferContext<'_, Fs> {
@@ -159,6 +172,8 @@ impl<Fs: Files> Snapshots<Fs> {
             damage: DamageLog::default(),
             has_removed: false,
             owed_bytes: 0,
+            copied_at_begin: 0,
+            copied_and_paid: 0,
         })
     }
 
@@ -263,7 +278,7 @@ impl<Fs: Files> Snapshots<Fs> {
             self.is_requested = false;
             return false;
         }
-        let grown = context.storage.wal().bytes_from(self.since);
+        let grown = context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin);
         let has_grown = grown >= self.interval() && !self.waits_for_peer(context);
         context.now >= self.not_before && (self.is_requested || has_grown)
     }
@@ -292,6 +307,7 @@ impl<Fs: Files> Snapshots<Fs> {
             taken_unix_ms: 0,
         };
         (self.is_requested, self.owed_bytes) = (false, 0);
+        (self.copied_at_begin, self.copied_and_paid) = (context.copied(), context.copied());
         let files = context.storage.files();
         let writer = match self.retired.take_spare() {
             Some((slot, bytes)) => SnapshotWriter::begin_over(files, &header, slot, bytes),
@@ -348,7 +364,10 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.publish(&write, context);
         }
         let before = write.written_bytes();
-        let written = write.step(self.owed_bytes, context.machine);
+        // A slice of the usual size would fall behind a turn that only copies.
+        let for_copies = (context.copied() - self.copied_and_paid).min(TURN_COPIED_BYTES / COPIED_PER_LOG_BYTE);
+        self.copied_and_paid += for_copies;
+        let written = write.step(self.owed_bytes.min(SNAPSHOT_SLICE_MAX_BYTES).max(for_copies), context.machine);
         self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
         match written {
             Ok(()) => {}

@@ -6,7 +6,7 @@
 //!   ([`Fatal::Halt`]), or a snapshot that only a new process has the memory for ([`Fatal::NeedsRestart`]).
 //! * `deadlines-after-inputs`: A deadline counts only after everything was read that had arrived before it. So a node
 //!   that was blocked, by its disk or by the scheduler, first reads the heartbeats that wait in its sockets.
-//! * `apply-in-same-turn`: Chosen entries are applied in the same turn. Clients that wait for them are answered before
+//! * `apply-in-same-turn`: Chosen entries are applied in the same turn, up to its bound of work. Clients that wait for them are answered before
 //!   the batch is proposed, so their next requests can join it. Clients that send without waiting may be answered
 //!   after the batch, before the sync. If no client waits, the node first syncs and votes.
 //!
@@ -86,7 +86,7 @@ pub struct Turn<F: Files> {
     report_at: Time,
     /// Replies since the last poll.
     answered: usize,
-    /// The steps of programs that the environment knows of.
+    /// The steps of work that the environment knows of.
     reported_steps: u64,
     /// See [`GATHER_AGAIN_MIN`].
     gather_again_min: usize,
@@ -120,7 +120,7 @@ impl<F: Files> Turn<F> {
             ended: Time::ZERO,
             report_at: Time::ZERO,
             answered: 0,
-            reported_steps: 0,
+            reported_steps: machine.steps(),
             gather_again_min: GATHER_AGAIN_MIN,
             machine,
             storage,
@@ -180,6 +180,11 @@ impl<F: Files> Turn<F> {
     /// See [`Machine::set_entry_bytes`].
     pub fn set_entry_bytes(&mut self, bytes: usize) {
         self.machine.set_entry_bytes(bytes);
+    }
+
+    /// Makes copying one byte count as much work as copying `scale` bytes: for simulations.
+    pub fn set_byte_scale(&mut self, scale: u64) {
+        self.machine.set_byte_scale(scale);
     }
 
     /// See [`Machine::set_executor`].
@@ -450,7 +455,7 @@ impl<F: Files> Turn<F> {
 
     /// Carries out directives in order. Records wait for the next unit, and reads for the sync of the records before them.
     fn carry_out(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
-        let steps = self.machine.program_steps();
+        let steps = self.machine.steps();
         env.worked(steps - std::mem::replace(&mut self.reported_steps, steps));
         let learner = self.machine.replica().learner();
         env.progress(now, learner.chosen_upto(), learner.applied());

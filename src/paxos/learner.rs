@@ -162,18 +162,19 @@ impl Learner {
         self.applied < upto
     }
 
-    /// The next entry to apply. It counts as applied from now on.
-    pub fn next_to_apply(&mut self) -> Option<(Slot, Entry)> {
+    /// The next entry to apply.
+    pub fn peek_to_apply(&self) -> Option<(Slot, Entry)> {
         if !self.rules.apply_without_holes && self.applied >= self.chosen_upto {
             let (slot, entry) = self.after_gap.range(self.applied.next()..).next()?;
-            self.applied = *slot;
             return Some((*slot, entry.clone()));
         }
-        if self.applied == self.chosen_upto {
-            return None;
-        }
-        let slot = self.applied.next();
-        let entry = self.entry(slot).expect("entries not yet applied are never dropped from memory").clone();
+        let slot = Some(self.applied.next()).filter(|slot| *slot <= self.chosen_upto)?;
+        Some((slot, self.entry(slot).expect("entries not yet applied are never dropped from memory").clone()))
+    }
+
+    /// The next entry to apply. It counts as applied from now on.
+    pub fn next_to_apply(&mut self) -> Option<(Slot, Entry)> {
+        let (slot, entry) = self.peek_to_apply()?;
         self.applied = slot;
         self.trim();
         Some((slot, entry))

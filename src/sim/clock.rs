@@ -15,7 +15,7 @@ pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
 /// A wall clock counts as right if its error is at most this.
 pub(super) const WALL_CLOCK_ERROR_MS: u64 = 400;
 
-/// Simulated time for one step of a program.
+/// Simulated time for one step of a program or an entry.
 pub(super) const STEP_NANOS: u64 = 10;
 /// What a call or a loop iteration of a script takes by [`SCRIPT_CLOCKS`].
 const SCRIPT_TICK: Duration = Duration::from_micros(10);

@@ -79,6 +79,8 @@ pub(super) struct SimEnvironment {
     node: NodeId,
     /// Simulated time within the present turn of this node.
     pub now: Time,
+    /// The part of the present turn that its steps of work have taken.
+    pub worked: Duration,
     /// The node's clock.
     pub clock: Clock,
     /// The clock that includes suspended time. It never jumps, and its error is within the bound that leases allow.
@@ -134,6 +136,7 @@ impl SimEnvironment {
             is_fetching: false,
             node,
             now,
+            worked: Duration::ZERO,
             clock,
             boottime: clock,
             wall_clock_error_ms: 0,
@@ -641,7 +644,8 @@ impl Environment<SimFile> for SimEnvironment {
     }
 
     fn worked(&mut self, steps: u64) {
-        self.now = self.now + Duration::from_nanos(steps * STEP_NANOS);
+        let time = Duration::from_nanos(steps * STEP_NANOS);
+        (self.now, self.worked) = (self.now + time, self.worked + time);
     }
 
     fn sliced(&mut self, _: Duration) {}

@@ -34,6 +34,9 @@ const NEEDS_NEWER: &str = "a newer version is needed";
 /// One start in this number runs without `--read-lease`.
 const LIVES_WITHOUT_THE_OPTION: u64 = 8;
 
+/// The most work in a turn without a pause. It is less than the election timeout.
+const UNANNOUNCED_WORK_MAX: Duration = Duration::from_millis(250);
+
 /// A build of the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Build {
@@ -80,6 +83,10 @@ pub(super) struct SimNode {
     pub redis_timeout: Duration,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
+    /// Copying one byte takes it as long as this many real ones.
+    pub byte_scale: u64,
+    /// Whether a pause was announced and not over when its last turn began.
+    may_pause: bool,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -214,6 +221,8 @@ impl SimNode {
             usual_speed: DiskSpeed::FAST,
             never_blocks: false,
             entry_bytes: usize::MAX,
+            byte_scale: 1,
+            may_pause: false,
             redis_timeout: synod_gateway::redis::session::TIMEOUT,
             process: None,
             has_power: true,
@@ -422,6 +431,7 @@ impl SimNode {
             process.turn.never_block();
         }
         process.turn.set_entry_bytes(self.entry_bytes);
+        process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
@@ -451,6 +461,12 @@ impl SimNode {
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
+        let (worked, clock) = (std::mem::take(&mut process.env.worked), process.turn.machine().service_clock());
+        let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));
+        if !std::mem::replace(&mut self.may_pause, is_announced) && worked > UNANNOUNCED_WORK_MAX {
+            let text = format!("{} works for {worked:?} in one turn, and has announced no pause", self.id);
+            return Err(Violation { rule: "pause-is-announced", text });
+        }
         let told = std::mem::take(&mut process.env.told_of);
         if !told.is_empty() && !self.has_lost_block {
             let damage = process.turn.storage_status().damage;

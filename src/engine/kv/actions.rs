@@ -43,6 +43,8 @@ pub(super) struct Changes<'a> {
     /// The new value of each key, or `None` if it is removed. Only a revoke brings keys that no action names.
     pub(super) keys: BTreeMap<Cow<'a, [u8]>, Option<NewValue<'a>>>,
     pub(super) leases: LeaseDrafts<'a>,
+    /// Bytes of the values that an action has set, and a later one has replaced or removed.
+    pub(super) replaced_bytes: usize,
 }
 
 /// A value that a transaction sets.
@@ -361,13 +363,14 @@ impl<'a> Run<'_, 'a> {
             }
             Entry::Occupied(mut changed) => {
                 let is_new = changed.get().as_ref().is_none_or(|before| before.is_new);
-                changed.insert(new(is_new));
+                self.changes.replaced_bytes += changed.insert(new(is_new)).map_or(0, |old| old.value.len());
             }
         }
     }
 
     fn remove(&mut self, key: &'a [u8]) {
-        self.changes.keys.insert(Cow::Borrowed(key), None);
+        let old = self.changes.keys.insert(Cow::Borrowed(key), None).flatten();
+        self.changes.replaced_bytes += old.map_or(0, |old| old.value.len());
     }
 
     /// When a key expires that this action changes.

@@ -67,6 +67,7 @@ mod timeline;
 mod tree;
 mod unit_keys;
 mod usage;
+mod work;
 mod write;
 
 #[cfg(test)]
@@ -105,3 +106,4 @@ pub use timeline::{REVISION_GAP, Timeline};
 pub use tree::{Garbage, Range as TreeRange, Tree};
 pub(crate) use usage::growth_max;
 pub use usage::key_usage;
+pub(crate) use work::Work;

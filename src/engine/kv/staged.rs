@@ -178,6 +178,9 @@ impl Drafts for Staged<'_> {
         let staging = self.stage(key, |_| None);
         staging.was_removed |= draft.is_none();
         let old = std::mem::replace(&mut staging.draft, draft);
+        if let Some(Draft { content: Content::String(value), .. }) = &old {
+            self.store.work.bytes += value.len() as u64;
+        }
         draft::retire(old, &mut self.store.garbage);
     }
 

@@ -34,6 +34,7 @@ use super::snapshot_cursor::SnapshotCursor;
 use super::store::Store;
 use super::stored::Stored;
 use super::timeline::{Timeline, revision_after_restore};
+use super::work::Work;
 use super::write::{PendingChange, admit, expire_keys_of};
 use bytes::Bytes;
 use synod_paxos::ids::{LogTime, Slot};
@@ -402,6 +403,11 @@ impl State {
     pub(crate) fn on_turn(&mut self, now: Time) {
         self.store.on_turn(now);
         self.notices.on_turn(now);
+    }
+
+    /// The work of applying since the last call.
+    pub(crate) fn take_work(&mut self) -> Work {
+        std::mem::take(&mut self.store.work)
     }
 
     /// Frees a small part of the collections that are no longer used. Returns whether any are left.

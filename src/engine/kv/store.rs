@@ -29,6 +29,7 @@ use super::map::{OrderedMap, Place};
 use super::old_values::History;
 use super::stored::Stored;
 use super::tree::Garbage;
+use super::work::Work;
 use crate::program::Found;
 use bytes::Bytes;
 use std::ops::Bound;
@@ -49,6 +50,8 @@ pub(super) struct Store {
     cut: Option<MapCut>,
     /// Large collections that are no longer used.
     pub(super) garbage: Garbage,
+    /// Since it was last taken.
+    pub(super) work: Work,
     /// Always empty. Each program reuses its allocation.
     pub(super) staging: Vec<Staging>,
 }
@@ -295,6 +298,7 @@ impl Store {
     /// Makes the changes of a transaction, with one revision for all of them.
     pub(super) fn commit_all(&mut self, changes: &Changes<'_>) {
         self.revision += u64::from(!changes.keys.is_empty());
+        self.work.bytes += changes.replaced_bytes as u64;
         for (id, head) in changes.leases.remaining() {
             self.leases.set(id, head);
         }
@@ -401,6 +405,7 @@ impl Store {
         let Some((old, place)) = self.map.remove(key) else {
             return false;
         };
+        self.work.keys += 1;
         self.recent.push(self.revision, key.into(), None);
         self.history.push(self.revision, key, &old, false);
         self.totals.subtract(key, &old);
@@ -449,6 +454,7 @@ impl Store {
     /// Sets a key to `collection`, or else to `value`. `is_new`: the key counts as created now, also if it existed before.
     fn set(&mut self, key: &[u8], value: &[u8], collection: Option<Collection>, expiry: Option<Expiry>, is_new: bool) {
         let (version, kind) = (self.revision, collection.as_ref().map(Collection::kind));
+        self.work = Work { keys: self.work.keys + 1, bytes: self.work.bytes + value.len() as u64 };
         let mut new = ValueRef { value, created: version, version };
         let Some(place) = self.map.find(key) else {
             let stored = stored(key, new, collection, expiry);

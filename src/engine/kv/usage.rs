@@ -70,18 +70,6 @@ impl State {
         (REPLY_OVERHEAD_BYTES + carried) as u64
     }
 
-    /// About the bytes of values that `op` copies although it does not carry them.
-    pub(crate) fn rebuilt_bytes(&self, op: &Op, open: impl Fn(&[u8]) -> OpenLength) -> usize {
-        let Op::Txn(txn) = op else { return 0 };
-        let length = |key: &[u8]| open(key).estimate(self.value_bytes(key));
-        let of_action = |action: &Action| match action {
-            Action::Append { key, .. } | Action::Expire { key, .. } | Action::Attach { key, .. } => length(key),
-            Action::SetRange { key, offset, .. } => length(key).max(*offset as usize),
-            _ => 0,
-        };
-        usize::max(txn.then.iter().map(of_action).sum(), txn.otherwise.iter().map(of_action).sum())
-    }
-
     fn answers_bytes_max(actions: &[Action], value_bytes: impl Fn(&[u8]) -> usize) -> usize {
         let has_get = actions.iter().any(|action| action.describe().operation == Operation::ReadKey);
         let (mut added, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);

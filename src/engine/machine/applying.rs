@@ -2,26 +2,27 @@
 //!
 //! Invariants:
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
+//!
+//! Not here: how much one turn applies (`work`).
 
 use super::agreement::Agreement;
 use super::io::Directive;
 use super::machine::Machine;
 use super::{apply_guard, translate};
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Applied, EntryContent};
+use crate::kv::{Applied, Command, EntryContent, OpenLength, Stamp};
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Slot};
-
-/// Maximum number of keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
-/// of many keys would be busy for seconds otherwise.
-const EXPIRED_KEYS_MAX: u64 = 500;
-
-type AppliedEntry<'a> = (EntryContent<&'a [u8]>, Option<Vec<Applied>>);
 
 impl Machine {
     /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
     pub fn has_to_apply(&self) -> bool {
         !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
+    }
+
+    /// Bytes that the applied entries have copied beyond their own size, including those that the start has replayed.
+    pub fn copied_bytes(&self) -> u64 {
+        self.work.copied_bytes()
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
@@ -46,15 +47,21 @@ impl Machine {
         !self.is_halted
     }
 
-    /// Leaves the rest to the next turn after the expiry of [`EXPIRED_KEYS_MAX`] keys, and before a large chain.
+    /// Leaves the rest to the next turn once this one has done its work, and before an entry that needs a pause.
     fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
-        let expired_before = self.state.expired_keys();
-        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX && !self.awaits_pause_for_chain() {
-            let Some((slot, entry)) = self.replica.next_to_apply() else {
+        while self.work.has_time() && !self.awaits_pause_for_chain() {
+            let Some((slot, entry)) = self.replica.learner().peek_to_apply() else {
                 return Ok(());
             };
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
-            let (content, applied) = self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
+            let whole = batch.as_ref().unwrap_or(&entry);
+            let (stamp, content) = translate::content(slot, whole, self.settings.version)?;
+            // The state has given up the parts of a chain, so that cannot wait any more.
+            if batch.is_none() && self.awaits_pause_for_copying(content.commands()) {
+                break;
+            }
+            self.replica.next_to_apply();
+            let applied = self.apply_entry(slot, whole, stamp, &content)?;
             self.clients.shares.on_applied(now, content.commands(), &self.state);
             if entry.kind == EntryKind::Part {
                 self.clients.on_chain_part(now);
@@ -78,24 +85,36 @@ impl Machine {
         Ok(())
     }
 
-    /// Returns the content of the entry, and the results of its commands unless it is void, or a part without its batch.
-    pub(super) fn apply_entry<'a>(&mut self, slot: Slot, entry: &'a Entry) -> Result<AppliedEntry<'a>, String> {
-        let (stamp, content) = translate::content(slot, entry, self.settings.version)?;
+    /// `pause-is-announced`: whether these commands copy so much that they must wait for the turn of their pause.
+    fn awaits_pause_for_copying(&mut self, commands: &[Command<&[u8]>]) -> bool {
+        let bytes = commands.iter().map(|command| self.state.rebuilt_bytes(&command.op, |_| OpenLength::default()));
+        self.work.pause_for(bytes.sum()).is_some_and(|length| !self.clients.runner.pauses.ask(length))
+    }
+
+    /// Returns the results of the entry's commands unless it is void, or a part without its batch.
+    pub(super) fn apply_entry(
+        &mut self,
+        slot: Slot,
+        entry: &Entry,
+        stamp: Stamp,
+        content: &EntryContent<&[u8]>,
+    ) -> Result<Option<Vec<Applied>>, String> {
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         self.state.share(&entry.body);
         let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
         let (time, revision) = (self.state.log_time(), self.state.revision());
-        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, content, &mut applied))?;
         assert!(self.state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
         assert!(
             self.state.revision() >= revision,
             "revision-counts-changes: slot {slot} has lowered it from {revision}"
         );
+        self.work.on_applied(self.state.take_work(), entry.body.len());
         self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
         if entry.body.len() > ANSWER_BYTES_MAX {
             self.clients.writes.large_replies.on_applied(slot, content.commands(), &applied);
         }
         self.replica.note_digest(slot, self.state.digest());
-        Ok((content, (!is_void).then_some(applied)))
+        Ok((!is_void).then_some(applied))
     }
 }

@@ -24,6 +24,7 @@ use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
 use super::translate;
 use super::watches::Watches;
+use super::work::WorkMeter;
 use crate::kv::{HISTORY_BYTES, State};
 use crate::program::Executor;
 use std::time::Duration;
@@ -69,8 +70,9 @@ pub struct Machine {
     pub(super) lag: Lag,
     /// An entry could not be applied: nothing is done any more.
     pub(super) is_halted: bool,
-    /// So many keys have expired in this turn that the next entries are left to the next one.
+    /// Chosen entries are left to the next turn.
     pub(super) is_pausing: bool,
+    pub(super) work: WorkMeter,
     /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
     pub(super) room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
@@ -116,6 +118,7 @@ impl Machine {
             has_caught_up: false,
             is_halted: false,
             is_pausing: false,
+            work: WorkMeter::new(),
             room_at_quorum: 0,
             expired_before: 0,
             restored: Slot::ZERO,
@@ -141,6 +144,11 @@ impl Machine {
     /// Makes this node cut every batch above `bytes` into a chain, once the version in force allows that. For tests.
     pub fn set_entry_bytes(&mut self, bytes: usize) {
         self.entry_bytes = bytes.min(BODY_BYTES_MAX);
+    }
+
+    /// Makes copying one byte count as much work as copying `scale` bytes. For tests.
+    pub(crate) fn set_byte_scale(&mut self, scale: u64) {
+        self.work.byte_scale = scale.max(1);
     }
 
     /// Leaves the log to the clients: the version in the settings is in force without an entry, and a new leader proposes
@@ -172,7 +180,9 @@ impl Machine {
         }
         while let Some((slot, entry)) = self.replica.next_to_apply() {
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
-            self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
+            let whole = batch.as_ref().unwrap_or(&entry);
+            let (stamp, content) = translate::content(slot, whole, self.settings.version)?;
+            self.apply_entry(slot, whole, stamp, &content)?;
         }
         Ok(())
     }
@@ -416,6 +426,7 @@ impl Machine {
             self.time.on_suspend();
         }
         self.is_pausing = false;
+        self.work.on_clock();
         if self.clients.runner.pauses.on_turn() {
             self.announce_pause(now, Duration::ZERO);
             self.drain(directives);
@@ -454,6 +465,7 @@ impl Machine {
             self.announce_pause(now, length);
         }
         self.replica.on_gathered(&mut self.out);
+        self.work.on_gathered();
     }
 
     fn announce_pause(&mut self, now: Time, length: Duration) {

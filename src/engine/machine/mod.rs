@@ -57,6 +57,7 @@ mod translate;
 mod upgrade;
 mod views;
 mod watches;
+mod work;
 
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
@@ -74,3 +75,4 @@ pub use survey::{Answer, Probe, Survey};
 pub(crate) use translate::{completed_batch, content as decode_entry};
 pub use views::{SlotState, SlotView};
 pub use watches::PROGRESS_EVERY;
+pub(crate) use work::TURN_COPIED_BYTES;

@@ -83,9 +83,9 @@ impl Machine {
         self.clients.await_apply()
     }
 
-    /// The steps that programs have taken at this node since its start.
-    pub(crate) fn program_steps(&self) -> u64 {
-        self.clients.runner.total_steps()
+    /// The steps that programs and entries have taken at this node since its start.
+    pub(crate) fn steps(&self) -> u64 {
+        self.clients.runner.total_steps() + self.work.steps()
     }
 
     /// Whether clients wait for batches that this node has proposed.

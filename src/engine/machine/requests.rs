@@ -286,6 +286,7 @@ impl Machine {
                 reply_room: self.reply_room(),
                 replica: &self.replica,
                 disk_reserve: self.clients.disk_space_for_data(),
+                rebuilt_bytes_max: self.work.batch_bytes(),
             };
             let Clients { writes, runner, .. } = &mut self.clients;
             let Some(mut batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {

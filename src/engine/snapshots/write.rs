@@ -1,7 +1,7 @@
 //! A snapshot that is being written, a bounded part in each turn.
 
 use crate::kv::item::Mismatch;
-use crate::limits::{FILE_CUT_BYTES, SNAPSHOT_SLICE_MAX_BYTES, SNAPSHOT_SYNC_BYTES};
+use crate::limits::{FILE_CUT_BYTES, SNAPSHOT_SYNC_BYTES};
 use crate::machine::Machine;
 use crate::storage::snapshot::{BLOCK_BYTES, SnapshotWriter};
 use crate::storage::unit::Position;
@@ -106,7 +106,7 @@ impl<F: File> SnapshotWrite<F> {
 
     fn write_blocks(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
         let writer = &mut self.writer;
-        let until = writer.written() + bytes.clamp(BLOCK_BYTES as u64, SNAPSHOT_SLICE_MAX_BYTES);
+        let until = writer.written() + bytes.max(BLOCK_BYTES as u64);
         while writer.written() < until {
             let room = writer.room();
             let more = machine.next_of_snapshot(room, &mut |item| writer.add(item));

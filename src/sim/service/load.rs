@@ -4,9 +4,10 @@
 //! * `progress-is-no-timeout`: Every large write succeeds, and the leader stays.
 //! * `resend-after-arrival`: No link carries the large values more than twice.
 //! * `ordinary-requests-succeed`: Small writes at every member succeed meanwhile.
+//! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
 
 use super::dialect::{Dialect, resp};
-use super::{MOMENT, await_health, connect, disconnect, replace_clients};
+use super::{MOMENT, STEADY, await_health, connect, disconnect, replace_clients};
 use crate::network::Host;
 use crate::node::StopCause;
 use crate::operations::KEY_PREFIX;
@@ -16,8 +17,7 @@ use crate::syncs::DiskSpeed;
 use crate::world::World;
 use fastrand::Rng;
 use std::time::Duration;
-use synod_engine::machine::{Quota, Settings};
-use synod_gateway::Port;
+use synod_engine::machine::{Machine, Quota, Settings};
 use synod_paxos::time::Time;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
@@ -35,6 +35,10 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 const SMALL_WRITE_EVERY: Duration = Duration::from_millis(300);
 /// Duration of a sync on a slow disk, microseconds.
 const SLOW_SYNC_US: u64 = 300_000;
+/// This many connections renew the TTL of a large value at once, which is 1.5 s of copying.
+const RENEWALS: usize = 150;
+/// What a node copies in a second.
+const REPLAYED_BYTES_MAX: usize = 1_600_000_000 / SCALE;
 
 struct Load<'a> {
     world: &'a mut World,
@@ -46,8 +50,9 @@ struct Load<'a> {
     rng: Rng,
 }
 
-/// A connection to the Redis port.
+/// A connection that sends one command at a time.
 struct Writer {
+    dialect: Dialect,
     connection: u64,
     node: usize,
     /// When it sent its open command; `None`: it has none.
@@ -84,6 +89,7 @@ impl Load<'_> {
             (settings.window_bytes, settings.backlog_bytes) = (real.window_bytes / SCALE, real.backlog_bytes / SCALE);
             (settings.window_slots, settings.queue_requests) = (real.window_slots, real.queue_requests);
             (node.entry_bytes, node.redis_timeout) = (BODY_BYTES_MAX / SCALE, TIMEOUT);
+            node.byte_scale = SCALE as u64;
             node.snapshot_bytes = (64 << 20) / SCALE as u64;
             world.cluster.stop_process(index, StopCause::Killed);
         }
@@ -105,6 +111,24 @@ impl Load<'_> {
         let bytes = self.world.cluster.network.bulk_bytes.values().max().copied().unwrap_or(0);
         require(bytes <= 2 * VALUE_BYTES, "resend-after-arrival", || {
             format!("a link has carried {bytes} B for a value of {VALUE_BYTES} B")
+        })?;
+        if self.rng.u8(..3) == 0 { self.renew(node) } else { Ok(()) }
+    }
+
+    /// Renews the TTL of the large value many times at once, and restarts `node`.
+    fn renew(&mut self, node: usize) -> Result<(), Violation> {
+        self.world.cluster.shared.counts.borrow_mut().mark("renews a large value");
+        let (dialect, command) = match self.rng.bool() {
+            true => (Dialect::Redis, resp(&["EXPIRE", &format!("{KEY_PREFIX}-load/large"), "600"])),
+            false => (Dialect::Debug, format!("expire {KEY_PREFIX}-load/large 600s\n")),
+        };
+        self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
+        self.world.cluster.end_process(node, StopCause::Killed);
+        self.world.cluster.start(node)?;
+        self.world.run_for(STEADY)?; // its log may not show that the last entries are chosen
+        let bytes = self.world.cluster.nodes[node].machine().map_or(0, Machine::copied_bytes);
+        require(bytes <= REPLAYED_BYTES_MAX as u64, "copying-counts-as-work", || {
+            format!("the start of {} has copied {bytes} B, each of which stands for {SCALE}", Host::Node(node))
         })
     }
 
@@ -123,7 +147,7 @@ impl Load<'_> {
         self.world.cluster.shared.counts.borrow_mut().marks("uploads at a follower", followers as u64);
         let set = |node: &usize| (*node, self.set("large", VALUE_BYTES));
         let commands = nodes.iter().map(set).collect();
-        self.beside_small_writes(commands)
+        self.beside_small_writes(Dialect::Redis, commands)
     }
 
     fn set(&mut self, key: &str, bytes: usize) -> String {
@@ -133,10 +157,12 @@ impl Load<'_> {
     }
 
     /// Sends each command to its node. Until all are answered, a client of each member makes small writes.
-    fn beside_small_writes(&mut self, commands: Vec<(usize, String)>) -> Result<(), Violation> {
+    fn beside_small_writes(&mut self, dialect: Dialect, commands: Vec<(usize, String)>) -> Result<(), Violation> {
         let elections = self.elections();
-        let mut large = Vec::from_iter(commands.iter().map(|(node, _)| self.connect(self.host + 1, *node)));
-        let mut small = Vec::from_iter(self.world.cluster.majority().iter().map(|node| self.connect(self.host, *node)));
+        let mut large = Vec::from_iter(commands.iter().map(|(node, _)| self.connect(self.host + 1, *node, dialect)));
+        let mut small = Vec::from_iter(
+            self.world.cluster.majority().iter().map(|node| self.connect(self.host, *node, Dialect::Redis)),
+        );
         self.world.run_for(MOMENT)?;
         large.iter_mut().zip(commands).for_each(|(writer, (_, command))| self.send(self.host + 1, writer, command));
         while large.iter().chain(&small).any(Writer::is_waiting) {
@@ -167,9 +193,9 @@ impl Load<'_> {
         self.world.cluster.shared.counts.borrow().marked("leads")
     }
 
-    fn connect(&mut self, host: usize, node: usize) -> Writer {
-        let connection = connect(&mut self.world.cluster, host, node, Port::Redis);
-        Writer { connection, node, sent_at: None, answered_at: Time::ZERO }
+    fn connect(&mut self, host: usize, node: usize, dialect: Dialect) -> Writer {
+        let connection = connect(&mut self.world.cluster, host, node, dialect.port());
+        Writer { dialect, connection, node, sent_at: None, answered_at: Time::ZERO }
     }
 
     fn send(&mut self, host: usize, writer: &mut Writer, command: String) {
@@ -184,7 +210,7 @@ impl Load<'_> {
         let (cluster, node) = (&mut self.world.cluster, Host::Node(writer.node));
         let waited = cluster.now.since(sent_at);
         let Some(reply) =
-            cluster.sockets.get_mut(&writer.connection).and_then(|input| Dialect::Redis.take_reply(input))
+            cluster.sockets.get_mut(&writer.connection).and_then(|input| writer.dialect.take_reply(input))
         else {
             return require(waited < 2 * TIMEOUT, rule, || format!("a write at {node} has no reply after {waited:?}"));
         };

@@ -79,6 +79,8 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) replica: &'a Replica,
     /// The free disk space that a quorum must keep after a write that adds data, bytes.
     pub(in crate::machine) disk_reserve: u64,
+    /// The most bytes that its writes may copy, unless it has only one.
+    pub(in crate::machine) rebuilt_bytes_max: usize,
 }
 
 impl NextEntry<'_> {

@@ -112,6 +112,7 @@ impl Node {
             reply_room: ReplyRoom::new(u64::MAX, 1),
             replica: &Replica::new(Settings::new(OWN, vec![OWN]).replica_config(Membership::founding([OWN]))),
             disk_reserve: 0,
+            rebuilt_bytes_max: usize::MAX,
         };
         let batch = self.with(|clients, agreement, directives| {
             clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)

@@ -26,9 +26,6 @@ use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 /// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
 
-/// A batch ends before the transaction that would make it rebuild more bytes of values, but one always fits.
-const REBUILT_BYTES_MAX: usize = 32 << 20;
-
 /// A batch may take only a few of the queued writes, so it reserves memory for at most this many.
 const WAITERS_RESERVED_MAX: usize = 256;
 
@@ -67,7 +64,7 @@ struct Forming<'a> {
     waiters: Vec<Waiter>,
     /// The size of its commands, as the queue counts it.
     bytes: usize,
-    /// The size of the values that its transactions rebuild.
+    /// The size of the values that its writes rebuild.
     rebuilt_bytes: usize,
     /// The most that the open entries add to the usage, and the same for this one.
     open_growth: Growth,
@@ -401,6 +398,11 @@ impl Forming<'_> {
         let (command, pending) = (&write.command, self.open_growth + self.growth);
         check_valid_until(command, self.next.stamps.0.time)?;
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
+        // `copying-counts-as-work`. What a program copies is known only once it has run, so it ends the batch after itself.
+        let rebuilt_bytes = self.next.quota.state.rebuilt_bytes(&command.op, open);
+        if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
+            return Ok(Offered::Later);
+        }
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
             if is_full && write.attempt != Attempt::First {
@@ -423,6 +425,7 @@ impl Forming<'_> {
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
             let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op, open));
+            self.rebuilt_bytes += self.next.quota.state.rebuilt_bytes(&op, open);
             self.values.note(&op);
             self.growth = self.growth + Growth { data, replies };
             let command = Command { op, ..*command };
@@ -433,10 +436,6 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let rebuilt_bytes = self.next.quota.state.rebuilt_bytes(&command.op, open);
-            if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > REBUILT_BYTES_MAX {
-                return Ok(Offered::Later);
-            }
             let data = match self.next.quota.admit(&command.op, pending.data) {
                 Ok(growth) => growth,
                 // A repeat adds nothing, and must get the first reply even if that write has filled the quota.

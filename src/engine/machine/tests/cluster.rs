@@ -50,7 +50,7 @@ struct Node {
     records: Vec<Record>,
     /// Number of the last record of this process.
     appended: u64,
-    /// The steps of its programs by which the clock has advanced.
+    /// The steps by which the clock has advanced.
     steps: u64,
 }
 
@@ -106,7 +106,7 @@ impl Cluster {
         }
         let mut directives = Vec::new();
         machine.start(self.now, &mut directives);
-        let node = Node { machine, records, appended: 0, steps: 0 };
+        let node = Node { steps: machine.steps(), machine, records, appended: 0 };
         self.nodes.insert(id, node);
         self.disks.insert(id, (Vec::new(), starts + 1));
         self.carry_out(id, directives);
@@ -309,7 +309,7 @@ impl Cluster {
 
     fn carry_out(&mut self, from: NodeId, directives: Vec<Directive>) {
         if let Some(Node { machine, steps, .. }) = self.nodes.get_mut(&from) {
-            let before = std::mem::replace(steps, machine.program_steps());
+            let before = std::mem::replace(steps, machine.steps());
             self.now = self.now + Duration::from_nanos(10 * (*steps - before));
         }
         for directive in directives {

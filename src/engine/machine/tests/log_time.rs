@@ -36,18 +36,18 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     let (mut cluster, leader) = started();
     write(&mut cluster, leader, put("ready", "1"));
     for part in 0..20 {
-        let then = (0..1_000).map(|number| Action::put_with_ttl(format!("many/{part}/{number}"), "1", ms(100)));
+        let then = (0..1_000).map(|number| Action::put_with_ttl(format!("many/{part}/{number}"), "1", ms(200)));
         let txn = Txn { then: then.collect(), ..Txn::default() };
         write(&mut cluster, leader, Op::Txn(Box::new(txn)));
     }
-    write(&mut cluster, leader, lock("lock", 101));
+    write(&mut cluster, leader, lock("lock", 201));
     let (revision, first) = {
         let state = cluster.machine(leader).state();
         (state.revision(), state.applied().next())
     };
     // Only the first no-op is chosen.
     cluster.paused.insert(leader);
-    cluster.run(ms(110));
+    cluster.run(ms(210));
     cluster.paused.clear();
     cluster.holds = Some(Box::new(
         move |_, input| matches!(input, Input::Paxos { message: Message::Accept { slot, .. }, .. } if *slot > first),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
+use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
 use synod_proto::wire::{Code, Request, RequestOp};
@@ -204,8 +205,37 @@ fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot
 
 #[test]
 fn a_batch_ends_before_it_rebuilds_too_much() {
-    let slots = together(11 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
+    let slots = together(6 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
     assert!(slots[0] == slots[1] && slots[1] < slots[2], "{slots:?}");
+}
+
+#[test]
+fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
+    let mut cluster = Cluster::start(&[4]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    cluster.machine_mut(leader).set_byte_scale(1_000);
+    cluster.write(leader, txn([grow(10_000)]));
+    cluster.run(SOON);
+    let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
+    // The second kind builds a value that is never stored.
+    let scratch =
+        || [Action::SetRange { key: "s".into(), offset: 10_000, part: "x".into() }, Action::Del { key: "s".into() }];
+    let renewals = [txn([expire()]), txn(scratch()), program("expire k 60000")];
+    for op in renewals {
+        let writes = [(); 20].map(|()| cluster.write(leader, op.clone()));
+        let answered = |cluster: &Cluster| writes.iter().filter(|write| cluster.reply(**write).is_some()).count();
+        for turns in 1..=10 {
+            cluster.round(Duration::ZERO);
+            assert_eq!(answered(&cluster), 2 * turns, "{op:?}");
+        }
+    }
+    let long = cluster.write(leader, txn(vec![expire(); 30]));
+    cluster.round(Duration::ZERO);
+    assert!(cluster.reply(long).is_none());
+    cluster.run(3 * SOON);
+    let paused = cluster.machine(leader).service_clock().paused(Time(u64::MAX));
+    assert!(answer(&cluster, long).is_ok() && paused >= Duration::from_millis(150), "{paused:?}");
 }
 
 #[test]
