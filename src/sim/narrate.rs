@@ -220,7 +220,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 78] = [
+pub const RULES: [(&str, &str); 79] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -325,6 +325,7 @@ pub const RULES: [(&str, &str); 78] = [
     ("progress-is-no-timeout", "a large write must not fail or cost the leadership while its transfer advances"),
     ("pause-is-announced", "peers replace a node that is silent for an election timeout without a warning"),
     ("copying-counts-as-work", "small changes of a large value must not add up to a long start"),
+    ("quick-work-goes-first", "a few clients with large writes must not cost another client its lock"),
     ("files-between-syncs", "a disk on which a sync hangs would block the event loop"),
     ("sound-disk-starts", "a node must start if its disk is undamaged"),
     ("halt-needs-cause", "no fault explains why the node stopped itself"),

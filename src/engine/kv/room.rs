@@ -83,6 +83,8 @@ pub(crate) struct EntryRoom<'a> {
     pub(crate) entry_bytes: usize,
     /// Whether the disks of a quorum can take a chain of this many bytes. No delete could overtake one that is stuck.
     pub(crate) has_disk_space: &'a dyn Fn(usize) -> bool,
+    /// Whether the program has its turn in the slow queue, which a chain needs.
+    pub(crate) may_chain: &'a dyn Fn() -> bool,
 }
 
 /// A program up to the end of its present unit.
@@ -117,6 +119,8 @@ impl EntryRoom<'_> {
         let logged_bytes = effect_bytes + if is_logged { reply_bytes } else { 0 };
         if logged_bytes > self.entry_bytes && !(self.has_disk_space)(logged_bytes) {
             Err(Stop::DiskFull)
+        } else if logged_bytes > self.entry_bytes && limits.has_chains && !(self.may_chain)() {
+            Err(Stop::Later)
         } else if is_logged && reply_bytes <= ANSWER_BYTES_MAX {
             keep()
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {

@@ -66,7 +66,7 @@ impl Machine {
             if entry.kind == EntryKind::Part {
                 self.clients.on_chain_part(now);
             }
-            if let Some(batch) = self.clients.writes.take_proposed(slot) {
+            if let Some(batch) = self.clients.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 match applied {
                     Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {

@@ -3,7 +3,8 @@
 //! All parts get their slots in one step, so nothing can come between them, and what waits for the batch waits for the last
 //! slot. The replica sends only a few parts at a time. Every node announces a pause before it applies a large chain.
 //!
-//! Not here: how parts are collected (`kv::chain`), and how large a unit may be (`kv::room`).
+//! Not here: how parts are collected (`kv::chain`), how large a unit may be (`kv::room`), and when a long write
+//! gets its turn (`clients`).
 
 use super::clients::ProposedBatch;
 use super::machine::Machine;
@@ -34,7 +35,7 @@ impl Machine {
             batch.entry = part.clone();
             slot = self.propose_entry(now, part);
         }
-        self.clients.writes.on_chain_proposed(slot);
+        self.clients.on_chain_proposed(slot);
         slot
     }
 

@@ -144,6 +144,7 @@ impl Machine {
     /// Makes this node cut every batch above `bytes` into a chain, once the version in force allows that. For tests.
     pub fn set_entry_bytes(&mut self, bytes: usize) {
         self.entry_bytes = bytes.min(BODY_BYTES_MAX);
+        self.clients.chain_bytes = self.entry_bytes.max(self.settings.batch_bytes);
     }
 
     /// Makes copying one byte count as much work as copying `scale` bytes. For tests.
@@ -338,9 +339,6 @@ impl Machine {
         let is_of_configuration = self.replica.accepts_message(from, &message);
         if is_of_configuration {
             self.time.on_message(now, from, &message);
-        }
-        if let Message::Accept { .. } | Message::ReadPosition { .. } = message {
-            self.clients.on_peer_demand();
         }
         if let Message::Pause { ms } = message {
             self.on_pause(now, from, Duration::from_millis(ms.into()));

@@ -4,6 +4,7 @@
 //! * `progress-is-no-timeout`: Every large write succeeds, and the leader stays.
 //! * `resend-after-arrival`: No link carries the large values more than twice.
 //! * `ordinary-requests-succeed`: Small writes at every member succeed meanwhile.
+//! * `quick-work-goes-first`: They wait for at most one large write, however many there are.
 //! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
 
 use super::dialect::{Dialect, resp};
@@ -33,6 +34,10 @@ const SEGMENT_BYTES_MIN: u32 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// Pause between two small writes of one connection.
 const SMALL_WRITE_EVERY: Duration = Duration::from_millis(300);
+/// The most large writes at once.
+const UPLOADERS: usize = 4;
+/// Longest time from the end of a chain until a write that it has held up is repeated and applied.
+const RETRY_TIME: Duration = Duration::from_millis(750);
 /// Duration of a sync on a slow disk, microseconds.
 const SLOW_SYNC_US: u64 = 300_000;
 /// This many connections renew the TTL of a large value at once, which is 1.5 s of copying.
@@ -47,6 +52,8 @@ struct Load<'a> {
     leader: usize,
     /// Number of values so far. The checker requires each to be unique.
     values: u64,
+    /// The longest wait of a small write.
+    wait_max: Duration,
     rng: Rng,
 }
 
@@ -96,23 +103,29 @@ impl Load<'_> {
         world.cluster.permit_all_but(None)?;
         await_health(world, PROTOCOL_VERSION_MAX)?;
         let leader = world.cluster.leader().expect("the cluster is healthy");
-        Ok(Load { world, host, leader, values: 0, rng })
+        Ok(Load { world, host, leader, values: 0, wait_max: TIMEOUT, rng })
     }
 
     fn run(&mut self) -> Result<(), Violation> {
-        self.world.cluster.network.bytes_per_second = Some(BYTES_PER_SECOND_MIN << self.rng.u32(..3));
+        let bytes_per_second = BYTES_PER_SECOND_MIN * [1, 1, 2, 4][self.rng.usize(..4)];
+        self.world.cluster.network.bytes_per_second = Some(bytes_per_second);
         let members = self.world.cluster.majority();
-        let node = members[self.rng.usize(..members.len())];
+        let nodes = [(); UPLOADERS].map(|()| members[self.rng.usize(..members.len())]);
         if self.rng.u8(..4) == 0 {
             self.slow_down_followers();
-            return self.upload(&[node]);
+            return self.upload(&nodes[..1]);
         }
-        self.upload(&[node])?;
+        // The reply to a follower may also wait behind the first parts of the next chain.
+        let chain = Duration::from_millis(1_000 * VALUE_BYTES as u64 / bytes_per_second);
+        self.wait_max = chain + chain / 2 + RETRY_TIME;
+        let uploaders = self.rng.usize(1..=UPLOADERS);
+        self.upload(&nodes[..uploaders])?;
         let bytes = self.world.cluster.network.bulk_bytes.values().max().copied().unwrap_or(0);
-        require(bytes <= 2 * VALUE_BYTES, "resend-after-arrival", || {
-            format!("a link has carried {bytes} B for a value of {VALUE_BYTES} B")
+        require(bytes <= 2 * uploaders * VALUE_BYTES, "resend-after-arrival", || {
+            format!("a link has carried {bytes} B for {uploaders} values of {VALUE_BYTES} B")
         })?;
-        if self.rng.u8(..3) == 0 { self.renew(node) } else { Ok(()) }
+        self.wait_max = TIMEOUT;
+        if self.rng.u8(..3) == 0 { self.renew(nodes[0]) } else { Ok(()) }
     }
 
     /// Renews the TTL of the large value many times at once, and restarts `node`.
@@ -173,6 +186,10 @@ impl Load<'_> {
             large.iter_mut().try_for_each(|writer| self.receive(writer, "progress-is-no-timeout"))?;
             for writer in &mut small {
                 self.receive(writer, "ordinary-requests-succeed")?;
+                let waited = writer.sent_at.map_or(Duration::ZERO, |sent_at| self.world.cluster.now.since(sent_at));
+                require(waited <= self.wait_max, "quick-work-goes-first", || {
+                    format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node))
+                })?;
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
                 if is_due && large.iter().any(Writer::is_waiting) {
                     let command = match self.rng.bool() {

@@ -46,16 +46,17 @@ use super::io::{Directive, Input, RESERVE_FOR_VOTES, Settings};
 use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
 use crate::limits::SWEEP;
-use attempt::{Attempt, Connection};
+use attempt::Attempt;
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
-use slow_queue::Kind;
+use slow_queue::{Job, Kind};
 use std::time::Duration;
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::versions::Capability;
+use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -80,6 +81,8 @@ pub(super) struct Clients {
     pub(super) reads: Reads,
     pub(super) runner: Runner,
     pub(super) shares: ReplyShares,
+    /// A longer write needs a chain, and waits for its turn in the slow queue.
+    pub(super) chain_bytes: usize,
     relays: Relays,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
@@ -115,6 +118,7 @@ impl Clients {
             reads: Reads::new(settings),
             runner: Runner::new(settings),
             shares: ReplyShares::new(settings.seed),
+            chain_bytes: BODY_BYTES_MAX,
             relays: Relays::new(settings.start, settings.part_bytes),
             uploads: Uploads::new(settings.queue_bytes),
             sweep_at: None,
@@ -134,9 +138,16 @@ impl Clients {
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt() == Some(Attempt::Full);
     }
 
-    /// A peer needs this node's vote or read index, so no slow unit is alone.
-    pub(super) fn on_peer_demand(&mut self) {
-        self.runner.slow.on_demand(None);
+    /// The last batch was cut into a chain, which ends in `last`.
+    pub(super) fn on_chain_proposed(&mut self, last: Slot) {
+        self.writes.programs.on_chain(last);
+        self.runner.slow.on_chain(last);
+    }
+
+    /// Takes the batch that this node proposed in `slot`, once the slot is applied.
+    pub(super) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+        self.runner.slow.on_applied(slot);
+        self.writes.take_proposed(slot)
     }
 
     /// Number of attempts with the whole budget since the start.
@@ -167,8 +178,6 @@ impl Clients {
     ) {
         let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
-        let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
-        self.runner.slow.on_demand(Some(connection));
         let result = if self.is_crowding(&request) {
             Err(refuse(Code::Busy, "too many large commands or scripts are waiting".into()))
         } else if is_stale || agreement.role.keeps_clients() {
@@ -285,6 +294,10 @@ impl Clients {
                 };
                 match self.runner.slow.place_of(&write) {
                     Some(place) => place.fill(write),
+                    // A program shows only when it runs whether it needs a chain.
+                    None if write.program().is_none() && write.payload_bytes() > self.chain_bytes => {
+                        self.runner.postpone(Job::Write(write), Attempt::Full)?;
+                    }
                     None => self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?,
                 }
             }
@@ -502,6 +515,7 @@ impl Clients {
             return;
         }
         self.writes.programs.reset();
+        self.runner.slow.forget_chain();
         match self.role {
             Role::Leader(_) => {
                 self.reads.restart();

@@ -221,7 +221,7 @@ impl Programs {
         }
         self.mark_native_writes(batch, next.slot);
         let has_space = |_| next.has_disk_space(0).then_some(()).ok_or(Stop::DiskFull);
-        let refusal = Cell::new(None);
+        let (refusal, needs_chain) = (Cell::new(None), Cell::new(false));
         let room = EntryRoom {
             quota: &|growth, allowance| next.quota.check(growth, pending.data, allowance).map_err(Stop::OverQuota),
             can_keep: &|bytes| {
@@ -230,6 +230,10 @@ impl Programs {
             },
             entry_bytes: UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes()),
             has_disk_space: &|bytes| next.has_disk_space(bytes),
+            may_chain: &|| {
+                needs_chain.set(true);
+                call.attempt == Attempt::Full
+            },
         };
         let terms = Terms {
             slot: next.slot,
@@ -250,6 +254,7 @@ impl Programs {
             },
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
+            End::Later if needs_chain.get() && call.attempt != Attempt::Full => return Prepared::Slow(Attempt::Full),
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
             End::Later => return refusal.take().map_or(Prepared::Wait, Prepared::Refuse),
             End::Slow(attempt) => return Prepared::Slow(attempt),

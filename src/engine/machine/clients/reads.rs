@@ -5,7 +5,7 @@
 //! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
 //! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
 
-use super::attempt::{Attempt, Connection};
+use super::attempt::Attempt;
 use super::elements::Exports;
 use super::old_reads::OldReads;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
@@ -304,7 +304,6 @@ impl Reads {
         let terms = Terms { seed: runner.seed(), access: Access::Read { clock }, ..runner.terms(state, now) };
         let call = Call {
             program: &ready.program,
-            connection: Connection::of(requester, None),
             attempt: ready.attempt,
             share: runner.slow.share(self.queue.programs.len()),
             times: None,

@@ -3,7 +3,7 @@
 //! `programs-cannot-stop-nodes`: A panic of the executor undoes the unit and fails the request. No start or replay runs
 //! a program.
 
-use super::attempt::{Attempt, Connection};
+use super::attempt::Attempt;
 use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use super::time_limits::TimeLimits;
@@ -45,7 +45,6 @@ pub(in crate::machine) struct Runner {
 #[derive(Clone, Copy)]
 pub(super) struct Call<'a> {
     pub(super) program: &'a Bytes,
-    pub(super) connection: Connection,
     pub(super) attempt: Attempt,
     /// The steps that it gets if it is a first attempt.
     pub(super) share: u64,
@@ -172,15 +171,17 @@ impl Runner {
         if let Some((timed_call, limit)) = timed_call.zip(run.reached_limit()) {
             self.time_limits.on_reached(timed_call, limit, self.now);
         }
-        let is_finished = matches!(end, End::Reply(_)) && !run.is_cut_short();
+        let is_stopped = !matches!(end, End::Reply(_)) || run.is_cut_short() || run.reached_limit().is_some();
         let ran = run.finish();
+        // Without a time limit, a full attempt ends at its steps.
+        let is_undone = is_stopped || (!is_timed && ran.steps >= self.unit_steps);
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
         self.total_steps += steps;
         // Second attempts have their own part of the turn, so that neither they nor first ones can take all of it.
         if call.attempt != Attempt::Second {
             self.turn_steps[kind as usize] += steps;
         }
-        self.slow.on_run(kind, call.attempt, call.connection, steps, is_finished);
+        self.slow.on_run(kind, call.attempt, steps, is_undone);
         (end, ran)
     }
 

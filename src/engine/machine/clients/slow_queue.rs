@@ -1,23 +1,22 @@
-//! Programs whose first unit needed more work than it was given. It was undone, and waits here for a larger attempt.
+//! Slow work: programs whose first unit was undone because it needs more, and writes that need a chain.
 //!
 //! | attempt | work | when |
 //! |---|---|---|
 //! | first | 10 ms; less if many programs wait | in order of arrival |
-//! | second, if the first got less | 10 ms | after one that was undone and took a time d, none starts for 3d |
-//! | full | one second, in an announced pause | after one that took a time d, none starts for 3d, unless its connection is alone |
+//! | second, if the first got less | 10 ms | in its turn; only one that is undone causes a rest |
+//! | full | one second, in an announced pause; or a chain, until it is applied | in its turn; a rest follows |
 //!
 //! Invariants:
 //! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
 //!   script from a short one but running it, so this is what a new connection waits for.
-//! * `slow-units-are-rationed`: Full attempts take at most a quarter of a node's time while anything else asks for service,
-//!   and so do second attempts that are undone. A rest can outlast a request's timeout. So it ends early for a lone program
-//!   whose connection is not known to be slow, once nothing has asked for service for half a second.
+//! * `quick-work-goes-first`: Second and full attempts each have a lane, which runs one at a time. The lane then rests for as
+//!   long as the attempt took, up to [`REST_MAX`], or three times as long if it was undone. It rests even if nothing else
+//!   waits: clients that were refused during the attempt are in their backoff.
 //! * `slow-write-keeps-its-place`: A write may be queued for only a second (`uncertain-write-is-decided`). It is then refused,
 //!   but its place for a full attempt is kept for its repeat. A place without a repeat never runs.
 //!
-//! Both queues alternate between users, and between a user's scripts. A connection has one request at a time, so its later
-//! units wait behind it, and connections alternate by arrival. Second attempts first alternate between three classes: the
-//! connections whose last unit was fast, those whose last unit was slow, and the others.
+//! Both lanes alternate between users, and between a user's scripts. A connection has one request at a time, so its later
+//! units wait behind it, and connections alternate by arrival.
 //!
 //! Not here: the queues of first attempts (`writes`, `reads`), and running a program (`runner`).
 
@@ -31,6 +30,7 @@ use crate::machine::io::Settings;
 use crate::program::{Origin, STEP_NANOS_MAX};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_paxos::Slot;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Code, Outcome};
 
@@ -41,10 +41,10 @@ pub(super) const FAST_STEPS: u64 = 1_000_000;
 const SHARED_STEPS: u64 = 5 * FAST_STEPS;
 /// The least share, which is enough for a script with about twenty commands.
 const SHARE_STEPS_MIN: u64 = 5_000;
-/// A rest lasts this many times as long as the attempt before it.
-const REST_FACTOR: u32 = 3;
-/// A node that nothing has asked for service for this long is idle.
-const IDLE_AFTER: Duration = Duration::from_millis(500);
+/// The longest rest after an attempt that has succeeded: half of the default timeout of Redis commands.
+const REST_MAX: Duration = Duration::from_millis(750);
+/// The rest after an attempt that was undone lasts this many times as long.
+const UNDONE_REST_FACTOR: u32 = 3;
 /// A program leaves this long before its deadline, so that its client learns in time that nothing was done.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 /// How long the node of a refused program waits before it repeats it, milliseconds.
@@ -59,14 +59,14 @@ pub(super) enum Kind {
     Read,
 }
 
-/// A program with its request.
+/// A program or a long write, with its request.
 #[derive(Debug)]
 pub(super) enum Job {
     Write(QueuedWrite),
     Read(ReadyProgram),
 }
 
-/// All programs that wait for a second or a full attempt.
+/// All jobs that wait for a second or a full attempt.
 #[derive(Debug)]
 pub(super) struct SlowQueue {
     second: Lane,
@@ -80,18 +80,14 @@ pub(super) struct SlowQueue {
     places: u64,
     /// A program has been taken for its full attempt. A write may first wait for open entries, and no other starts meanwhile.
     pub(super) is_full_taken: bool,
-    /// The connection of the last full attempt, as long as nothing else has asked for service since.
-    alone: Option<Connection>,
-    /// When the node will be idle, if the only program here may then make its full attempt.
-    idle_at: Option<Time>,
-    /// What the last unit of a connection was, unless it was tiny. When the first map is full it replaces the second.
-    speeds: [BTreeMap<Connection, Speed>; 2],
+    /// The last slot of the open chain, if it belongs to a full attempt.
+    chain_end: Option<Slot>,
     /// When this turn began, in real time and by the service clock.
     now: Time,
     service_time: Time,
     /// Number of full attempts since the start.
     full_attempts: u64,
-    /// Bound for the programs here, and for each map of `speeds`.
+    /// Bound for the jobs here.
     capacity: usize,
     /// `uncertain-write-is-decided`: how long a write may be queued, less the delay of the sweep that removes it.
     queued_max: Duration,
@@ -104,10 +100,12 @@ struct Lane {
     waiting: [Rotation<Waiting>; 2],
     /// The end of the rest.
     not_before: Time,
-    /// The rest after an attempt at its time limit. If its turn took longer, something else was the cause.
-    rest_max: Duration,
-    /// The last attempt that caused a rest began in the turn of this time. The next turn shows how long it took.
+    /// The time limit of an attempt. If its turn took longer, something else was the cause.
+    attempt_max: Duration,
+    /// The last attempt that causes a rest began in the turn of this time. The turn after its end shows how long it took.
     unmeasured: Option<Time>,
+    /// That attempt was undone.
+    was_undone: bool,
     /// The kind of that attempt. The other kind goes next.
     last: Option<Kind>,
 }
@@ -115,7 +113,7 @@ struct Lane {
 /// Where a program is in its [`Rotation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
-    path: [u64; 3],
+    path: [u64; 2],
     number: u64,
 }
 
@@ -128,14 +126,6 @@ pub(super) struct Waiting {
     leaves_at: Time,
     /// The job has been refused for its age, and only keeps the place.
     is_vacant: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Speed {
-    Fast,
-    Unknown,
-    /// It needed a full attempt, or did not get its turn in time.
-    Slow,
 }
 
 impl Connection {
@@ -182,9 +172,7 @@ impl SlowQueue {
             vacant: BTreeMap::new(),
             places: 0,
             is_full_taken: false,
-            alone: None,
-            idle_at: None,
-            speeds: Default::default(),
+            chain_end: None,
             now: Time::ZERO,
             service_time: Time::ZERO,
             full_attempts: 0,
@@ -219,20 +207,30 @@ impl SlowQueue {
     /// A turn begins.
     pub(super) fn on_turn(&mut self, now: Time, service_time: Time) {
         (self.now, self.service_time, self.second_steps) = (now, service_time, [0; 2]);
-        for lane in [&mut self.second, &mut self.full] {
-            if let Some(began) = lane.unmeasured.take() {
-                lane.not_before = now + (now.since(began) * REST_FACTOR).min(lane.rest_max);
-            }
+        self.second.begin_rest(now);
+        if self.chain_end.is_none() {
+            self.full.begin_rest(now);
         }
     }
 
-    /// Something asks for service: a connection, or with `None` a peer.
-    pub(super) fn on_demand(&mut self, connection: Option<Connection>) {
-        self.alone.take_if(|alone| Some(*alone) != connection);
-        self.idle_at = self.idle_at.map(|_| self.now + IDLE_AFTER);
+    /// A chain was proposed in this turn. If it is a full attempt's, that lasts until slot `last` is applied.
+    pub(super) fn on_chain(&mut self, last: Slot) {
+        if self.is_full_taken {
+            self.chain_end = Some(last);
+            self.full.on_attempt(Kind::Write, self.now, false);
+        }
     }
 
-    /// Adds a program whose attempt was undone. `attempt` is its next one.
+    pub(super) fn on_applied(&mut self, slot: Slot) {
+        self.chain_end.take_if(|last| *last <= slot);
+    }
+
+    /// This node has lost its ballot, and nobody waits for its chain.
+    pub(super) fn forget_chain(&mut self) {
+        self.chain_end = None;
+    }
+
+    /// Adds a job. `attempt` is its next one.
     ///
     /// # Errors
     /// The queue is full.
@@ -251,15 +249,9 @@ impl SlowQueue {
             }
         };
         self.write_bytes += job.write_bytes();
-        let speed = self.speed_of(job.connection());
-        let may_end_rest = attempt == Attempt::Full && self.len() == 0 && speed != Speed::Slow;
-        self.idle_at = may_end_rest.then(|| self.now + IDLE_AFTER);
-        let (lane, class) = match attempt {
-            Attempt::Full => (&mut self.full, Speed::Slow),
-            Attempt::First | Attempt::Second => (&mut self.second, speed),
-        };
+        let lane = if attempt == Attempt::Full { &mut self.full } else { &mut self.second };
         self.places += 1;
-        let place = Place { path: [class as u64, origin.user, origin.script], number: self.places };
+        let place = Place { path: [origin.user, origin.script], number: self.places };
         lane.waiting[kind as usize].push(&place.path, Waiting::new(job, place, deadline, self.service_time));
         Ok(())
     }
@@ -270,25 +262,14 @@ impl SlowQueue {
         let place = self.vacant.remove(&write.connection())?;
         let lane = &mut self.full.waiting[Kind::Write as usize];
         let found = lane.find(&place.path, place.number, |waiting| waiting.place.number);
-        found.filter(|old| matches!(&old.job, Job::Write(old) if old.program() == write.program()))
-    }
-
-    fn full_rest_end(&self) -> Time {
-        self.idle_at.map_or(self.full.not_before, |idle_at| idle_at.min(self.full.not_before))
-    }
-
-    fn is_full_rested(&self) -> bool {
-        let is_rest_over = self.now >= self.full_rest_end() || self.alone.is_some() && self.len() == 1;
-        !self.is_full_taken && self.full.unmeasured.is_none() && is_rest_over
+        found.filter(|old| matches!(&old.job, Job::Write(old) if old.command.op == write.command.op))
     }
 
     /// The attempt that a program of this kind may make now.
     pub(super) fn due(&self, kind: Kind) -> Option<Attempt> {
-        let is_second_rested =
-            self.second.unmeasured.or(self.full.unmeasured).is_none() && self.now >= self.second.not_before;
-        if self.full.is_next(kind) && self.is_full_rested() {
+        if self.full.is_due(kind, self.now) && !self.is_full_taken {
             Some(Attempt::Full)
-        } else if self.second.is_next(kind) && is_second_rested && self.second_steps[kind as usize] < FAST_STEPS {
+        } else if self.second.is_due(kind, self.now) && self.second_steps[kind as usize] < FAST_STEPS {
             Some(Attempt::Second)
         } else {
             None
@@ -301,68 +282,39 @@ impl SlowQueue {
         let lane = if is_full { &mut self.full } else { &mut self.second };
         let waiting = lane.waiting[kind as usize].pop()?;
         let job = self.release(waiting)?;
-        if is_full {
-            (self.alone, self.is_full_taken) = (None, true);
-        }
+        self.is_full_taken |= is_full;
         Some(job)
     }
 
-    /// An attempt has taken `steps`. `is_finished`: none of its units was undone.
-    pub(super) fn on_run(
-        &mut self,
-        kind: Kind,
-        attempt: Attempt,
-        connection: Connection,
-        steps: u64,
-        is_finished: bool,
-    ) {
+    /// An attempt has taken `steps`. `is_undone`: one of its units was.
+    pub(super) fn on_run(&mut self, kind: Kind, attempt: Attempt, steps: u64, is_undone: bool) {
         match attempt {
-            // It may have arrived before the last full attempt.
-            Attempt::First => self.on_demand(Some(connection)),
+            Attempt::First => {}
             Attempt::Second => {
                 self.second_steps[kind as usize] += steps;
-                if !is_finished {
-                    self.second.rest_after(kind, self.now);
+                if is_undone {
+                    self.second.on_attempt(kind, self.now, true);
                 }
             }
             Attempt::Full => {
-                self.full.rest_after(kind, self.now);
-                self.alone = (self.len() == 0).then_some(connection);
+                self.full.on_attempt(kind, self.now, is_undone);
                 self.full_attempts += 1;
             }
         }
-        if attempt == Attempt::Full && steps > FAST_STEPS {
-            self.note(connection, Speed::Slow);
-        } else if is_finished && steps > SHARE_STEPS_MIN {
-            self.note(connection, Speed::Fast);
-        } else if is_finished && self.speed_of(connection) == Speed::Slow {
-            self.note(connection, Speed::Unknown); // it may only have missed a turn
-        }
-    }
-
-    fn speed_of(&self, connection: Connection) -> Speed {
-        let known = self.speeds.iter().find_map(|speeds| speeds.get(&connection));
-        known.copied().unwrap_or(Speed::Unknown)
-    }
-
-    fn note(&mut self, connection: Connection, speed: Speed) {
-        if self.speeds[0].len() >= self.capacity {
-            self.speeds[1] = std::mem::take(&mut self.speeds[0]);
-        }
-        self.speeds[0].insert(connection, speed);
     }
 
     /// Whether the next turn should follow at once. Writes that are due ask for it when they can be proposed.
     pub(super) fn is_pausing(&self) -> bool {
-        self.second.unmeasured.or(self.full.unmeasured).is_some()
+        self.second.unmeasured.is_some()
+            || (self.full.unmeasured.is_some() && self.chain_end.is_none())
             || self.second_steps.iter().any(|steps| *steps >= FAST_STEPS)
             || self.due(Kind::Read).is_some()
     }
 
     /// When a rest ends for which programs wait.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let awaited = |lane: &Lane, end: Time| (end > self.now && lane.len() > 0).then_some(end);
-        earliest([awaited(&self.second, self.second.not_before), awaited(&self.full, self.full_rest_end())])
+        let awaited = |lane: &Lane| (lane.not_before > self.now && lane.len() > 0).then_some(lane.not_before);
+        earliest([awaited(&self.second), awaited(&self.full)])
     }
 
     /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
@@ -383,9 +335,6 @@ impl SlowQueue {
             // `pause-is-no-overload`: a write that is old only because of a pause is repeated at once.
             let is_paused = is_old(&job)
                 && matches!(&job, Job::Write(write) if service_time.since(write.service_since) < queued_max / 2);
-            if !is_paused {
-                self.note(job.connection(), Speed::Slow);
-            }
             refusals.push((job.requester(), no_turn(if is_paused { 0 } else { RETRY_AFTER_MS })));
         }
         refusals
@@ -406,7 +355,6 @@ impl SlowQueue {
     /// The job of a place that has left its lane, unless it was refused already.
     fn release(&mut self, Waiting { job, place, is_vacant, .. }: Waiting) -> Option<Job> {
         self.write_bytes -= job.write_bytes();
-        self.idle_at = None;
         if self.vacant.get(&job.connection()) == Some(&place) {
             self.vacant.remove(&job.connection());
         }
@@ -430,21 +378,32 @@ impl Waiting {
 
 impl Lane {
     fn new(attempt_max: Duration) -> Lane {
-        Lane { rest_max: attempt_max * REST_FACTOR, ..Lane::default() }
+        Lane { attempt_max, ..Lane::default() }
+    }
+
+    /// The last attempt has ended by `now`.
+    fn begin_rest(&mut self, now: Time) {
+        if let Some(began) = self.unmeasured.take() {
+            self.not_before = match self.was_undone {
+                true => now + now.since(began).min(self.attempt_max) * UNDONE_REST_FACTOR,
+                false => now + now.since(began).min(REST_MAX),
+            };
+        }
     }
 
     fn len(&self) -> usize {
         self.waiting.iter().map(Rotation::len).sum()
     }
 
-    /// Whether a program of this kind waits, and it is not the other kind's turn.
-    fn is_next(&self, kind: Kind) -> bool {
-        let own = self.waiting[kind as usize].len();
-        own > 0 && (self.last != Some(kind) || own == self.len())
+    /// Whether the rest is over, a job of this kind waits, and it is not the other kind's turn.
+    fn is_due(&self, kind: Kind, now: Time) -> bool {
+        let (own, is_rested) = (self.waiting[kind as usize].len(), self.unmeasured.is_none() && now >= self.not_before);
+        is_rested && own > 0 && (self.last != Some(kind) || own == self.len())
     }
 
-    fn rest_after(&mut self, kind: Kind, began: Time) {
-        (self.unmeasured, self.last) = (Some(began), Some(kind));
+    /// An attempt that causes a rest has begun in the turn of `began`.
+    fn on_attempt(&mut self, kind: Kind, began: Time, is_undone: bool) {
+        (self.unmeasured, self.last, self.was_undone) = (Some(began), Some(kind), is_undone);
     }
 }
 

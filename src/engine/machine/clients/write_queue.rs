@@ -34,17 +34,24 @@ impl QueuedWrite {
         }
     }
 
+    /// About the size of its keys and values, or of its program.
+    pub(super) fn payload_bytes(&self) -> usize {
+        op_bytes(&self.command.op)
+    }
+
     pub(super) fn connection(&self) -> Connection {
         Connection::of(self.requester, Some(self.command.writer.id()))
     }
 }
 
-/// A queue of writes, in order of arrival.
+/// A queue of writes, in order of arrival, except that the long ones come last.
 #[derive(Debug, Default)]
 pub(super) struct WriteQueue {
     queue: VecDeque<QueuedWrite>,
     bytes: usize,
     programs: usize,
+    /// This many writes at the end are long, and were never taken.
+    long: usize,
 }
 
 impl WriteQueue {
@@ -65,16 +72,23 @@ impl WriteQueue {
         self.programs
     }
 
-    /// How long the first write has waited: about as long as one that arrives now would. Pauses do not count.
-    pub(super) fn wait(&self, service_time: Time) -> Duration {
-        self.queue.front().map_or(Duration::ZERO, |first| service_time.since(first.service_since))
+    /// About how long a write that arrives now would wait: as long as the first of its size has. Pauses do not count.
+    pub(super) fn wait(&self, service_time: Time, is_long: bool) -> Duration {
+        let short = self.len() - self.long;
+        let first =
+            if is_long { self.queue.get(short).or(self.queue.front()) } else { self.queue.range(..short).next() };
+        first.map_or(Duration::ZERO, |first| service_time.since(first.service_since))
     }
 
     #[inline]
-    pub(super) fn push(&mut self, write: QueuedWrite) {
+    pub(super) fn push(&mut self, write: QueuedWrite, is_long: bool) {
         self.bytes += write.bytes;
         self.programs += usize::from(write.program().is_some());
-        self.queue.push_back(write);
+        match is_long || self.long == 0 {
+            true => self.queue.push_back(write),
+            false => self.queue.insert(self.len() - self.long, write),
+        }
+        self.long += usize::from(is_long);
     }
 
     /// Puts back the write that was taken last.
@@ -84,10 +98,10 @@ impl WriteQueue {
         self.queue.push_front(write);
     }
 
-    /// The next attempt of the first write, if that is a program.
+    /// The next attempt of the first write, if that is a program or has its turn for a chain.
     pub(super) fn first_attempt(&self) -> Option<Attempt> {
         let first = self.queue.front()?;
-        first.program().map(|_| first.attempt)
+        (first.program().is_some() || first.attempt == Attempt::Full).then_some(first.attempt)
     }
 
     /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
@@ -97,6 +111,7 @@ impl WriteQueue {
             return None;
         }
         let write = self.queue.pop_front()?;
+        self.long = self.long.min(self.len());
         self.bytes -= write.bytes;
         self.programs -= usize::from(write.program().is_some());
         assert!(
@@ -118,6 +133,7 @@ impl WriteQueue {
 
     fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
         let mut taken = Vec::new();
+        self.long = self.queue.range(self.len() - self.long..).filter(|write| !is_taken(write)).count();
         let (bytes, programs) = (&mut self.bytes, &mut self.programs);
         self.queue.retain(|write| {
             let is_taken = is_taken(write);

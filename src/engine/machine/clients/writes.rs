@@ -26,6 +26,9 @@ use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 /// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
 
+/// `quick-work-goes-first`: other writes pass one that takes more than this fraction of a batch, 64 KiB.
+const LONG_WRITES_PER_BATCH: usize = 16;
+
 /// A batch may take only a few of the queued writes, so it reserves memory for at most this many.
 const WAITERS_RESERVED_MAX: usize = 256;
 
@@ -132,11 +135,12 @@ impl Writes {
         wait_max: Duration,
         agreement: &Agreement<'_>,
     ) -> Result<(), Duration> {
-        let wait = self.queue.wait(write.service_since);
+        let is_long = write.payload_bytes() > self.batch_bytes / LONG_WRITES_PER_BATCH;
+        let wait = self.queue.wait(write.service_since, is_long);
         if wait > wait_max && !self.has_window_for(self.queue.bytes() + write.bytes, agreement) {
             return Err(wait);
         }
-        self.queue.push(write);
+        self.queue.push(write, is_long);
         Ok(())
     }
 
@@ -222,7 +226,6 @@ impl Writes {
             let offered = if runner.service_time(now) >= write.deadline {
                 Err(not_done(Code::Expired))
             } else if now.since(write.since) > self.queued_max {
-                runner.slow.on_demand(Some(write.connection())); // its repeat must not meet another pause
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
                 Err(not_done(Code::Busy))
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
@@ -292,13 +295,8 @@ impl Writes {
         assert!(before.is_none(), "done-after-apply: clients of two batches wait for slot {slot}");
     }
 
-    /// The last batch was cut into a chain, which ends in `last`.
-    pub(in crate::machine) fn on_chain_proposed(&mut self, last: Slot) {
-        self.programs.on_chain(last);
-    }
-
     /// Takes the batch that this node proposed in `slot`, once the slot is applied.
-    pub(in crate::machine) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+    pub(super) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
         self.programs.on_applied(slot);
         self.proposed.remove(&slot)
     }
@@ -410,7 +408,6 @@ impl Forming<'_> {
             }
             let call = Call {
                 program,
-                connection: write.connection(),
                 attempt: write.attempt,
                 // The least share is too small for a large reply, so ordinary commands can go on.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),

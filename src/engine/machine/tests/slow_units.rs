@@ -47,6 +47,10 @@ struct Flood {
     faulty: Vec<(Ask, u64)>,
     /// The number of the last new connection.
     last: u64,
+    /// How long each node's turn takes.
+    sync: Duration,
+    /// Whether the last step was a long pause.
+    has_paused: bool,
 }
 
 impl Flood {
@@ -55,7 +59,7 @@ impl Flood {
         let at = if is_at_leader { leader } else { others(leader)[0] };
         let open = |index| (ask(index), send(&mut cluster, index, at, &ask(index)));
         let faulty = (0..connections).map(open).collect();
-        Flood { cluster, leader, at, faulty, last: 10_000 }
+        Flood { cluster, leader, at, faulty, last: 10_000, sync: MS, has_paused: false }
     }
 
     fn step(&mut self) {
@@ -65,7 +69,9 @@ impl Flood {
                 *request = send(&mut self.cluster, connection, self.at, ask);
             }
         }
-        self.cluster.round(MS);
+        let before = self.cluster.unix_ms();
+        self.cluster.round(self.sync);
+        self.has_paused = self.cluster.unix_ms() - before > 900;
     }
 
     fn run(&mut self, ms: u64) {
@@ -75,18 +81,20 @@ impl Flood {
         }
     }
 
-    /// Asserts that a request succeeds within `ms`, beside at most one long pause. Only after that is it refused and repeated.
+    /// Asserts that a request succeeds within `ms`, beside at most one long pause. Only after such a pause is it refused and repeated.
     #[track_caller]
     fn assert_serves(&mut self, connection: u64, ask: &Ask, ms: u64) {
         let (began, mut request) = (self.cluster.unix_ms(), send(&mut self.cluster, connection, self.at, ask));
-        let (mut paused_ms, mut is_repeated) = (0, false);
+        let (mut paused_ms, mut is_repeated, follows_pause) = (0, false, self.has_paused);
         loop {
             let before = self.cluster.unix_ms();
             self.step();
             paused_ms = paused_ms.max(Some(self.cluster.unix_ms() - before).filter(|ms| *ms > 900).unwrap_or(0));
             match self.cluster.reply(request).map(|_| answer(&self.cluster, request)) {
                 None => {}
-                Some(Err(Code::Busy)) if paused_ms > 0 && !std::mem::replace(&mut is_repeated, true) => {
+                Some(Err(Code::Busy))
+                    if (follows_pause || paused_ms > 0) && !std::mem::replace(&mut is_repeated, true) =>
+                {
                     request = send(&mut self.cluster, connection, self.at, ask);
                 }
                 Some(_) => break,
@@ -136,29 +144,14 @@ fn beside_a_thousand_faulty_connections_new_ones_are_served() {
 }
 
 #[test]
-fn a_fast_connection_goes_before_faulty_ones_that_call_its_script_and_a_new_one_does_once_they_are_known() {
-    let mut flood = Flood::start(0, true, |_| unreachable!());
-    let fast = write("loop app.jobs 500");
-    flood.assert_serves(5_000, &fast, 20);
-    let endless = write("loop app.jobs 99999");
-    let open = |index| (endless.clone(), send(&mut flood.cluster, index, flood.at, &endless));
-    flood.faulty = (0..1_000).map(open).collect();
-    flood.step();
-    flood.assert_serves(5_000, &fast, 300);
-    flood.run(2_500);
-    flood.assert_serves_newcomer(&fast, 300);
-}
-
-#[test]
-fn a_small_command_before_a_faulty_script_does_not_make_its_connection_fast() {
-    let mut flood = Flood::start(0, true, |_| unreachable!());
-    let fast = write("loop app.jobs 500");
-    flood.assert_serves(5_000, &fast, 20);
-    let (pipeline, endless) = (write("get k;loop app.jobs 99999"), write("loop app.jobs 99999"));
-    let open = |index| (endless.clone(), send(&mut flood.cluster, index, flood.at, &pipeline));
-    flood.faulty = (0..1_000).map(open).collect();
-    flood.run(300);
-    flood.assert_serves(5_000, &fast, 300);
+fn a_flood_of_one_users_scripts_leaves_turns_to_another_user() {
+    for endless in ["loop app.jobs 99999", "get k;loop app.jobs 99999"] {
+        let mut flood = Flood::start(1_000, true, |_| write(endless));
+        for pause_ms in [0, 300, 2_500] {
+            flood.run(pause_ms);
+            flood.assert_serves_newcomer(&write("loop other.jobs 500"), 500);
+        }
+    }
 }
 
 #[test]
@@ -177,12 +170,12 @@ fn a_slow_write_that_expires_while_it_waits_for_open_entries_delays_no_other() {
 }
 
 #[test]
-fn slow_units_take_a_quarter_of_the_time_and_alternate_between_users() {
+fn slow_units_take_half_of_the_time_and_alternate_between_users() {
     let slow = |index: u64| [write, read][index as usize % 2](&format!("loop app.{index} 9999"));
     let mut flood = Flood::start(20, true, slow);
     flood.run(4_000);
     let units = flood.cluster.machine(flood.leader).clients.slow_units();
-    assert!((8..=11).contains(&units), "{units} units of 100 ms");
+    assert!((17..=21).contains(&units), "{units} units of 100 ms");
     let mut flood = Flood::start(20, true, |index| write(&format!("loop app.{index} 9999")));
     for _ in 0..5 {
         flood.assert_serves(5_000, &write("loop other.report 3000"), 1_000);
@@ -190,33 +183,48 @@ fn slow_units_take_a_quarter_of_the_time_and_alternate_between_users() {
 }
 
 #[test]
-fn a_slow_connection_gets_no_pause_until_something_else_asks_for_service() {
-    let mut flood = Flood::start(0, true, |_| unreachable!());
-    let slow = write("loop k 5000");
-    (0..5).for_each(|_| flood.assert_serves(1, &slow, 80));
-    flood.assert_serves(2, &Ask::Read(RequestOp::Get { key: "k".into() }), 10);
-    let began = flood.cluster.unix_ms();
-    flood.assert_serves(1, &slow, 250);
-    assert!(flood.cluster.unix_ms() - began >= 180);
+fn a_rest_lasts_as_long_as_the_unit_up_to_a_bound_and_three_times_as_long_if_it_was_undone() {
+    for (loops, rest_ms) in [(30_000, 300), (95_000, 750), (999_999, 3_000)] {
+        for ask in [write, read] {
+            let (mut cluster, leader) = started();
+            send(&mut cluster, 1, leader, &ask(&format!("loop first {loops}")));
+            let next_ends = |cluster: &mut Cluster, count| {
+                let mut request = None;
+                while cluster.machine(leader).clients.slow_units() < count {
+                    if count == 2 && request.is_none_or(|request| cluster.reply(request).is_some()) {
+                        request = Some(send(cluster, 1, leader, &ask("loop second 2000")));
+                    }
+                    cluster.round(MS);
+                }
+                cluster.unix_ms()
+            };
+            let ended = next_ends(&mut cluster, 1);
+            let rested = next_ends(&mut cluster, 2) - ended;
+            assert!((rest_ms..rest_ms + 100).contains(&rested), "{rested} ms after {loops} loops");
+        }
+    }
+}
+
+/// A cluster whose votes take 50 ms, with connections that keep repeating a long write.
+fn uploads(connections: u64, op: &Op) -> Flood {
+    let mut cluster = Cluster::start(&[4; 3]);
+    let leader = cluster.leader();
+    cluster.run(200 * MS);
+    let ask = Ask::Write(op.clone());
+    let faulty = (0..connections).map(|index| (ask.clone(), send(&mut cluster, index, leader, &ask))).collect();
+    Flood { cluster, leader, at: leader, faulty, last: 10_000, sync: 17 * MS, has_paused: false }
 }
 
 #[test]
-fn only_an_idle_node_ends_a_rest_early_and_only_for_a_connection_that_was_not_slow() {
-    let get = Ask::Read(RequestOp::Get { key: "k".into() });
-    for (connection, gets, units) in [(2, 1, 2), (2, 4, 1), (1, 1, 1)] {
-        for ask in [write, read] {
-            let mut flood = Flood::start(0, true, |_| unreachable!());
-            flood.assert_serves(1, &ask("loop k 80000"), 900);
-            flood.assert_serves(3, &get, 10);
-            let request = send(&mut flood.cluster, connection, flood.at, &ask("loop k 5000"));
-            for _ in 0..gets {
-                flood.run(300);
-                flood.assert_serves(3, &get, 10);
-            }
-            flood.run(1_200);
-            assert_eq!(flood.cluster.machine(flood.leader).clients.slow_units(), units, "{connection}, {gets}");
-            assert_eq!(answer(&flood.cluster, request).is_ok(), units == 2);
+fn small_writes_wait_for_at_most_one_chain_and_pass_other_long_writes() {
+    let value = |bytes: usize| put("large", &"v".repeat(bytes));
+    for (connections, op) in [(5, value(5 << 20)), (5, program("spread k 50")), (45, value(1 << 20))] {
+        let mut flood = uploads(connections, &op);
+        for ask in [Ask::Write(put("k", "v")), write("append k v"), Ask::Write(put("k", "w"))] {
+            flood.run(50);
+            flood.assert_serves_newcomer(&ask, 400);
         }
+        assert!(flood.cluster.machine(flood.leader).state().bytes() > 1 << 20);
     }
 }
 
@@ -342,16 +350,16 @@ fn a_write_is_refused_within_a_second_however_late_its_deadline_and_only_its_rep
             (cluster.connection, cluster.deadline_ms) = (connection, 60_000);
             cluster.write(leader, program(&format!("grind k {steps}")))
         };
-        ask(&mut cluster, 1, 40_000); // a rest of 1.2 s follows
-        cluster.run(450 * MS);
+        cluster.write(leader, program("loop endless 999999"));
+        cluster.run(2_860 * MS); // its rest ends after four seconds
         let first = ask(&mut cluster, 2, 20_000);
-        cluster.run(450 * MS); // too short for the node to be idle
+        cluster.run(450 * MS);
         let second = ask(&mut cluster, 3, 20_000);
         cluster.run(550 * MS);
         assert_eq!(answer(&cluster, first), Err(Code::Busy));
         let next = if is_repeated { ask(&mut cluster, 2, 20_000) } else { second };
         cluster.run(500 * MS);
-        assert_eq!(reply(&cluster, next), "x;");
+        assert_eq!(reply(&cluster, next), ";");
     }
 }
 
