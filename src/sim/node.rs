@@ -35,6 +35,9 @@ const NEEDS_NEWER: &str = "a newer version is needed";
 /// One start in this number runs without `--read-lease`.
 const LIVES_WITHOUT_THE_OPTION: u64 = 8;
 
+/// The most work in a turn without a pause. It is less than the election timeout.
+const UNANNOUNCED_WORK_MAX: Duration = Duration::from_millis(250);
+
 /// A build of the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Build {
@@ -87,6 +90,10 @@ pub(super) struct SimNode {
     pub entry_bytes: usize,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
+    /// Copying one byte takes it as long as this many real ones.
+    pub byte_scale: u64,
+    /// Whether a pause was announced and not over when its last turn began.
+    may_pause: bool,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -230,6 +237,8 @@ impl SimNode {
             never_blocks: false,
             entry_bytes: usize::MAX,
             memory_bytes: None,
+            byte_scale: 1,
+            may_pause: false,
             redis_timeout: synod_gateway::redis::session::TIMEOUT,
             process: None,
             has_power: true,
@@ -452,6 +461,7 @@ impl SimNode {
         }
         process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
+        process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
@@ -481,6 +491,12 @@ impl SimNode {
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
+        let (worked, clock) = (std::mem::take(&mut process.env.worked), process.turn.machine().service_clock());
+        let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));
+        if !std::mem::replace(&mut self.may_pause, is_announced) && worked > UNANNOUNCED_WORK_MAX {
+            let text = format!("{} works for {worked:?} in one turn, and has announced no pause", self.id);
+            return Err(Violation { rule: "pause-is-announced", text });
+        }
         let told = std::mem::take(&mut process.env.told_of);
         if !told.is_empty() && !self.has_lost_block {
             let damage = process.turn.storage_status().damage;

@@ -71,6 +71,7 @@ mod tree;
 mod unit_keys;
 mod usage;
 mod users;
+mod work;
 mod write;
 
 #[cfg(test)]
@@ -112,3 +113,4 @@ pub use synod_proto::kv::*;
 pub use timeline::{REVISION_GAP, Timeline};
 pub use tree::{Garbage, Range as TreeRange, Tree};
 pub use usage::key_usage;
+pub(crate) use work::Work;

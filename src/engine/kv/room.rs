@@ -98,6 +98,8 @@ pub(crate) struct EntryRoom<'a> {
     pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
     /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`].
     pub(crate) entry_bytes: usize,
+    /// Whether the program has its turn in the slow queue, which a chain needs.
+    pub(crate) may_chain: &'a dyn Fn() -> bool,
 }
 
 /// A program up to the end of its present unit.
@@ -125,10 +127,12 @@ impl EntryRoom<'_> {
     pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
+        let logged_bytes = if is_logged { reply_bytes } else { 0 };
         if progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes) {
             Err(Stop::Later)
+        } else if effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains && !(self.may_chain)() {
+            Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {
-            let logged_bytes = if is_logged { reply_bytes } else { 0 };
             // Nodes hold a longer reply beside the state.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {

@@ -24,6 +24,7 @@ use super::shutdown::Shutdown;
 use super::sync_times::SyncTimes;
 use super::translate;
 use super::watches::Watches;
+use super::work::WorkMeter;
 use crate::kv::{HISTORY_BYTES, State};
 use crate::program::Executor;
 use std::time::Duration;
@@ -74,8 +75,9 @@ pub struct Machine {
     pub(super) is_halted: bool,
     /// Why this node can store nothing any more.
     pub(super) stranded: Option<String>,
-    /// So many keys have expired in this turn that the next entries are left to the next one.
+    /// Chosen entries are left to the next turn.
     pub(super) is_pausing: bool,
+    pub(super) work: WorkMeter,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
     /// The slot of the snapshot that this process started from; 0: none.
@@ -121,6 +123,7 @@ impl Machine {
             is_halted: false,
             stranded: None,
             is_pausing: false,
+            work: WorkMeter::new(),
             expired_before: 0,
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
@@ -145,6 +148,12 @@ impl Machine {
     /// Makes this node cut every batch above `bytes` into a chain, once the version in force allows that. For tests.
     pub fn set_entry_bytes(&mut self, bytes: usize) {
         self.entry_bytes = bytes.min(BODY_BYTES_MAX);
+        self.clients.chain_bytes = self.entry_bytes.max(self.settings.batch_bytes);
+    }
+
+    /// Makes copying one byte count as much work as copying `scale` bytes. For tests.
+    pub(crate) fn set_byte_scale(&mut self, scale: u64) {
+        self.work.byte_scale = scale.max(1);
     }
 
     /// Leaves the log to the clients: the version in the settings is in force without an entry, and a new leader proposes
@@ -176,7 +185,9 @@ impl Machine {
         }
         while let Some((slot, entry)) = self.replica.next_to_apply() {
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
-            self.apply_entry(slot, batch.as_ref().unwrap_or(&entry))?;
+            let whole = batch.as_ref().unwrap_or(&entry);
+            let (stamp, content) = translate::content(slot, whole, self.settings.version)?;
+            self.apply_entry(slot, whole, stamp, &content)?;
         }
         Ok(())
     }
@@ -350,9 +361,6 @@ impl Machine {
         if is_of_configuration {
             self.time.on_message(now, from, &message);
         }
-        if let Message::Accept { .. } | Message::ReadPosition { .. } = message {
-            self.clients.on_peer_demand();
-        }
         if let Message::Pause { ms } = message {
             self.on_pause(now, from, Duration::from_millis(ms.into()));
         }
@@ -436,6 +444,7 @@ impl Machine {
             self.time.on_suspend();
         }
         self.is_pausing = false;
+        self.work.on_clock();
         if self.clients.runner.pauses.on_turn() {
             self.announce_pause(now, Duration::ZERO);
             self.drain(directives);
@@ -474,6 +483,7 @@ impl Machine {
             self.announce_pause(now, length);
         }
         self.replica.on_gathered(&mut self.out);
+        self.work.on_gathered();
     }
 
     fn announce_pause(&mut self, now: Time, length: Duration) {

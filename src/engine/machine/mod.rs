@@ -52,6 +52,7 @@ mod translate;
 mod upgrade;
 mod views;
 mod watches;
+mod work;
 
 pub use admission::memory::{Memory, is_quota_lowered};
 pub use admission::quota::{Quota, QuotaView};
@@ -69,3 +70,4 @@ pub use survey::{Answer, Probe, Survey};
 pub(crate) use translate::{completed_batch, content as decode_entry};
 pub use views::{SlotState, SlotView};
 pub use watches::PROGRESS_EVERY;
+pub(crate) use work::TURN_COPIED_BYTES;

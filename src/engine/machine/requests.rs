@@ -54,7 +54,7 @@ impl Machine {
             return reply(requester, list, &agreement, directives);
         }
         if let RequestOp::ReplyPart { offset } = request.op {
-            return reply(requester, self.clients.writes.reply_part(requester, offset), &agreement, directives);
+            return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
         }
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, directives);
@@ -77,7 +77,6 @@ impl Machine {
             let earlier = directives.len();
             self.after_step(now, directives);
             return self.clients.split_long_replies(now, &mut directives[earlier..]);
-        }
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
@@ -270,7 +269,14 @@ impl Machine {
                 reply_room: self.reply_room(),
                 held: None,
             };
-            let next = NextEntry { slot: self.replica.first_open(), stamps, times: &times, state, admission };
+            let next = NextEntry {
+                slot: self.replica.first_open(),
+                stamps,
+                times: &times,
+                state,
+                admission,
+                rebuilt_bytes_max: self.work.batch_bytes(),
+            };
             let Clients { writes, runner, .. } = &mut self.clients;
             let Some(mut batch) = writes.next_batch(now, &next, runner, &agreement, directives) else {
                 return;

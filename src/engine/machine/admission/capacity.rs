@@ -2,12 +2,12 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use crate::machine::io::{Directive, Note};
-use crate::machine::machine::Machine;
 use super::memory::Memory;
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use crate::kv::UnitMemory;
+use crate::machine::io::{Directive, Note};
+use crate::machine::machine::Machine;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;

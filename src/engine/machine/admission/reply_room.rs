@@ -9,10 +9,10 @@
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
-use crate::machine::clients::refuse_for;
 use super::quota::Quota;
 use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
+use crate::machine::clients::refuse_for;
 use synod_proto::units::round_size;
 use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 

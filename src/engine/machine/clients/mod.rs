@@ -7,6 +7,8 @@
 //!   `queue_bytes`.
 //! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown". Deadlines are
 //!   times of the service clock (`pause-is-no-overload`).
+//! * `progress-is-no-timeout`: A request does not time out while its own transfer advances: its chain, or the parts of its
+//!   reply. Queued writes keep their deadlines, and no part of a write is sent after its own.
 //! * A request that a peer forwarded is never forwarded again.
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
@@ -36,8 +38,8 @@ pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse,
-    refuse_for, reply,
+    Requester, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse, refuse_for,
+    reply,
 };
 
 use super::admission::{QueueLimits, check};
@@ -45,16 +47,17 @@ use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
 use crate::kv::{Author, Command, Op, State};
 use crate::limits::SWEEP;
-use attempt::{Attempt, Connection};
+use attempt::Attempt;
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
-use slow_queue::Kind;
+use slow_queue::{Job, Kind};
 use std::time::Duration;
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::versions::Capability;
+use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use uploads::Uploads;
@@ -64,6 +67,8 @@ use writes::Writes;
 
 /// Longest time that a client may ask a node to wait; longer deadlines are cut to it.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
+/// After a part of its transfer, a request has at least this time left.
+const PART_TIME: Duration = Duration::from_millis(1_500);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
 
@@ -75,6 +80,8 @@ pub(super) struct Clients {
     pub(super) runner: Runner,
     /// The user of the write that arrives next.
     next_author: Option<(RequestId, Author)>,
+    /// A longer write needs a chain, and waits for its turn in the slow queue.
+    pub(super) chain_bytes: usize,
     relays: Relays,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
@@ -108,6 +115,7 @@ impl Clients {
             reads: Reads::new(settings),
             runner: Runner::new(settings),
             next_author: None,
+            chain_bytes: BODY_BYTES_MAX,
             relays: Relays::new(settings.start, settings.part_bytes),
             uploads: Uploads::new(settings.queue_bytes),
             sweep_at: None,
@@ -125,9 +133,16 @@ impl Clients {
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt() == Some(Attempt::Full);
     }
 
-    /// A peer needs this node's vote or read index, so no slow unit is alone.
-    pub(super) fn on_peer_demand(&mut self) {
-        self.runner.slow.on_demand(None);
+    /// The last batch was cut into a chain, which ends in `last`.
+    pub(super) fn on_chain_proposed(&mut self, last: Slot) {
+        self.writes.programs.on_chain(last);
+        self.runner.slow.on_chain(last);
+    }
+
+    /// Takes the batch that this node proposed in `slot`, once the slot is applied.
+    pub(super) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+        self.runner.slow.on_applied(slot);
+        self.writes.take_proposed(slot)
     }
 
     /// Number of attempts with the whole budget since the start.
@@ -168,8 +183,6 @@ impl Clients {
     ) {
         let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
-        let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
-        self.runner.slow.on_demand(Some(connection));
         let result = if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, (request, author), deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
@@ -259,6 +272,10 @@ impl Clients {
                 };
                 match self.runner.slow.place_of(&write) {
                     Some(place) => place.fill(write),
+                    // A program shows only when it runs whether it needs a chain.
+                    None if write.program().is_none() && write.payload_bytes() > self.chain_bytes => {
+                        self.runner.postpone(Job::Write(write), Attempt::Full)?;
+                    }
                     None => self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?,
                 }
             }
@@ -347,6 +364,19 @@ impl Clients {
         Ok(Request { op, ..request })
     }
 
+    /// A part of a chain was applied. A follower cannot tell whose it is, so all writes that may run wait for the next one.
+    pub(super) fn on_chain_part(&mut self, now: Time) {
+        let until = self.runner.service_time(now) + PART_TIME;
+        self.writes.extend_proposed(until);
+        self.relays.extend_writes(until);
+    }
+
+    /// The next part of a large reply that a peer fetches.
+    pub(super) fn reply_part(&mut self, now: Time, requester: Requester, offset: u32) -> Outcome {
+        self.writes.large_replies.extend(requester, self.runner.service_time(now) + PART_TIME);
+        self.writes.large_replies.part(requester, offset)
+    }
+
     /// Replaces each reply to a peer that is too long for a frame by its first part.
     pub(super) fn split_long_replies(&mut self, now: Time, directives: &mut [Directive]) {
         for directive in directives {
@@ -380,7 +410,7 @@ impl Clients {
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
         {
-            let next = self.relays.add_part(from, relay, *offset, part);
+            let next = self.relays.add_part((from, relay), (*offset, part), self.runner.service_time(now) + PART_TIME);
             directives.extend(next.map(|(id, offset)| Directive::Forward {
                 id,
                 to: from,
@@ -470,6 +500,7 @@ impl Clients {
             return;
         }
         self.writes.programs.reset();
+        self.runner.slow.forget_chain();
         match self.role {
             Role::Leader(_) => {
                 self.reads.restart();

@@ -72,6 +72,8 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) state: &'a State,
     pub(in crate::machine) admission: Admission<'a>,
+    /// The most bytes that its writes may copy, unless it has only one.
+    pub(in crate::machine) rebuilt_bytes_max: usize,
 }
 
 /// What becomes of a program.
@@ -206,7 +208,12 @@ impl Programs {
             Ok(())
         };
         let entry_bytes = UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes());
-        let room = EntryRoom { admit: &admit, entry_bytes };
+        let needs_chain = Cell::new(false);
+        let may_chain = || {
+            needs_chain.set(true);
+            call.attempt == Attempt::Full
+        };
+        let room = EntryRoom { admit: &admit, entry_bytes, may_chain: &may_chain };
         let terms = Terms {
             slot: next.slot,
             unix_ms: unix_ms.unwrap_or(0),
@@ -225,6 +232,7 @@ impl Programs {
             },
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
+            End::Later if needs_chain.get() && call.attempt != Attempt::Full => return Prepared::Slow(Attempt::Full),
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
             End::Later => return shortage.take().map_or(Prepared::Wait, |shortage| Prepared::Refuse(shortage.into())),
             End::Slow(attempt) => return Prepared::Slow(attempt),

@@ -114,8 +114,9 @@ impl Node {
                 disks: Disks::of(&replica, 0),
                 quota: QuotaCheck { state, limit },
                 reply_room: ReplyRoom::new(limit.0),
- held: None,
+                held: None,
             },
+            rebuilt_bytes_max: usize::MAX,
         };
         let batch = self.with(|clients, agreement, directives| {
             clients.writes.next_batch(NOW, &next, &mut clients.runner, agreement, directives)

@@ -13,10 +13,10 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::check_valid_until;
+use crate::machine::admission::reply_shares::OpenShares;
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::program::Allowance;
-use crate::machine::admission::reply_shares::OpenShares;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,8 +29,8 @@ use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 /// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
 
-/// A batch ends before the transaction that would make it rebuild more bytes of values, but one always fits.
-const REBUILT_BYTES_MAX: usize = 32 << 20;
+/// `quick-work-goes-first`: other writes pass one that takes more than this fraction of a batch, 64 KiB.
+const LONG_WRITES_PER_BATCH: usize = 16;
 
 /// A batch may take only a few of the queued writes, so it reserves memory for at most this many.
 const WAITERS_RESERVED_MAX: usize = 256;
@@ -70,7 +70,7 @@ struct Forming<'a> {
     waiters: Vec<Waiter>,
     /// The size of its commands, as the queue counts it.
     bytes: usize,
-    /// The size of the values that its transactions rebuild.
+    /// The size of the values that its writes rebuild.
     rebuilt_bytes: usize,
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
@@ -146,11 +146,12 @@ impl Writes {
         wait_max: Duration,
         agreement: &Agreement<'_>,
     ) -> Result<(), Duration> {
-        let wait = self.queue.wait(write.service_since);
+        let is_long = write.payload_bytes() > self.batch_bytes / LONG_WRITES_PER_BATCH;
+        let wait = self.queue.wait(write.service_since, is_long);
         if wait > wait_max && !self.has_window_for(self.queue.bytes() + write.bytes, agreement) {
             return Err(wait);
         }
-        self.queue.push(write);
+        self.queue.push(write, is_long);
         Ok(())
     }
 
@@ -240,7 +241,6 @@ impl Writes {
             let offered = if runner.service_time(now) >= write.deadline {
                 Err(not_done(Code::Expired))
             } else if now.since(write.since) > self.queued_max {
-                runner.slow.on_demand(Some(write.connection())); // its repeat must not meet another pause
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
                 Err(not_done(Code::Busy))
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
@@ -310,13 +310,8 @@ impl Writes {
         assert!(before.is_none(), "done-after-apply: clients of two batches wait for slot {slot}");
     }
 
-    /// The last batch was cut into a chain, which ends in `last`.
-    pub(in crate::machine) fn on_chain_proposed(&mut self, last: Slot) {
-        self.programs.on_chain(last);
-    }
-
     /// Takes the batch that this node proposed in `slot`, once the slot is applied.
-    pub(in crate::machine) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+    pub(super) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
         self.programs.on_applied(slot);
         self.proposed.remove(&slot)
     }
@@ -358,9 +353,11 @@ impl Writes {
         }
     }
 
-    /// The next part of a large reply that a peer fetches.
-    pub(in crate::machine) fn reply_part(&mut self, requester: Requester, offset: u32) -> Outcome {
-        self.large_replies.part(requester, offset)
+    /// No proposed write times out before `until`.
+    pub(super) fn extend_proposed(&mut self, until: Time) {
+        for waiter in self.proposed.values_mut().flat_map(|batch| &mut batch.waiters) {
+            waiter.deadline = waiter.deadline.max(until);
+        }
     }
 
     /// Gives up the batches that phase 1 did not find. Their slots are free again, and the next batch may take one of
@@ -419,6 +416,11 @@ impl Forming<'_> {
             let cost = WriteCost::of(command, self.next.state, open);
             self.next.admission.check(command, (cost, Allowance::Quota), before).map(|()| cost)
         };
+        // `copying-counts-as-work`. What a program copies is known only once it has run, so it ends the batch after itself.
+        let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
+        if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
+            return Ok(Offered::Later);
+        }
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
             if is_full && write.attempt != Attempt::First {
@@ -426,7 +428,6 @@ impl Forming<'_> {
             }
             let call = Call {
                 program,
-                connection: write.connection(),
                 attempt: write.attempt,
                 // The least share is too small for a large reply, so ordinary commands can go on.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),
@@ -441,6 +442,7 @@ impl Forming<'_> {
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
+            self.rebuilt_bytes += self.next.state.rebuilt_bytes(&op, open);
             self.values.note(&op);
             self.cost = self.cost + cost;
             let command = Command { op, ..*command };
@@ -451,10 +453,6 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
-            if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > REBUILT_BYTES_MAX {
-                return Ok(Offered::Later);
-            }
             let cost = admit(command)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;

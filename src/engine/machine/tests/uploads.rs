@@ -10,7 +10,8 @@ use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId, Slot};
+use synod_paxos::time::Time;
+use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
 use synod_proto::wire::{Code, Request, RequestOp};
 
@@ -215,8 +216,37 @@ fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot
 
 #[test]
 fn a_batch_ends_before_it_rebuilds_too_much() {
-    let slots = together(11 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
+    let slots = together(6 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
     assert!(slots[0] == slots[1] && slots[1] < slots[2], "{slots:?}");
+}
+
+#[test]
+fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
+    let mut cluster = Cluster::start(&[4]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    cluster.machine_mut(leader).set_byte_scale(1_000);
+    cluster.write(leader, txn([grow(10_000)]));
+    cluster.run(SOON);
+    let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
+    // The second kind builds a value that is never stored.
+    let scratch =
+        || [Action::SetRange { key: "s".into(), offset: 10_000, part: "x".into() }, Action::Del { key: "s".into() }];
+    let renewals = [txn([expire()]), txn(scratch()), program("expire k 60000")];
+    for op in renewals {
+        let writes = [(); 20].map(|()| cluster.write(leader, op.clone()));
+        let answered = |cluster: &Cluster| writes.iter().filter(|write| cluster.reply(**write).is_some()).count();
+        for turns in 1..=10 {
+            cluster.round(Duration::ZERO);
+            assert_eq!(answered(&cluster), 2 * turns, "{op:?}");
+        }
+    }
+    let long = cluster.write(leader, txn(vec![expire(); 30]));
+    cluster.round(Duration::ZERO);
+    assert!(cluster.reply(long).is_none());
+    cluster.run(3 * SOON);
+    let paused = cluster.machine(leader).service_clock().paused(Time(u64::MAX));
+    assert!(answer(&cluster, long).is_ok() && paused >= Duration::from_millis(150), "{paused:?}");
 }
 
 #[test]
@@ -231,4 +261,36 @@ fn no_answer_has_a_note_in_place_of_a_value() {
     assert_eq!(lengths(guarded), [None]);
     assert_eq!(cas.err(), Some(Code::TooLarge));
     assert_eq!(lengths(lookalike), [Some(0), Some(9), Some(bytes)]);
+}
+
+#[test]
+fn a_write_outlasts_its_deadline_while_its_chain_or_its_reply_advances() {
+    // The chain or the reply gets this number of parts further, each 600 ms after the last.
+    for (holds_chain, parts, is_done) in [(true, 40, true), (false, 40, true), (true, 1, false), (false, 1, false)] {
+        let mut cluster = Cluster::start(&[4; 3]);
+        let leader = cluster.leader();
+        let [follower, absent] = others(leader);
+        cluster.run(SOON);
+        cluster.stop_node(absent);
+        let first_held = Rc::new(Cell::new(cluster.machine(leader).replica().first_open()));
+        let held = Rc::clone(&first_held);
+        cluster.holds = Some(Box::new(move |_, input| match input {
+            Input::Paxos { message: Message::Accepted { last, .. }, .. } => holds_chain && *last >= held.get(),
+            Input::Forward { request, .. } => !holds_chain && matches!(request.op, RequestOp::ReplyPart { .. }),
+            _ => false,
+        }));
+        let (began, write) = (cluster.unix_ms(), cluster.write(follower, program("take k 450000")));
+        for round in 0..40 {
+            cluster.run(3 * SOON);
+            if cluster.reply(write).is_some() {
+                break;
+            } else if round < parts && holds_chain {
+                first_held.set(first_held.get().next()); // the leader sends that part again
+            } else if round < parts {
+                cluster.release_oldest();
+            }
+        }
+        assert!(cluster.unix_ms() - began > 2 * u64::from(cluster.deadline_ms));
+        assert_eq!(answer(&cluster, write).err(), (!is_done).then_some(Code::DeadlinePassed), "{holds_chain}");
+    }
 }
