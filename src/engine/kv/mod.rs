@@ -103,7 +103,7 @@ pub use old_values::HISTORY_BYTES;
 pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
-pub(crate) use replies::{CLIENT_REPLY_BYTES_MAX, REPLY_OVERHEAD_BYTES};
+pub(crate) use replies::CLIENT_REPLY_BYTES_MAX;
 pub(crate) use room::{COMMAND_HEAD_BYTES, EntryRoom, UNIT_BYTES_MAX, UnitLimits, UnitMemory};
 pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};

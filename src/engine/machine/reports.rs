@@ -5,7 +5,6 @@
 //!
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
-use super::admission::memory::is_quota_lowered;
 use super::identity::Weakness;
 use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};

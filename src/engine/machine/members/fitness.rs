@@ -6,7 +6,6 @@
 //!   one still has its majority.
 
 use super::plan::{self, names};
-use crate::machine::admission::memory::is_quota_lowered;
 use crate::machine::machine::Machine;
 use std::time::Duration;
 use synod_paxos::time::Time;
