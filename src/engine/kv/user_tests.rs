@@ -1,9 +1,10 @@
 //! The owners of sessions and clients, and the sums of each user.
 
 use super::item::Item;
+use super::replies::REPLY_OVERHEAD_BYTES;
 use super::snapshot::{Checker, Loader};
 use super::testing::put;
-use super::{Command, EntryContent, Held, Op, REPLY_OVERHEAD_BYTES, SessionRef, State, UserNumber, Writer};
+use super::{Command, EntryContent, Held, Op, SessionRef, State, UserNumber, Writer};
 use synod_paxos::LogTime;
 
 const ANN: UserNumber = UserNumber(1);
