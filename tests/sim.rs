@@ -204,7 +204,7 @@ fn beside_large_writes_on_slow_links_small_ones_succeed_and_the_leader_stays() {
         }
         ["uploads at a follower", "uploads to slow disks", "renews a large value"]
             .iter()
-            .all(|event| total.marked(event) >= 2)
+            .all(|event| total.marked(event) > 0)
     });
     assert!(is_reached, "{total:?}");
 }

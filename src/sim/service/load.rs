@@ -125,7 +125,7 @@ impl Load<'_> {
             format!("a link has carried {bytes} B for {uploaders} values of {VALUE_BYTES} B")
         })?;
         self.wait_max = TIMEOUT;
-        if self.rng.u8(..3) == 0 { self.renew(nodes[0]) } else { Ok(()) }
+        if self.rng.bool() { self.renew(nodes[0]) } else { Ok(()) }
     }
 
     /// Renews the TTL of the large value many times at once, and restarts `node`.
