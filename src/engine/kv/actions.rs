@@ -192,8 +192,8 @@ impl<'a> Run<'_, 'a> {
             | Action::PutWithLease { .. }
             | Action::Del { .. }
             | Action::Add { .. }
-            | Action::AddDecimal { .. }
-            | Action::SetRange { .. } => self.unread.contains(key),
+            | Action::AddDecimal { .. } => self.unread.contains(key),
+            Action::SetRange { part, .. } => !part.as_ref().is_empty() && self.unread.contains(key),
             Action::Expire { .. } => self.unread.contains(key) && self.current(key).is_none(),
             Action::Revoke { .. } => self.unread.iter().any(|key| self.current(key).is_none()),
             Action::Get { .. }

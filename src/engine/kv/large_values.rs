@@ -102,6 +102,7 @@ mod tests {
             (Action::Expire { key: key(), ttl: Ttl::At(1) }, true),
             (Action::Revoke { lease: lease() }, true),
             (Action::Expire { key: key(), ttl: Ttl::Never }, false),
+            (Action::SetRange { key: key(), offset: 0, part: "".into() }, false),
             (Action::Append { key: key(), suffix: key() }, false),
             (Action::Add { key: key(), by: 1 }, false),
             (Action::del("a"), false),

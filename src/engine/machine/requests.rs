@@ -267,7 +267,7 @@ impl Machine {
                 disks: Disks::of(&self.replica, self.settings.disk_reserve),
                 quota: QuotaCheck { state, limit },
                 reply_room: self.reply_room(),
-                held: None,
+                holder: Default::default(),
             };
             let next = NextEntry {
                 slot: self.replica.first_open(),

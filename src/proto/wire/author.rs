@@ -31,6 +31,15 @@ impl Field for Author {
 }
 
 impl Author {
+    /// Its bytes in a batch.
+    #[inline]
+    pub fn encoded_bytes(&self) -> usize {
+        match self {
+            Author::Number(_) => 2,
+            Author::Name(name) => 2 + 1 + name.len(),
+        }
+    }
+
     /// The principal of a FORWARD that names this author.
     pub fn to_principal(&self) -> Vec<u8> {
         let mut principal = Vec::new();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use synod_engine::kv::{State, WriteCost};
 use synod_engine::machine::Machine;
 use synod_paxos::{Entry, Slot};
-use synod_proto::kv::Command;
+use synod_proto::kv::{Author, Command};
 use synod_proto::wire::body::command_bytes;
 
 /// The costs that leaders have admitted.
@@ -34,7 +34,7 @@ impl Costs {
     pub(super) fn check(
         &mut self,
         (slot, entry): (Slot, &Entry),
-        commands: &[Command],
+        (commands, authors): (&[Command], &[Author]),
         [before, after]: [(u64, u64); 2],
     ) -> CheckResult {
         let Some(cost) = self.admitted.remove(&(slot, entry.crc)).filter(|_| !commands.is_empty()) else {
@@ -42,7 +42,11 @@ impl Costs {
         };
         self.checked += 1;
         let taken = WriteCost {
-            log_bytes: commands.iter().map(command_bytes).sum::<usize>() as u64,
+            log_bytes: commands
+                .iter()
+                .map(command_bytes)
+                .chain(authors.iter().map(Author::encoded_bytes))
+                .sum::<usize>() as u64,
             data_bytes: after.0.saturating_sub(before.0),
             reply_bytes: after.1.saturating_sub(before.1),
         };

@@ -181,7 +181,11 @@ impl Checks {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
             self.quota.check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
-            self.costs.check((slot, entry), content.commands(), [before, usage_of(&self.reference)])?;
+            self.costs.check(
+                (slot, entry),
+                (content.commands(), content.authors()),
+                [before, usage_of(&self.reference)],
+            )?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the kept replies grow beyond their room, or those of
-//! one user beyond three quarters of it.
+//! one user beyond eleven sixteenths of it.
 
 use super::{CheckResult, fail};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl ReplyRoomCheck {
         for (user, after) in self.kept.iter().enumerate() {
             let (rule, limit) = match user {
                 0 => ("replies-fit-their-room", self.bytes),
-                _ => ("one-user-leaves-room", self.bytes / 4 * 3),
+                _ => ("one-user-leaves-room", self.bytes / 16 * 11),
             };
             let before = earlier.get(user).copied().unwrap_or(0);
             if *after > before.max(limit) + excess {

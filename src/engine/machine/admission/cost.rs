@@ -5,7 +5,8 @@
 
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
-use crate::kv::{Command, Held, WriteCost};
+use super::reply_shares::Holder;
+use crate::kv::{Command, WriteCost};
 use crate::machine::clients::{not_done, refuse};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::program::{Allowance, Stop};
@@ -19,8 +20,8 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) disks: Disks<'a>,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
-    /// The most that the author of the next write holds, with the open entries; `None`: the write names no user.
-    pub(in crate::machine) held: Option<Held>,
+    /// The sender of the next write.
+    pub(in crate::machine) holder: Holder,
 }
 
 /// The free space of a quorum, after the open entries.
@@ -62,7 +63,7 @@ impl Admission<'_> {
             self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes).map_err(Shortage::Quota)?;
         }
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
-        self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
+        self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.holder)).map_err(Shortage::Replies)
     }
 }
 

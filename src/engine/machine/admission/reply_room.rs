@@ -4,13 +4,15 @@
 //! Otherwise the write is `busy`: clients release their replies, or the replies expire. Large replies and those of
 //! idempotency keys cannot take the last of the room, so ordinary writes go on.
 //!
-//! `one-user-leaves-room`: One user may fill three quarters of what is open to such a reply, and of the client records. This
-//! needs writes that name their user. Without users, or before the upgrade to that version, there are no shares.
+//! `one-user-leaves-room`: Every share of one user is below the lowest limit that all users have in common, both in bytes and
+//! in client records. So with no mix of replies can one user close the room to a kind of reply. This needs writes that name
+//! their user. Without users, or before the upgrade to that version, there are no shares.
 //!
 //! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
 
 use super::quota::Quota;
-use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
+use super::reply_shares::Holder;
+use crate::kv::clients::{KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX};
 use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, Held, State, Writer};
 use crate::machine::clients::refuse_for;
 use synod_proto::units::round_size;
@@ -22,7 +24,7 @@ pub const SMALL_REPLY_BYTES: u64 = 1024;
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
 const LOWERED_QUOTA_PER_ROOM: u64 = 16;
-/// With this much, the largest reply fits beside another user's full share.
+/// With this much, the largest reply fits beside another user's large ones, and 768 KiB beside that user's full share.
 const ROOM_BYTES_MIN: u64 = 12 << 20;
 /// A client's replies above its lowest number fit into the smallest share beside the largest reply, up to this size.
 const LATER_BYTES_FREE: u64 = 128 << 10;
@@ -31,6 +33,9 @@ const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 
 /// A refusal has its cause, and the words for a person.
 type Checked = Result<(), (RefusalCause, String)>;
+
+/// A write, the size of its reply, and [`Holder::unapplied_bytes`].
+type Reply<'a> = (&'a Command, u64, u64);
 
 /// The limits for kept replies.
 #[derive(Clone, Copy, Debug)]
@@ -52,18 +57,17 @@ impl ReplyRoom {
         ReplyRoom { bytes, carried_bytes: 0 }
     }
 
-    /// Whether a reply of `bytes` to `command` can be kept. `used`: the bytes of all clients. `held`: what the command's
-    /// author holds, if it names one. Both include the open entries.
+    /// Whether a reply of `bytes` to `command` can be kept. `used`: the bytes of all clients, with the open entries.
     #[inline]
     pub(in crate::machine) fn check(
         self,
         state: &State,
         (command, bytes): (&Command, u64),
-        (used, held): (u64, Option<Held>),
+        (used, holder): (u64, Holder),
     ) -> Result<(), Outcome> {
-        let limit = self.open_to(command, bytes) + self.carried_bytes;
-        let total = check_limit(state, (command, bytes), (used, limit), "in the cluster");
-        let checked = match held.map(|held| self.check_share(state, (command, bytes), held)) {
+        let ((limit, share), reply) = (self.open_to(command, bytes), (command, bytes, holder.unapplied_bytes));
+        let total = check_limit(state, reply, (used, limit), "in the cluster");
+        let checked = match holder.user.map(|held| check_share(state, reply, (held, share))) {
             // A client is told that it is in its own way only if nothing else is.
             Some(Err(refusal)) if total.is_ok() || refusal.0 == RefusalCause::OtherReplies => Err(refusal),
             _ => total,
@@ -71,29 +75,15 @@ impl ReplyRoom {
         checked.map_err(|(cause, words)| refuse_for(cause, words))
     }
 
-    /// `one-user-leaves-room`.
-    fn check_share(self, state: &State, (command, bytes): (&Command, u64), held: Held) -> Checked {
-        let records = share_of(if command.is_keyed() { KEYED_CLIENTS_MAX } else { CLIENTS_MAX } as u64);
-        if held.records >= records
-            && let Writer::Client { id, .. } = command.writer
-            && !state.clients().has_record(id)
-            && !state.keeps_no_reply_for(command)
-        {
-            let words = "of this user's clients and idempotency keys have written recently";
-            return Err((RefusalCause::OtherReplies, format!("{records} {words}")));
-        }
-        let limit = share_of(self.open_to(command, bytes)) + self.carried_bytes;
-        check_limit(state, (command, bytes), (held.bytes, limit), "by this user")
-    }
-
-    /// How much of the room may be in use after a reply of `bytes` to `command`.
-    fn open_to(self, command: &Command, bytes: u64) -> u64 {
-        let eighths = match bytes > SMALL_REPLY_BYTES {
-            true => 6,
-            false if command.is_keyed() => 7,
-            false => 8,
+    /// How much of the room may be in use after a reply of `bytes` to `command`: by all users, and by one.
+    fn open_to(self, command: &Command, bytes: u64) -> (u64, u64) {
+        let (all, one) = match bytes > SMALL_REPLY_BYTES {
+            true => (12, 9),
+            false if command.is_keyed() => (14, 10),
+            false => (16, 11),
         };
-        self.bytes / 8 * eighths
+        let part = |sixteenths: u64| self.bytes / 16 * sixteenths + self.carried_bytes;
+        (part(all), part(one))
     }
 
     /// This room, or one of `bytes_max` if that is smaller.
@@ -118,17 +108,32 @@ impl ReplyRoom {
     }
 }
 
-/// One user's part of a limit.
-fn share_of(limit: u64) -> u64 {
-    limit / 4 * 3
+/// `one-user-leaves-room`.
+fn check_share(state: &State, reply @ (command, ..): Reply<'_>, (held, share): (Held, u64)) -> Checked {
+    // Records of any kind count against the limit for idempotency keys.
+    let records = KEYED_CLIENTS_MAX as u64 / 8 * if command.is_keyed() { 6 } else { 7 };
+    if held.records >= records
+        && let Writer::Client { id, .. } = command.writer
+        && !state.clients().has_record(id)
+        && !state.keeps_no_reply_for(command)
+    {
+        let words = "of this user's clients and idempotency keys have written recently";
+        return Err((RefusalCause::OtherReplies, format!("{records} {words}")));
+    }
+    check_limit(state, reply, (held.bytes, share), "by this user")
 }
 
-fn check_limit(state: &State, (command, bytes): (&Command, u64), (used, limit): (u64, u64), whose: &str) -> Checked {
+fn check_limit(
+    state: &State,
+    (command, bytes, unapplied): Reply<'_>,
+    (used, limit): (u64, u64),
+    whose: &str,
+) -> Checked {
     // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
     // Many large ones leave space for it, and a small one may pass them.
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
     let is_later = is_large && command.number > command.low && !command.is_keyed();
-    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + bytes;
+    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + unapplied + bytes;
     let whole_limit = limit;
     let limit = match is_later && later_bytes() > LATER_BYTES_FREE {
         true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),

@@ -13,7 +13,7 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::check_valid_until;
-use crate::machine::admission::reply_shares::OpenShares;
+use crate::machine::admission::reply_shares::{Holder, OpenShares};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::program::Allowance;
@@ -75,7 +75,7 @@ struct Forming<'a> {
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
     cost: WriteCost,
-    /// The same for the kept replies of each user.
+    /// The same for the kept replies of each user and client.
     open_shares: OpenShares,
     shares: OpenShares,
     values: OpenValues,
@@ -408,9 +408,14 @@ impl Forming<'_> {
         programs: &mut Programs,
         runner: &mut Runner,
     ) -> Result<Offered, Outcome> {
-        let (command, before) = (&write.command, self.open_cost + self.cost);
+        let command = &write.command;
         check_valid_until(command, self.next.stamps.0.time)?;
-        let (author, replies_before) = (self.take_author(&write.author), self.cost.reply_bytes);
+        let (author, replies_before) = (self.named_author(&write.author), self.cost.reply_bytes);
+        self.next.admission.holder =
+            Holder::of(command, author.as_ref(), self.next.state, [&self.open_shares, &self.shares]);
+        // If one write of a batch names its user, every write has an author in the log.
+        let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
+        let before = self.open_cost + self.cost + WriteCost { log_bytes: author_bytes, ..WriteCost::default() };
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
         let admit = |command: &Command| {
             let cost = WriteCost::of(command, self.next.state, open);
@@ -462,25 +467,23 @@ impl Forming<'_> {
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
-        if let Some(author) = author {
-            self.batch.set_author(&author);
-            self.shares.add_write(author, self.cost.reply_bytes - replies_before);
+        if let Some(author) = &author {
+            self.batch.set_author(author);
         }
+        self.cost.log_bytes += author_bytes;
+        self.shares.add_write(command, author, self.cost.reply_bytes - replies_before);
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
     }
 
     /// The author that the batch will name for the next write, if any. Its share then applies.
     #[inline]
-    fn take_author(&mut self, author: &Author) -> Option<Author> {
+    fn named_author(&self, author: &Author) -> Option<Author> {
         let state = self.next.state;
-        self.next.admission.held = None;
         if author.is_nobody() || !state.has(Capability::Authors) {
             return None;
         }
-        let author = Some(state.users().shortened(author)).filter(|author| !author.is_nobody())?;
-        self.next.admission.held = Some(OpenShares::held_by(&author, state, [&self.open_shares, &self.shares]));
-        Some(author)
+        Some(state.users().shortened(author)).filter(|author| !author.is_nobody())
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A schedule of a few requests is a golden script instead (`tests/scripts`).
 
-use crate::kv::{Op, SessionRef};
+use crate::kv::{Author, Op, SessionRef};
 use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -205,7 +205,8 @@ impl Cluster {
     pub(super) fn submit(&mut self, to: NodeId, user: Option<u64>, request: Request) -> u64 {
         self.requests += 1;
         let id = RequestId { connection: self.connection, request: self.requests };
-        self.inputs.extend(user.map(|user| (to, Input::UserOfWrite { id, user })));
+        let author = user.map(|user| Author::Name(user.to_string().into()));
+        self.inputs.extend(author.map(|author| (to, Input::AuthorOfWrite { id, author })));
         self.inputs.push_back((to, Input::Client { id, request }));
         self.requests
     }

@@ -1,12 +1,15 @@
 //! The room for kept replies, and the share of one user.
 
 use super::cluster::{Cluster, others};
-use crate::kv::clients::{CLIENTS_MAX, KEYED_CLIENTS_MAX};
+use crate::kv::clients::KEYED_CLIENTS_MAX;
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
 use crate::machine::admission::reply_room::ReplyRoom;
+use crate::machine::admission::reply_shares::Holder;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId};
+use synod_paxos::{Ballot, LogTime, NodeId};
+use synod_proto::kv::Stamp;
+use synod_proto::wire::body::Batch;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, RequestOp};
 
@@ -155,17 +158,45 @@ fn a_write_that_is_forwarded_in_parts_names_its_user() {
 }
 
 #[test]
-fn one_user_leaves_a_quarter_of_the_small_replies_and_of_the_records() {
+fn every_share_is_below_the_lowest_common_limit() {
     let (cluster, leader) = started();
     let (state, room) = (cluster.machine(leader).state(), ReplyRoom::new(QuotaLimit::configured(QUOTA_BYTES)));
-    for ((number, low), bytes_max, records_max) in
-        [(FIRST, 12 << 20, CLIENTS_MAX), (KEYED, 21 << 19, KEYED_CLIENTS_MAX)]
-    {
+    for ((number, low), sixteenths, eighths) in [(FIRST, 11, 7), (KEYED, 10, 6)] {
         let writer = write(&cluster, 1_000, (number, low), small()).writer().unwrap();
         let command = Command { writer, number, low, op: small() };
-        let fits = |bytes, records| room.check(state, (&command, 100), (0, Some(Held { bytes, records }))).is_ok();
-        let (bytes, records) = (bytes_max / 4 * 3 - 100, records_max as u64 / 4 * 3 - 1);
+        let holder = |bytes, records| Holder { user: Some(Held { bytes, records }), unapplied_bytes: 0 };
+        let fits = |bytes, records| room.check(state, (&command, 100), (0, holder(bytes, records))).is_ok();
+        let (bytes, records) = ((12 << 20) / 16 * sixteenths - 100, KEYED_CLIENTS_MAX as u64 / 8 * eighths - 1);
         assert_eq!([fits(bytes, records), fits(bytes + 1, records), fits(bytes, records + 1)], [true, false, false]);
+    }
+}
+
+#[test]
+fn a_user_with_replies_of_mixed_sizes_leaves_room_for_the_large_ones_of_others() {
+    let (mut cluster, leader) = started_with(8 << 20);
+    let (ann, bob) = ((leader, Some(1)), (leader, Some(2)));
+    let values = txn([Action::put("short", vec![0; 850]), Action::put("long", vec![0; 700_000])]);
+    assert_eq!(burst(&mut cluster, bob, 0..1, FIRST, values), 1);
+    assert_eq!(burst(&mut cluster, ann, 10..20, FIRST, fetch()), 7);
+    assert!((1_000..3_000).contains(&burst(&mut cluster, ann, 100..3_100, FIRST, failing_cas("short"))));
+    assert_eq!(burst(&mut cluster, bob, 1..2, FIRST, failing_cas("long")), 1);
+}
+
+#[test]
+fn the_cost_of_a_batch_includes_its_authors() {
+    let (mut cluster, leader) = started();
+    others(leader).into_iter().for_each(|node| cluster.stop_node(node));
+    for (id, user) in [(1, None), (2, Some(1)), (3, None)] {
+        let write = write(&cluster, id, FIRST, small());
+        cluster.submit(leader, user, write);
+    }
+    cluster.run(Duration::from_millis(50));
+    let head_bytes =
+        Batch::new(Stamp { ballot: Ballot { round: 1, ..Ballot::ZERO }, ..Stamp::default() }, Some(0), 0).bytes();
+    let open = Vec::from_iter(cluster.machine(leader).open_costs());
+    assert!(!open.is_empty());
+    for (_, entry, cost) in open {
+        assert!((entry.body.len() - head_bytes) as u64 <= cost.log_bytes, "{entry}: {cost:?}");
     }
 }
 
@@ -236,6 +267,24 @@ fn large_replies_of_later_numbers_leave_the_share_to_the_lowest() {
     let mut done = |name, op: &Op| burst(&mut cluster, at, 0..1, name, op.clone());
     assert_eq!([done((2, 1), &twice), done((3, 1), &small())], [0, 1]);
     assert_eq!([done((1, 1), &twice), done((2, 2), &twice)], [1, 1]);
+}
+
+#[test]
+fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
+    for user in [None, Some(1)] {
+        let (mut cluster, leader) = started();
+        let at = (leader, user);
+        assert_eq!(burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])), 1);
+        let later = (2..=101).map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k")));
+        // Alone, a client meets its own limit first.
+        let others = (2_000..2_005).map(|id| write(&cluster, id, FIRST, fetch()));
+        let writes = others.chain(later).chain([write(&cluster, 1_000, FIRST, fetch())]);
+        let requests =
+            Vec::from_iter(Vec::from_iter(writes).into_iter().map(|write| cluster.submit(leader, user, write)));
+        cluster.run(SOON);
+        let is_done = |index: usize| matches!(cluster.reply(requests[index]).unwrap().outcome, Outcome::Done(_));
+        assert_eq!([5, 104, 105].map(is_done), [true, false, true], "{user:?}");
+    }
 }
 
 #[test]
