@@ -281,7 +281,7 @@ impl LocalClient {
     }
 
     /// Ends the operation without another attempt.
-    fn give_up(&mut self) -> Option<Next> {
+    pub(crate) fn give_up(&mut self) -> Option<Next> {
         let mut effects = Vec::new();
         self.client.as_mut()?.give_up_all(&mut effects);
         self.next(effects)
