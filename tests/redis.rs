@@ -304,3 +304,34 @@ fn the_documentation_has_a_row_for_every_command() {
         .collect();
     assert_eq!(documented, known);
 }
+
+#[test]
+fn a_blocked_pop_that_waits_for_memory_can_time_out_be_unblocked_or_lose_its_client() {
+    // The node's own timeout is beyond the test's patience.
+    let flags = ["--redis-listen", REDIS_ADDRESS, "--buffer-bytes", "16MiB", "--redis-timeout", "55s"];
+    let mut cluster = start_cluster(1, &flags);
+    cluster.wait_for_leader();
+    let [mut other, mut slow, mut worker] = [(); 3].map(|()| Redis::connect(cluster.redis_address(1)));
+    let job = "j".repeat(5 << 20);
+    assert_eq!(other.exchange(&resp(&["RPUSH", "l", &job])), b":1\r\n");
+    other.talk("SETRANGE k 4999999 x");
+    slow.send("MGET k k k k k k\r\n");
+    assert_eq!(slow.read(2), "*6");
+
+    let mut impatient = crate::support::redis::Redis::connect(cluster.redis_address(1));
+    assert!(impatient.ask("BLPOP l 0.3").starts_with("-TRYAGAIN"));
+
+    let id = worker.talk("CLIENT ID");
+    worker.send("BLPOP l 0\r\n");
+    other.wait_for("INFO clients", "blocked_clients:1");
+    cluster.rest(Duration::from_millis(300));
+    assert_eq!(other.talk(&format!("CLIENT UNBLOCK {}", &id[1..])), ":1");
+    assert_eq!(worker.read(5), "*-1\r\n");
+
+    worker.send("BLPOP l 0\r\n");
+    other.wait_for("INFO clients", "blocked_clients:1");
+    drop(worker);
+    other.wait_for("INFO clients", "blocked_clients:0");
+    drop(slow);
+    assert!(other.exchange("BLPOP l 0\r\n").len() > job.len(), "the job is still there");
+}

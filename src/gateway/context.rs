@@ -56,6 +56,8 @@ pub(crate) struct Cost {
     pub(crate) reply_bytes: usize,
     /// How much of the request's deadline has already passed in the socket.
     pub(crate) waited: Duration,
+    /// The session has found the memory for the request's operation already, so it is not refused for lack of any.
+    pub(crate) has_memory: bool,
 }
 
 impl Cost {
@@ -63,17 +65,19 @@ impl Cost {
     pub(crate) const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
 
     pub(crate) const fn reserving(bytes: usize) -> Cost {
-        Cost { reply_bytes: bytes, waited: Duration::ZERO }
+        Cost { reply_bytes: bytes, waited: Duration::ZERO, has_memory: false }
+    }
+
+    /// The memory that a request takes beside its reply. The machine's queues count only the beginning of a large one.
+    pub(crate) fn request_bytes(op: &RequestOp) -> usize {
+        if op.is_large() { op.payload_bytes() } else { 0 }
     }
 }
 
 impl Context<'_> {
     /// Passes a request to the machine, or refuses it. Either way the session gets a reply under this id.
     pub(crate) fn admit(&mut self, request_id: u64, request: Request, mut cost: Cost) {
-        // The machine's queues count only the beginning of a large request.
-        if request.op.is_large() {
-            cost.reply_bytes += request.op.payload_bytes();
-        }
+        cost.reply_bytes += Cost::request_bytes(&request.op);
         if self.accept(request_id, &request.op, cost) {
             self.pass_on(request_id, request);
         }
@@ -131,8 +135,9 @@ impl Context<'_> {
             self.client.has_watched = true;
             return true;
         }
+        let has_memory = cost.has_memory || self.shared.budget.has_room_for_answer(cost.reply_bytes);
         // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
-        let is_accepted = cost.waited <= QUEUE_WAIT_MAX && self.shared.budget.has_room_for_answer(cost.reply_bytes);
+        let is_accepted = cost.waited <= QUEUE_WAIT_MAX && has_memory;
         let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };
         self.client.note_reply(reserved_bytes, &self.shared.budget);
         let (kind, is_read) = (RequestKind::of(op), !op.has_effect() || op.read_only_txn().is_some());

@@ -130,6 +130,20 @@ fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones()
 }
 
 #[test]
+fn the_repeat_of_a_large_command_does_not_compete_for_memory_again() {
+    let (mut bench, value) = (Bench::new(None), "x".repeat(2 << 20));
+    let id = bench.connect(Port::Redis, "alice");
+    bench.send(id, format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
+    let [(asked, first)] = bench.requests().try_into().expect("the first attempt");
+    assert!(first.is_large());
+
+    bench.hold(3 << 20);
+    bench.reply(asked, Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None });
+    bench.pass(Duration::from_millis(500));
+    assert!(matches!(&bench.requests()[..], [(_, repeat)] if *repeat == first));
+}
+
+#[test]
 fn a_request_that_has_waited_too_long_in_its_socket_is_shed() {
     for (waited, is_shed) in [(QUEUE_WAIT_MAX, false), (QUEUE_WAIT_MAX + Duration::from_millis(1), true)] {
         let mut bench = Bench::new(None);

@@ -33,8 +33,9 @@ pub(crate) struct RedisSession {
     cluster: LocalClient,
     /// When input last arrived, or a wait ended.
     active_at: Time,
-    /// The memory that the current operation has reserved for its reply, bytes.
-    reserved_bytes: usize,
+    /// The memory that the current operation has reserved for its reply, bytes. `None`: it has found none yet, so no
+    /// attempt has reached the machine.
+    reserved_bytes: Option<usize>,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -47,7 +48,7 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession { commands, cluster: LocalClient::default(), active_at: now, reserved_bytes: 0 }
+        RedisSession { commands, cluster: LocalClient::default(), active_at: now, reserved_bytes: None }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -73,7 +74,7 @@ impl RedisSession {
             Next::Ask(id, request) => self.admit(context, id, request),
             Next::Wait => {}
             Next::End(outcome) => {
-                self.reserved_bytes = 0;
+                self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
                 return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
             }
@@ -84,17 +85,31 @@ impl RedisSession {
     /// `write-that-ran-is-answered`: a reservation lasts until the operation ends. An earlier attempt may have run, so a
     /// repeat must not have to compete for the memory again. A read reserves none, and is judged by its real reply.
     fn admit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
-        let (budget, mut cost) = (&context.shared.budget, Cost::SMALL);
-        // The commands and their reply count as one, so that a large command is never in the way of its own reply.
-        let counted_max = budget.counted_bytes_max().saturating_sub(self.commands.held_bytes());
-        let bytes = self.commands.reply_bytes_max().min(counted_max);
-        if bytes > SMALL_ANSWER_BYTES.max(self.reserved_bytes) {
-            match budget.has_room_for_answer(bytes) {
-                true => self.reserved_bytes = bytes,
-                false => cost = Cost::reserving(bytes), // it gets `busy`, and the local client tries again
+        if self.reserved_bytes.is_none() {
+            if self.is_abandoned(context.client) {
+                return context.close();
             }
+            let budget = &context.shared.budget;
+            // The commands and their reply count as one, so that a large command is never in the way of its own reply.
+            let counted_max = budget.counted_bytes_max().saturating_sub(self.commands.held_bytes());
+            let bytes = self.commands.reply_bytes_max().min(counted_max);
+            if !budget.has_room_for_answer(bytes.max(Cost::request_bytes(&request.op))) {
+                self.commands.note_lack_of_space();
+                return context.admit(id, request, Cost::reserving(bytes)); // it gets `busy`, and the local client tries again
+            }
+            self.reserved_bytes = Some(if bytes > SMALL_ANSWER_BYTES { bytes } else { 0 });
         }
-        context.admit(id, request, cost);
+        context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL });
+    }
+
+    /// Whether the client of a blocked command is gone. No further attempt may take an element for it.
+    fn is_abandoned(&self, client: &Client) -> bool {
+        client.has_input_ended && self.commands.has_waited()
+    }
+
+    /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.
+    fn space_deadline(&self) -> Option<Time> {
+        self.commands.end_of_wait().filter(|_| self.reserved_bytes.is_none() && self.cluster.is_busy())
     }
 
     /// Runs a step that no input has caused. If it ends a wait, the input that was read meanwhile is due.
@@ -125,8 +140,7 @@ impl Session for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         self.active_at = context.now;
         if self.commands.is_waiting() {
-            // A repeat of its attempt must not take an element for a client that is gone.
-            if context.client.has_input_ended && self.commands.has_waited() {
+            if self.is_abandoned(context.client) {
                 context.close();
             }
         } else if prepare(&self.commands, context, node) {
@@ -182,7 +196,7 @@ impl Session for RedisSession {
 
     fn deadline(&self) -> Option<Time> {
         let of_command = self.cluster.deadline().or(self.commands.timeout());
-        earliest([of_command, self.silence_deadline()])
+        earliest([of_command, self.space_deadline(), self.silence_deadline()])
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
@@ -197,7 +211,10 @@ impl Session for RedisSession {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
             session.cluster.set_cluster(context.shared.redis.cluster);
-            let next = session.cluster.on_deadline(context.clocks());
+            let next = match session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
+                true => session.cluster.give_up()?,
+                false => session.cluster.on_deadline(context.clocks()),
+            };
             session.follow(context, next)
         });
     }
@@ -219,7 +236,7 @@ impl Session for RedisSession {
     }
 
     fn held_bytes(&self) -> usize {
-        self.commands.held_bytes() + self.reserved_bytes
+        self.commands.held_bytes() + self.reserved_bytes.unwrap_or(0)
     }
 
     fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {

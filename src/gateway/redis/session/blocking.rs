@@ -35,7 +35,7 @@ pub(super) struct Blocked {
     /// When it times out; `None`: never.
     until: Option<Time>,
     phase: Phase,
-    /// It has found nothing at least once.
+    /// It has found nothing, or no memory for its reply, at least once.
     has_waited: bool,
     /// The revision at which its last attempt ended; 0: unknown.
     revision: u64,
@@ -77,7 +77,7 @@ impl Session {
         self.blocked.is_some()
     }
 
-    /// Whether a blocked command has found nothing so far. If the client is gone, the command must not take an element.
+    /// Whether a blocked command has had to wait. If the client is gone, the command must not take an element.
     pub fn has_waited(&self) -> bool {
         self.blocked.as_ref().is_some_and(|blocked| blocked.has_waited)
     }
@@ -90,6 +90,19 @@ impl Session {
     /// When [`Session::on_timeout`] is due.
     pub fn timeout(&self) -> Option<Time> {
         self.blocked.as_ref().filter(|blocked| blocked.phase == Phase::Waiting)?.until
+    }
+
+    /// The current request must wait for memory.
+    pub(crate) fn note_lack_of_space(&mut self) {
+        if let Some(blocked) = &mut self.blocked {
+            blocked.has_waited = true;
+        }
+    }
+
+    /// When the blocked command should stop waiting: at its timeout, or at once if it was unblocked or dismissed.
+    pub(crate) fn end_of_wait(&self) -> Option<Time> {
+        let blocked = self.blocked.as_ref()?;
+        if blocked.unblocked.is_some() || self.has_ended { Some(Time::ZERO) } else { blocked.until }
     }
 
     /// The time of the blocked command is over.
