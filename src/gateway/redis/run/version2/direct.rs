@@ -4,6 +4,7 @@
 
 use crate::redis::run::native::valid_key;
 use bytes::Bytes;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::decimal;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
 use synod_redis::reply::{OK, Reply};
@@ -69,7 +70,9 @@ impl Direct {
             }
             (b"append", [suffix]) => (vec![Action::Append { key, suffix: suffix.clone() }], Form::First),
             (b"setrange", [offset, part]) => {
-                let (offset, part) = (u32::try_from(number::parse(offset)?).ok()?, part.clone());
+                // No upgrade would help beyond this, so the command itself gives the error.
+                let fits = |offset: &u32| *offset as usize + part.len() <= VALUE_BYTES_MAX;
+                let (offset, part) = (u32::try_from(number::parse(offset)?).ok().filter(fits)?, part.clone());
                 (vec![Action::SetRange { key, offset, part }], Form::First)
             }
             (b"incr", []) => add(1),
