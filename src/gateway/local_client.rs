@@ -4,7 +4,7 @@
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 //!
 //! Operations time out by the service clock (`pause-is-no-overload`). The machine ends the last attempt, because only it sees a
-//! transfer advance (`progress-is-no-timeout`).
+//! transfer advance (`progress-is-no-timeout`). But the repeat of a write in doubt ends when it is time to settle it.
 //!
 //! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
 //! of the first without running. So a client and its id are made together, and last as long as the connection. No
@@ -94,6 +94,8 @@ pub(crate) struct LocalClient {
     ends_at: Time,
     /// See [`PAUSED_WRITE_MAX`].
     attempts_until: Time,
+    /// See [`LocalClient::limit_delay`].
+    latest_end: Option<Time>,
     /// What turns a deadline into real time. If a pause follows, the timer fires early and is set again.
     paused: Duration,
     /// The last reply to the operation, if it was a refusal.
@@ -152,7 +154,7 @@ impl LocalClient {
         if !self.keeps_unknown_writes {
             client.release_unknown_writes();
         }
-        (self.refusal, self.lost) = (None, None);
+        (self.refusal, self.lost, self.latest_end) = (None, None, None);
         self.operations += 1;
         let (token, deadline) = (self.operations, now.service_time() + timeout);
         (self.is_asking, self.ends_at, self.attempts_until) = (false, deadline, now.real + timeout + PAUSED_WRITE_MAX);
@@ -170,6 +172,12 @@ impl LocalClient {
             Task::Settle(write) => Input::Settle { token, write, deadline },
         };
         self.step(now, input)
+    }
+
+    /// The write that has just begun makes no further attempt once pauses have moved its deadline past `latest_end`, in real
+    /// time. This bounds its time limit, which follows the deadline.
+    pub(crate) fn limit_delay(&mut self, latest_end: Time) {
+        self.latest_end = Some(latest_end);
     }
 
     /// When [`LocalClient::on_deadline`] is due, in real time.
@@ -272,10 +280,10 @@ impl LocalClient {
             }
             client.step(now.service_time(), input, &mut effects);
         }
+        let is_late = now.real > self.attempts_until
+            || self.latest_end.is_some_and(|latest| self.ends_at + now.clock.paused(now.real) > latest);
         match self.next(effects) {
-            Some(Next::Ask(id, request)) if now.real > self.attempts_until && may_change_keys(&request.op) => {
-                self.withhold(now, id)
-            }
+            Some(Next::Ask(id, request)) if is_late && may_change_keys(&request.op) => self.withhold(now, id),
             next => next.unwrap_or(Next::Wait),
         }
     }
@@ -580,6 +588,21 @@ mod tests {
                 next = client.on_reply(unpaused(at(1_501)), id, done(Answer::Never));
             }
             assert!(matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. }));
+        }
+    }
+
+    #[test]
+    fn a_write_is_not_repeated_once_its_deadline_is_past_its_latest_end() {
+        for (latest_end, is_repeated) in [(5_000, true), (4_999, false)] {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            client.limit_delay(at(latest_end));
+            client.on_reply(unpaused(at(1)), id, refused(Code::Busy));
+            match client.on_deadline(unpaused(at(500))) {
+                Next::Ask(..) => assert!(is_repeated),
+                next => assert!(!is_repeated && matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. })),
+            }
         }
     }
 

@@ -49,10 +49,14 @@ impl Machine {
 
     /// Leaves the rest to the next turn once this one has done its work, and before an entry that needs a pause.
     fn apply_chosen(&mut self, now: Time, directives: &mut Vec<Directive>) -> Result<(), String> {
-        while self.work.has_time() && !self.awaits_pause_for_chain() {
+        while self.work.has_time() {
             let Some((slot, entry)) = self.replica.learner().peek_to_apply() else {
                 return Ok(());
             };
+            // An entry asks for one pause at most: of two, each would use up the time that was announced for the other.
+            if entry.kind == EntryKind::Part && self.awaits_pause_for_chain() {
+                break;
+            }
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
             let whole = batch.as_ref().unwrap_or(&entry);
             let (stamp, content) = translate::content(slot, whole, self.settings.version)?;

@@ -39,11 +39,10 @@ impl Machine {
         slot
     }
 
-    /// `pause-is-announced`: whether the next entry may complete a large chain, and must wait for the turn of its pause.
+    /// `pause-is-announced`: whether the next part may complete a large chain, and must wait for the turn of its pause.
     pub(super) fn awaits_pause_for_chain(&mut self) -> bool {
         let bytes = self.state.completing_bytes();
         bytes > UNANNOUNCED_ENTRIES * self.entry_bytes
-            && self.replica.has_to_apply()
             && !self.clients.runner.pauses.ask(Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
     }
 

@@ -10,6 +10,14 @@ pub(super) enum Attempt {
     First,
     Second,
     Full,
+    /// A full attempt of a write that needs a chain.
+    Chain,
+}
+
+impl Attempt {
+    pub(super) fn is_full(self) -> bool {
+        matches!(self, Attempt::Full | Attempt::Chain)
+    }
 }
 
 /// The connection of a request, as far as this node can tell.

@@ -7,8 +7,8 @@
 //!   `queue_bytes`.
 //! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown". Deadlines are
 //!   times of the service clock (`pause-is-no-overload`).
-//! * `progress-is-no-timeout`: A request does not time out while its own transfer advances: its chain, or the parts of its
-//!   reply. Queued writes keep their deadlines, and no part of a write is sent after its own.
+//! * `progress-is-no-timeout`: A request does not time out while the parts of its reply advance, and a proposed or forwarded
+//!   write while any chain does. Queued writes keep their deadlines, and no part of a write is sent after its own.
 //! * A request that a peer forwarded is never forwarded again.
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
@@ -130,7 +130,7 @@ impl Clients {
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.reads.on_turn(now);
         self.runner.on_turn(now, unix_ms);
-        self.runner.slow.is_full_taken = self.writes.queue().first_attempt() == Some(Attempt::Full);
+        self.runner.slow.is_full_taken = self.writes.queue().first_attempt().is_some_and(Attempt::is_full);
     }
 
     /// The last batch was cut into a chain, which ends in `last`.
@@ -274,7 +274,7 @@ impl Clients {
                     Some(place) => place.fill(write),
                     // A program shows only when it runs whether it needs a chain.
                     None if write.program().is_none() && write.payload_bytes() > self.chain_bytes => {
-                        self.runner.postpone(Job::Write(write), Attempt::Full)?;
+                        self.runner.postpone(Job::Write(write), Attempt::Chain)?;
                     }
                     None => self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?,
                 }

@@ -191,7 +191,7 @@ impl Programs {
         {
             return self.wait_for(last.slot);
         }
-        if call.attempt == Attempt::Full {
+        if call.attempt.is_full() {
             let last_write = self.open.back().map_or(self.last_native, |open| open.slot.max(self.last_native));
             if last_write > state.applied() {
                 return self.wait_for(last_write);
@@ -211,7 +211,7 @@ impl Programs {
         let needs_chain = Cell::new(false);
         let may_chain = || {
             needs_chain.set(true);
-            call.attempt == Attempt::Full
+            call.attempt.is_full()
         };
         let room = EntryRoom { admit: &admit, entry_bytes, may_chain: &may_chain };
         let terms = Terms {
@@ -232,7 +232,11 @@ impl Programs {
             },
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
-            End::Later if needs_chain.get() && call.attempt != Attempt::Full => return Prepared::Slow(Attempt::Full),
+            End::Later if needs_chain.get() && !call.attempt.is_full() => return Prepared::Slow(Attempt::Chain),
+            // Copying a large value can use up the steps before the unit asks for its chain.
+            End::Slow(Attempt::Full) if needs_chain.get() || call.program.len() > BODY_BYTES_MAX => {
+                return Prepared::Slow(Attempt::Chain);
+            }
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
             End::Later => return shortage.take().map_or(Prepared::Wait, |shortage| Prepared::Refuse(shortage.into())),
             End::Slow(attempt) => return Prepared::Slow(attempt),

@@ -8,7 +8,7 @@ use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use super::time_limits::TimeLimits;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitLimits, UnitTimes};
+use crate::kv::{Access, Author, EntryRoom, Overlay, Ran, Run, State, Terms, UnitLimits, UnitTimes};
 use crate::machine::io::Settings;
 use crate::machine::pauses::Pauses;
 use crate::program::{Executor, Origin};
@@ -119,11 +119,12 @@ impl Runner {
 
     /// See [`SlowQueue::push`].
     pub(super) fn postpone(&mut self, job: Job, attempt: Attempt) -> Result<(), Outcome> {
-        let program = match &job {
-            Job::Write(write) => write.program(),
-            Job::Read(ready) => Some(&ready.program),
+        let origin = match &job {
+            Job::Write(write) => {
+                write.program().map_or_else(|| native_origin(&write.author), |program| self.origin(program))
+            }
+            Job::Read(ready) => self.origin(&ready.program),
         };
-        let origin = program.map_or(Origin::default(), |program| self.origin(program));
         self.slow.push(job, attempt, origin)
     }
 
@@ -150,11 +151,11 @@ impl Runner {
         let (attempt_steps, turn_steps) = match call.attempt {
             Attempt::First => (call.share, call.share.min(turn_left)),
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
-            Attempt::Full => (self.unit_steps, 1), // only the first unit
+            Attempt::Full | Attempt::Chain => (self.unit_steps, 1), // only the first unit
         };
         let mut run = Run::new(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
-        let is_timed = call.attempt == Attempt::Full && self.pauses.is_understood();
+        let is_timed = call.attempt.is_full() && self.pauses.is_understood();
         let timed_call = is_timed.then(|| self.origin(call.program).call);
         if let Some(timed_call) = timed_call {
             let clocks = self.executor.as_ref().and_then(|executor| executor.clocks());
@@ -198,4 +199,13 @@ impl Runner {
             Some(Err(_)) => End::Failed(refuse(Code::BadRequest, "the program panicked: this is a bug".into())),
         }
     }
+}
+
+/// A user's native writes alternate with those of others as one script would.
+fn native_origin(author: &Author) -> Origin {
+    let user = match author {
+        Author::Number(number) => number.0.into(),
+        Author::Name(name) => crc32fast::hash(name.as_bytes()).into(),
+    };
+    Origin { user, ..Origin::default() }
 }

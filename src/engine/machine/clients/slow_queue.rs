@@ -11,7 +11,8 @@
 //!   script from a short one but running it, so this is what a new connection waits for.
 //! * `quick-work-goes-first`: Second and full attempts each have a lane, which runs one at a time. The lane then rests for as
 //!   long as the attempt took, up to [`REST_MAX`], or three times as long if it was undone. It rests even if nothing else
-//!   waits: clients that were refused during the attempt are in their backoff.
+//!   waits: clients that were refused during the attempt are in their backoff. The longer rest holds back a chain only if
+//!   the undone attempt was a chain's. Chains alternate with other full attempts.
 //! * `slow-write-keeps-its-place`: A write may be queued for only a second (`uncertain-write-is-decided`). It is then refused,
 //!   but its place for a full attempt is kept for its repeat. A place without a repeat never runs.
 //!
@@ -98,15 +99,20 @@ pub(super) struct SlowQueue {
 struct Lane {
     /// By kind.
     waiting: [Rotation<Waiting>; 2],
-    /// The end of the rest.
+    /// The writes that need a chain. Only the lane of full attempts has any.
+    chains: Rotation<Waiting>,
+    /// The end of the rest, and of that for chains.
     not_before: Time,
+    chains_not_before: Time,
+    /// The job that was taken last was among `chains`.
+    was_chain: bool,
     /// The time limit of an attempt. If its turn took longer, something else was the cause.
     attempt_max: Duration,
     /// The last attempt that causes a rest began in the turn of this time. The turn after its end shows how long it took.
     unmeasured: Option<Time>,
     /// That attempt was undone.
     was_undone: bool,
-    /// The kind of that attempt. The other kind goes next.
+    /// The kind of the last such attempt that was not a chain's. The other kind goes next.
     last: Option<Kind>,
 }
 
@@ -186,7 +192,8 @@ impl SlowQueue {
     }
 
     pub(super) fn len_of(&self, kind: Kind) -> usize {
-        self.second.waiting[kind as usize].len() + self.full.waiting[kind as usize].len()
+        let chains = if kind == Kind::Write { self.full.chains.len() } else { 0 };
+        self.second.waiting[kind as usize].len() + self.full.waiting[kind as usize].len() + chains
     }
 
     pub(super) fn write_bytes(&self) -> usize {
@@ -249,25 +256,37 @@ impl SlowQueue {
             }
         };
         self.write_bytes += job.write_bytes();
-        let lane = if attempt == Attempt::Full { &mut self.full } else { &mut self.second };
         self.places += 1;
         let place = Place { path: [origin.user, origin.script], number: self.places };
-        lane.waiting[kind as usize].push(&place.path, Waiting::new(job, place, deadline, self.service_time));
+        let waiting = Waiting::new(job, place, deadline, self.service_time);
+        self.rotation(kind, attempt).push(&place.path, waiting);
         Ok(())
+    }
+
+    fn rotation(&mut self, kind: Kind, attempt: Attempt) -> &mut Rotation<Waiting> {
+        match attempt {
+            Attempt::First | Attempt::Second => &mut self.second.waiting[kind as usize],
+            Attempt::Full => &mut self.full.waiting[kind as usize],
+            Attempt::Chain => &mut self.full.chains,
+        }
     }
 
     /// `slow-write-keeps-its-place`: the place that was kept for `write`, if that is a repeat.
     #[inline]
     pub(super) fn place_of(&mut self, write: &QueuedWrite) -> Option<&mut Waiting> {
         let place = self.vacant.remove(&write.connection())?;
-        let lane = &mut self.full.waiting[Kind::Write as usize];
-        let found = lane.find(&place.path, place.number, |waiting| waiting.place.number);
+        let found = self
+            .full
+            .writes()
+            .find_map(|writes| writes.find(&place.path, place.number, |waiting| waiting.place.number));
         found.filter(|old| matches!(&old.job, Job::Write(old) if old.command.op == write.command.op))
     }
 
     /// The attempt that a program of this kind may make now.
     pub(super) fn due(&self, kind: Kind) -> Option<Attempt> {
-        if self.full.is_due(kind, self.now) && !self.is_full_taken {
+        if kind == Kind::Write && self.full.is_chain_due(self.now) && !self.is_full_taken {
+            Some(Attempt::Chain)
+        } else if self.full.is_due(kind, self.now) && !self.is_full_taken {
             Some(Attempt::Full)
         } else if self.second.is_due(kind, self.now) && self.second_steps[kind as usize] < FAST_STEPS {
             Some(Attempt::Second)
@@ -278,11 +297,12 @@ impl SlowQueue {
 
     /// Takes the program whose attempt is [due](SlowQueue::due).
     pub(super) fn pop(&mut self, kind: Kind) -> Option<Job> {
-        let is_full = self.due(kind)? == Attempt::Full;
-        let lane = if is_full { &mut self.full } else { &mut self.second };
-        let waiting = lane.waiting[kind as usize].pop()?;
+        let attempt = self.due(kind)?;
+        let waiting = self.rotation(kind, attempt).pop()?;
         let job = self.release(waiting)?;
-        self.is_full_taken |= is_full;
+        if attempt.is_full() {
+            (self.is_full_taken, self.full.was_chain) = (true, attempt == Attempt::Chain);
+        }
         Some(job)
     }
 
@@ -296,7 +316,7 @@ impl SlowQueue {
                     self.second.on_attempt(kind, self.now, true);
                 }
             }
-            Attempt::Full => {
+            Attempt::Full | Attempt::Chain => {
                 self.full.on_attempt(kind, self.now, is_undone);
                 self.full_attempts += 1;
             }
@@ -313,8 +333,12 @@ impl SlowQueue {
 
     /// When a rest ends for which programs wait.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let awaited = |lane: &Lane| (lane.not_before > self.now && lane.len() > 0).then_some(lane.not_before);
-        earliest([awaited(&self.second), awaited(&self.full)])
+        let awaited = |end: Time, jobs: usize| (end > self.now && jobs > 0).then_some(end);
+        earliest([
+            awaited(self.second.not_before, self.second.units()),
+            awaited(self.full.not_before, self.full.units()),
+            awaited(self.full.chains_not_before, self.full.chains.len()),
+        ])
     }
 
     /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
@@ -322,13 +346,14 @@ impl SlowQueue {
         let queued_max = self.queued_max;
         let is_old = |job: &Job| matches!(job, Job::Write(write) if now.since(write.since) >= queued_max);
         let mut refusals = Vec::new();
-        self.full.waiting[Kind::Write as usize].for_each(&mut |waiting| {
+        let mut vacate = |waiting: &mut Waiting| {
             if !waiting.is_vacant && is_old(&waiting.job) && service_time < waiting.leaves_at {
                 (waiting.is_vacant, waiting.leaves_at) = (true, service_time + PLACE_KEPT_FOR);
                 self.vacant.insert(waiting.job.connection(), waiting.place);
                 refusals.push((waiting.job.requester(), no_turn(0)));
             }
-        });
+        };
+        self.full.writes().for_each(|writes| writes.for_each(&mut vacate));
         for job in
             self.take_if(|waiting| service_time >= waiting.leaves_at || !waiting.is_vacant && is_old(&waiting.job))
         {
@@ -346,7 +371,7 @@ impl SlowQueue {
 
     fn take_if(&mut self, is_taken: impl Fn(&Waiting) -> bool) -> Vec<Job> {
         let mut taken = Vec::new();
-        for rotation in self.second.waiting.iter_mut().chain(&mut self.full.waiting) {
+        for rotation in self.second.waiting.iter_mut().chain(&mut self.full.waiting).chain([&mut self.full.chains]) {
             rotation.take_if(&is_taken, &mut taken);
         }
         taken.into_iter().filter_map(|waiting| self.release(waiting)).collect()
@@ -371,7 +396,8 @@ impl Waiting {
     /// Puts the repeat of a write in its vacant place.
     pub(super) fn fill(&mut self, write: QueuedWrite) {
         let (deadline, service_time) = (write.deadline, write.service_since);
-        let job = Job::Write(QueuedWrite { attempt: Attempt::Full, ..write });
+        let Job::Write(old) = &self.job else { unreachable!("only writes keep their places") };
+        let job = Job::Write(QueuedWrite { attempt: old.attempt, ..write });
         *self = Waiting::new(job, self.place, deadline, service_time);
     }
 }
@@ -384,26 +410,47 @@ impl Lane {
     /// The last attempt has ended by `now`.
     fn begin_rest(&mut self, now: Time) {
         if let Some(began) = self.unmeasured.take() {
-            self.not_before = match self.was_undone {
+            let usual = now + now.since(began).min(REST_MAX);
+            let end = match self.was_undone {
                 true => now + now.since(began).min(self.attempt_max) * UNDONE_REST_FACTOR,
-                false => now + now.since(began).min(REST_MAX),
+                false => usual,
             };
+            self.not_before = self.not_before.max(end);
+            self.chains_not_before = self.chains_not_before.max(if self.was_chain { end } else { usual });
         }
     }
 
     fn len(&self) -> usize {
+        self.units() + self.chains.len()
+    }
+
+    /// Number of the jobs that are not among `chains`.
+    fn units(&self) -> usize {
         self.waiting.iter().map(Rotation::len).sum()
     }
 
-    /// Whether the rest is over, a job of this kind waits, and it is not the other kind's turn.
+    fn writes(&mut self) -> impl Iterator<Item = &mut Rotation<Waiting>> {
+        [&mut self.waiting[Kind::Write as usize], &mut self.chains].into_iter()
+    }
+
+    /// Whether the rest for chains is over, one waits, and it is not another job's turn.
+    fn is_chain_due(&self, now: Time) -> bool {
+        let must_yield = self.was_chain && self.units() > 0 && now >= self.not_before;
+        self.chains.len() > 0 && self.unmeasured.is_none() && now >= self.chains_not_before && !must_yield
+    }
+
+    /// Whether the rest is over, a job of this kind waits, and it is neither the other kind's turn nor a chain's.
     fn is_due(&self, kind: Kind, now: Time) -> bool {
         let (own, is_rested) = (self.waiting[kind as usize].len(), self.unmeasured.is_none() && now >= self.not_before);
-        is_rested && own > 0 && (self.last != Some(kind) || own == self.len())
+        is_rested && own > 0 && (self.last != Some(kind) || own == self.units()) && !self.is_chain_due(now)
     }
 
     /// An attempt that causes a rest has begun in the turn of `began`.
     fn on_attempt(&mut self, kind: Kind, began: Time, is_undone: bool) {
-        (self.unmeasured, self.last, self.was_undone) = (Some(began), Some(kind), is_undone);
+        (self.unmeasured, self.was_undone) = (Some(began), is_undone);
+        if !self.was_chain {
+            self.last = Some(kind);
+        }
     }
 }
 

@@ -11,13 +11,16 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Request, RequestOp};
 
+/// The longest time for which short writes pass the first long one.
+const PASSED_FOR_MAX: Duration = Duration::from_millis(100);
+
 /// A write that waits to be proposed.
 #[derive(Debug)]
 pub(super) struct QueuedWrite {
     pub(super) requester: Requester,
     pub(super) command: Command,
     pub(super) author: Author,
-    /// When it arrived, in real time and by the service clock.
+    /// When it arrived, in real time and by the service clock. The second begins again when a long write joins the short ones.
     pub(super) since: Time,
     pub(super) service_since: Time,
     pub(super) deadline: Time,
@@ -45,7 +48,10 @@ impl QueuedWrite {
     }
 }
 
-/// A queue of writes, in order of arrival, except that the long ones come last.
+/// A queue of writes, in order of arrival, except that short ones pass long ones.
+///
+/// The first long write joins the short ones once as many bytes as its own have passed it, or after [`PASSED_FOR_MAX`]. So
+/// neither kind starves.
 #[derive(Debug, Default)]
 pub(super) struct WriteQueue {
     queue: VecDeque<QueuedWrite>,
@@ -53,6 +59,8 @@ pub(super) struct WriteQueue {
     programs: usize,
     /// This many writes at the end are long, and were never taken.
     long: usize,
+    /// Since when short writes have passed the first long one, by the service clock, and their bytes.
+    passed: Option<(Time, usize)>,
 }
 
 impl WriteQueue {
@@ -85,11 +93,26 @@ impl WriteQueue {
     pub(super) fn push(&mut self, write: QueuedWrite, is_long: bool) {
         self.bytes += write.bytes;
         self.programs += usize::from(write.program().is_some());
+        if !is_long && self.long > 0 {
+            self.pass_first_long(write.service_since, write.bytes);
+        }
         match is_long || self.long == 0 {
             true => self.queue.push_back(write),
             false => self.queue.insert(self.len() - self.long, write),
         }
         self.long += usize::from(is_long);
+    }
+
+    /// A short write of `bytes` arrives while long ones wait.
+    fn pass_first_long(&mut self, service_time: Time, bytes: usize) {
+        let index = self.len() - self.long;
+        let (first, (since, passed)) = (&mut self.queue[index], self.passed.get_or_insert((service_time, 0)));
+        if *passed < first.bytes && service_time.since(*since) < PASSED_FOR_MAX {
+            *passed += bytes;
+        } else {
+            first.service_since = service_time; // or short writes would be refused for its wait
+            (self.long, self.passed) = (self.long - 1, None);
+        }
     }
 
     /// Puts back the write that was taken last.
@@ -102,7 +125,7 @@ impl WriteQueue {
     /// The next attempt of the first write, if that is a program or has its turn for a chain.
     pub(super) fn first_attempt(&self) -> Option<Attempt> {
         let first = self.queue.front()?;
-        (first.program().is_some() || first.attempt == Attempt::Full).then_some(first.attempt)
+        (first.program().is_some() || first.attempt.is_full()).then_some(first.attempt)
     }
 
     /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
@@ -112,7 +135,9 @@ impl WriteQueue {
             return None;
         }
         let write = self.queue.pop_front()?;
-        self.long = self.long.min(self.len());
+        if self.long > self.len() {
+            (self.long, self.passed) = (self.len(), None);
+        }
         self.bytes -= write.bytes;
         self.programs -= usize::from(write.program().is_some());
         assert!(
@@ -135,6 +160,7 @@ impl WriteQueue {
     fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
         let mut taken = Vec::new();
         self.long = self.queue.range(self.len() - self.long..).filter(|write| !is_taken(write)).count();
+        self.passed.take_if(|_| self.long == 0);
         let (bytes, programs) = (&mut self.bytes, &mut self.programs);
         self.queue.retain(|write| {
             let is_taken = is_taken(write);
@@ -195,5 +221,47 @@ fn op_bytes(op: &Op) -> usize {
         Op::Del { key, .. } => key.len(),
         Op::Cas { key, expect: Expect::Value(old), value, .. } => key.len() + old.len() + value.len(),
         Op::Cas { key, expect: Expect::Version(_), value, .. } => key.len() + value.len(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::Writer;
+    use crate::machine::RequestId;
+    use synod_paxos::LogTime;
+
+    fn write(bytes: usize, now: Time) -> QueuedWrite {
+        let writer = Writer::Client { id: 1, valid_until: LogTime(0) };
+        QueuedWrite {
+            requester: Requester::Client(RequestId { connection: 1, request: 1 }),
+            command: Command { writer, number: 1, low: 1, op: Op::Settle },
+            author: Author::NOBODY,
+            since: now,
+            service_since: now,
+            deadline: now,
+            bytes,
+            attempt: Attempt::First,
+            has_waited: false,
+        }
+    }
+
+    #[test]
+    fn long_writes_get_their_turns_while_short_ones_keep_the_queue_busy() {
+        const LONG: usize = 70_000;
+        // One short write arrives and one write leaves every 10 ms.
+        for (short, expected) in [(60_000, [3, 7]), (100, [11, 23])] {
+            let (mut queue, mut turns) = (WriteQueue::default(), Vec::new());
+            [LONG, LONG, short].into_iter().for_each(|bytes| queue.push(write(bytes, Time::ZERO), bytes == LONG));
+            for turn in 1..100 {
+                let now = Time::from_millis(10 * turn);
+                queue.push(write(short, now), false);
+                assert!(queue.wait(now, false) <= Duration::from_millis(30));
+                if queue.pop_fitting(0, true).unwrap().bytes == LONG {
+                    turns.push(turn);
+                }
+            }
+            assert_eq!(turns, expected);
+        }
     }
 }

@@ -89,6 +89,25 @@ fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
 }
 
 #[test]
+fn the_entry_that_replaces_the_last_part_of_a_chain_needs_no_pause_for_it() {
+    let (mut cluster, leader) = started();
+    let last = cluster.machine(leader).replica().first_open().0 + 7;
+    cluster.holds = Some(Box::new(
+        move |_, input| matches!(input, Input::Paxos { message: Message::Accept { slot, .. }, .. } if slot.0 == last),
+    ));
+    cluster.write(leader, program("spread k 75"));
+    cluster.run(SOON);
+    assert!(cluster.machine(others(leader)[0]).state().completing_bytes() > 6 << 20);
+    cluster.stop_node(leader);
+    cluster.holds = Some(Box::new(|_, input| {
+        assert!(!matches!(input, Input::Paxos { message: Message::Pause { ms: 1.. }, .. }));
+        false
+    }));
+    let new = cluster.leader();
+    assert_eq!(write(&mut cluster, new, "get k0"), ";");
+}
+
+#[test]
 fn the_next_leader_has_a_large_reply_until_its_client_releases_it() {
     let (mut cluster, leader) = started();
     let first = cluster.submit(leader, None, request("take k 450000"));

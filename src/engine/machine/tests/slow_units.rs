@@ -229,6 +229,28 @@ fn small_writes_wait_for_at_most_one_chain_and_pass_other_long_writes() {
 }
 
 #[test]
+fn a_chain_does_not_wait_for_the_long_rest_after_an_endless_script_and_does_not_shorten_it() {
+    for op in [put("large", &"v".repeat(4 << 20)), program("spread k 40")] {
+        let mut flood = uploads(0, &op);
+        flood.sync = MS;
+        send(&mut flood.cluster, 1, flood.leader, &write("loop bad 999999"));
+        flood.run(1_100);
+        flood.assert_serves_newcomer(&Ask::Write(op), 900);
+        let slow = send(&mut flood.cluster, 2, flood.leader, &write("loop other 2000"));
+        flood.run(1_200);
+        assert_eq!(answer(&flood.cluster, slow), Err(Code::Busy));
+    }
+}
+
+#[test]
+fn chains_alternate_with_slow_units() {
+    let mut flood = uploads(3, &put("large", &"v".repeat(4 << 20)));
+    for ask in [write, read] {
+        flood.assert_serves_newcomer(&ask("loop k 2000"), 900);
+    }
+}
+
+#[test]
 fn native_writes_go_before_programs_for_which_the_turn_has_no_time() {
     let (mut cluster, leader) = started();
     for connection in 0..4 {

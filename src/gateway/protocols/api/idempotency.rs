@@ -11,9 +11,11 @@ use synod_proto::wire::{Request, RequestOp};
 
 /// Maximum bytes of a key.
 const KEY_BYTES_MAX: usize = 255;
-/// Maximum time for the node's attempts. With the five seconds that pauses may add, it is shorter than the grace of a client
-/// record. So the last attempt of a request that arrives within the minute still finds the record.
-pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(8);
+/// Maximum time for the node's attempts, by the service clock.
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// The same in real time, with pauses. A time limit ends a second after the deadline, and so within the 15 s of grace of a
+/// client record. So the last attempt of a request that arrives within the minute still finds the record.
+pub(super) const PAUSED_TIMEOUT_MAX: Duration = Duration::from_secs(13);
 
 /// The name under which the cluster knows a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -426,6 +426,9 @@ impl ApiSession {
     fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
         let timeout = context.shared.config.request_timeout.min(limit);
         let next = (self.cluster).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
+        if matches!(&self.phase, Phase::Running(running) if running.name.is_some()) {
+            self.cluster.limit_delay(context.now + idempotency::PAUSED_TIMEOUT_MAX);
+        }
         self.follow(context, next);
     }
 
