@@ -89,6 +89,25 @@ fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
 }
 
 #[test]
+fn the_entry_that_replaces_the_last_part_of_a_chain_needs_no_pause_for_it() {
+    let (mut cluster, leader) = started();
+    let last = cluster.machine(leader).replica().first_open().0 + 7;
+    cluster.holds = Some(Box::new(
+        move |_, input| matches!(input, Input::Paxos { message: Message::Accept { slot, .. }, .. } if slot.0 == last),
+    ));
+    cluster.write(leader, program("spread k 75"));
+    cluster.run(SOON);
+    assert!(cluster.machine(others(leader)[0]).state().completing_bytes() > 6 << 20);
+    cluster.stop_node(leader);
+    cluster.holds = Some(Box::new(|_, input| {
+        assert!(!matches!(input, Input::Paxos { message: Message::Pause { ms: 1.. }, .. }));
+        false
+    }));
+    let new = cluster.leader();
+    assert_eq!(write(&mut cluster, new, "get k0"), ";");
+}
+
+#[test]
 fn the_next_leader_has_a_large_reply_until_its_client_releases_it() {
     let (mut cluster, leader) = started();
     let first = cluster.submit(leader, None, request("take k 450000"));
@@ -128,8 +147,11 @@ fn each_large_write_meets_the_disk_check_with_its_true_size() {
     let reserve = cluster.machine(leader).settings.disk_reserve;
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + 19_000_000));
     cluster.run(SOON);
-    let puts = ["a", "b", "c"].map(|key| cluster.write(leader, put_of(key, vec![0; 8_000_000])));
-    cluster.run(5 * SOON);
+    let puts = ["a", "b", "c"].map(|key| {
+        let put = cluster.write(leader, put_of(key, vec![0; 8_000_000]));
+        cluster.run(2 * SOON); // for two heartbeats, the leader also subtracts what the followers' reports already include
+        put
+    });
     assert_eq!(puts.map(|put| answer(&cluster, put).err()), [None, None, Some(Code::NoSpace)]);
 
     // Deletes may use most of the reserve, and writes that add data none of it.
