@@ -6,9 +6,6 @@
 //! A collection is written alone, and a large one in several parts, one after another. Other clients see a valid
 //! collection after each part. If one of them changes it, the next part fails: it could contradict that change, and leave
 //! a sorted set with two scores for one member.
-//!
-//! An element that is too large for one part together with its index takes two parts, and is in the index alone between
-//! them. Only a member of a sorted set or a pending stream entry with names above 16 MiB is that large.
 
 use super::entry::Entry;
 use crate::cli::Global;
@@ -20,7 +17,7 @@ use std::ops::Range;
 use std::time::Duration;
 use synod_client::options::CLOSE_TIMEOUT;
 use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
-use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
+use synod_proto::kv::elements::{ELEMENTS_MAX, Load};
 use synod_proto::kv::{Action, Answer, Condition, Op, Ttl, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Content, in_write_order};
@@ -39,8 +36,6 @@ struct Batch {
     bytes: usize,
     /// Of a collection: the elements that are in flight, counted [`in_write_order`]. Those before them are written.
     ranks: Range<usize>,
-    /// The first of those elements takes two parts, and its index is written.
-    has_index: bool,
     /// The version that its last part has given the collection.
     version: Option<NonZeroU64>,
     /// The outcome of its transaction is unknown, and being settled.
@@ -110,27 +105,18 @@ impl Batch {
             if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
                 break;
             }
-            let is_split = bytes > ELEMENTS_BYTES_MAX;
-            if !is_split || self.has_index {
-                elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
-                self.ranks.end += 1;
-            }
-            elements.extend(index.filter(|_| !self.has_index).map(|index| (index.into(), Bytes::new())));
+            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+            elements.extend(index.map(|index| (index.into(), Bytes::new())));
+            self.ranks.end += 1;
         }
         Op::Load(Box::new(Load {
             key: entry.key.clone(),
             kind: *kind as u8,
             continues: self.version,
             if_absent: is_if_absent,
-            ttl: if self.version.is_none() { entry.ttl } else { Ttl::Keep },
+            ttl: if start == 0 { entry.ttl } else { Ttl::Keep },
             elements,
         }))
-    }
-
-    /// The part in flight was written at this revision.
-    fn advance(&mut self, revision: u64) {
-        self.has_index = self.ranks.is_empty();
-        (self.ranks.start, self.version) = (self.ranks.end, NonZeroU64::new(revision));
     }
 }
 
@@ -276,7 +262,7 @@ impl Writer {
                     );
                 }
                 _ if batch.elements().is_some_and(|all| batch.ranks.end < all) => {
-                    batch.advance(done.revision);
+                    (batch.ranks.start, batch.version) = (batch.ranks.end, NonZeroU64::new(done.revision));
                     return self.submit(batch);
                 }
                 _ => self.written += batch.entries.len() as u64,
@@ -300,7 +286,7 @@ impl Writer {
 
     fn fail(&mut self, batch: &Batch, end: End) {
         let is_split = batch.elements().is_some_and(|all| batch.ranks.len() < all);
-        if batch.version.is_some() || is_split && end.is_maybe_done() {
+        if is_split && (batch.ranks.start > 0 || end.is_maybe_done()) {
             self.incomplete.push(batch.entries[0].key.clone());
         }
         let line = batch.line;
@@ -314,6 +300,7 @@ impl Writer {
 mod tests {
     use super::*;
     use synod_engine::kv::Tree;
+    use synod_proto::kv::command::VALUE_BYTES_MAX;
     use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
     use synod_redis::dump::{Builder, Element};
     use synod_redis::layout::Kind;
@@ -356,25 +343,28 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_elements_that_a_script_can_store_are_imported() {
-        let large = vec![b'l'; ELEMENT_BYTES_MAX - 32];
-        let members = [&b"a"[..], &large, b"z"].map(|name| Element::Scored(name, 1.0));
-        for (kind, whole, parts) in [
-            (Kind::List, built(Kind::List, [Element::Item(&large)].into_iter()), 1),
-            (Kind::SortedSet, built(Kind::SortedSet, members.into_iter()), 4),
+    fn an_element_is_written_with_its_index_or_refused_beforehand() {
+        let large = vec![b'l'; ELEMENT_BYTES_MAX - 128];
+        let (longest, too_long) = (&large[..VALUE_BYTES_MAX], &large[..VALUE_BYTES_MAX + 128]);
+        let pending = |owner| {
+            let pending = Pending { delivered_ms: 1, deliveries: 1, owner };
+            vec![Element::Group(b"g", Group::default()), Element::Pending(b"g", Id(1), pending)]
+        };
+        for (kind, elements, is_accepted) in [
+            (Kind::List, vec![Element::Item(&large), Element::Item(longest)], true),
+            (Kind::SortedSet, vec![Element::Scored(b"a", 1.0), Element::Scored(longest, 1.0)], true),
+            (Kind::SortedSet, vec![Element::Scored(b"a", 1.0), Element::Scored(too_long, 1.0)], false),
+            (Kind::Stream, pending(&longest[1..]), true),
+            (Kind::Stream, pending(too_long), false),
         ] {
-            let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::After(9));
-            let (mut batch, mut written) = (Batch::default(), Tree::default());
-            batch.entries.push(Entry { key, content, ttl });
-            for part in 1..=parts {
-                let op = RequestOp::Write(batch.next_op(false));
-                assert_eq!(op.check(), Ok(()));
-                let RequestOp::Write(Op::Load(load)) = op else { panic!() };
-                assert_eq!(load.ttl == ttl, part == 1);
-                load.elements.iter().for_each(|(subkey, value)| _ = written.insert(subkey, value));
-                batch.advance(part);
+            let content = Content::Collection(kind, built(kind, elements.into_iter()));
+            let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
+            assert_eq!(entry.check().is_ok(), is_accepted, "{kind:?}");
+            let mut batch = Batch { entries: vec![entry], ..Batch::default() };
+            while is_accepted && Some(batch.ranks.end) != batch.elements() {
+                batch.ranks.start = batch.ranks.end;
+                assert_eq!(RequestOp::Write(batch.next_op(false)).check(), Ok(()), "{kind:?}");
             }
-            assert!(written == whole && Some(batch.ranks.end) == batch.elements(), "{kind:?}");
         }
     }
 }
