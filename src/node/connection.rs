@@ -164,7 +164,7 @@ impl Connection {
         self.writable && (!buffers.output.is_empty() || self.transport.has_output())
     }
 
-    /// Reads about `budget` bytes at most, through `scratch`. Returns the number of bytes.
+    /// Reads `budget` bytes at most, through `scratch`. Returns the number of bytes.
     pub(crate) fn fill(
         &mut self,
         buffers: &mut Buffers,
@@ -182,13 +182,14 @@ impl Connection {
     fn read(&mut self, buffers: &mut Buffers, now: Time, budget: usize, scratch: &mut [u8]) -> (usize, Fill) {
         let mut taken = 0;
         while taken < budget {
-            match self.transport.read(scratch) {
+            let wanted = scratch.len().min(budget - taken);
+            match self.transport.read(&mut scratch[..wanted]) {
                 Ok(0) => return (taken, Fill::End),
                 Ok(count) => {
                     taken += count;
                     self.received_at = now;
                     buffers.append(&scratch[..count]);
-                    if self.transport.is_drained(count, scratch.len()) && !self.is_ending {
+                    if self.transport.is_drained(count, wanted) && !self.is_ending {
                         self.readable = false;
                         return (taken, Fill::Drained);
                     }
@@ -279,7 +280,7 @@ mod tests {
         connection.note_ready(true, false, false);
         let (count, fill) = connection.fill(&mut Buffers::default(), Time::ZERO, 20_000, &mut scratch);
         assert!(matches!(fill, Fill::Budget), "{fill:?}");
-        assert!((20_000..20_000 + SCRATCH).contains(&count) && connection.may_read());
+        assert!(count == 20_000 && connection.may_read(), "{count}");
         drop(far);
     }
 

@@ -55,8 +55,7 @@ impl Server {
                 0 => left,
                 missing => left.min(missing),
             };
-            let chunk_bytes = bytes.min(self.scratch.len());
-            let (count, fill) = connection.fill(buffers, now, bytes, &mut self.scratch[..chunk_bytes]);
+            let (count, fill) = connection.fill(buffers, now, bytes, &mut self.scratch);
             self.gateway.monitor().metrics.bytes_in += count as u64;
             allowance = Some(left.saturating_sub(count));
             match fill {
