@@ -110,6 +110,8 @@ impl Batch {
     /// # Errors
     /// Why nodes could not decode it. The batch is unchanged.
     pub fn try_push(&mut self, command: &Command) -> Result<(), DecodeError> {
+        // At once, or the bytes that follow a large value would double the buffer.
+        self.body.reserve(command_bytes(command));
         command::put_decodable(command, &mut self.body)?;
         self.count += 1;
         Ok(())
@@ -559,5 +561,20 @@ mod tests {
         let crc = crc32fast::hash(&body);
         let entry = parse(body.into(), crc).expect("the head is whole");
         assert!(matches!(commands(&entry), Err(DecodeError::OutOfRange { field: "command count", .. })));
+    }
+
+    #[test]
+    fn a_large_command_takes_no_more_memory_than_its_size() {
+        let mut writer = crate::wire::effect::EffectWriter::default();
+        writer.push(crate::kv::effect::Effect::Insert { key: b"z", subkey: &[0; 100_000], value: b"" }).unwrap();
+        let effects = crate::kv::effect::Effects {
+            base: Slot(1),
+            is_conditional: false,
+            encoded: writer.finish(),
+            reply: Some(":1".into()),
+        };
+        let mut batch = Batch::new(LogTime(1), Some(0), 0);
+        batch.try_push(&command(Op::Effects(effects))).unwrap();
+        assert_eq!(batch.body.capacity(), batch.bytes());
     }
 }
