@@ -496,7 +496,7 @@ impl<F: Files> Turn<F> {
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
                 Directive::AuthorOfForward(author) => principal = author.to_principal(),
-                Directive::SendFreeMemory { to, bytes } => env.send(to, 0, Frame::FreeMemory { bytes }),
+                Directive::SendFreeMemory { to, bytes, usage } => env.send(to, 0, Frame::FreeMemory { bytes, usage }),
                 Directive::Forward { id, to, relay, request, heartbeat } => {
                     env.forwarded(id, to, relay);
                     let principal = std::mem::take(&mut principal);

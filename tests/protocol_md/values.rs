@@ -257,7 +257,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
                 ..Default::default()
             }),
         ),
-        ("free-memory", 0, Frame::FreeMemory { bytes: 384 << 20 }),
+        ("free-memory", 0, Frame::FreeMemory { bytes: 384 << 20, usage: 64 << 20 }),
         ("debug", 12, Frame::Debug { line: Bytes::from_static(b"json slots 9 1") }),
         ("debug-reply", 12, Frame::DebugReply { text: Bytes::from_static(b"{\"last\":8,\"slots\":[]}\nOK\n") }),
         ("snapshot-offer", 0, Frame::Transfer(offer)),

@@ -122,7 +122,7 @@ impl Role {
             (Role::To(from), Frame::Paxos(message)) => Input::Answer { from, message },
             (Role::From(from), Frame::Roster { founded, roster }) => Input::Roster { from, founded, roster },
             (Role::From(from), Frame::Progress(progress)) => Input::Progress { from, progress },
-            (Role::From(from), Frame::FreeMemory { bytes }) => Input::FreeMemory { from, bytes },
+            (Role::From(from), Frame::FreeMemory { bytes, usage }) => Input::FreeMemory { from, bytes, usage },
             (Role::From(from), Frame::Transfer(transfer)) => {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });

@@ -80,8 +80,8 @@ pub enum Input {
     },
     /// A peer's report about itself.
     Progress { from: NodeId, progress: Progress },
-    /// How far a peer is below its memory limit.
-    FreeMemory { from: NodeId, bytes: u64 },
+    /// How far a peer is below its memory limit, and its usage at that time.
+    FreeMemory { from: NodeId, bytes: u64, usage: u64 },
     /// A client's request that a peer forwards.
     Forward {
         from: NodeId,
@@ -159,8 +159,8 @@ pub enum Directive {
     SendRoster { to: NodeId, founded: bool, roster: Vec<RosterEntry> },
     /// Send this node's report to a peer.
     SendProgress { to: NodeId, progress: Progress },
-    /// Tell a peer how far this node is below its memory limit.
-    SendFreeMemory { to: NodeId, bytes: u64 },
+    /// Tell a peer how far this node is below its memory limit, and its usage at that time.
+    SendFreeMemory { to: NodeId, bytes: u64, usage: u64 },
     /// Forward a client's request to the leader.
     Forward {
         /// Of the client.

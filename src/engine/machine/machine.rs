@@ -292,7 +292,7 @@ impl Machine {
             // Here too, `after_step` can wait for the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, directives),
             Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
-            Input::FreeMemory { from, bytes } => return self.on_free_memory(from, bytes),
+            Input::FreeMemory { from, bytes, usage } => return self.on_free_memory(from, bytes, usage),
             Input::Memory(memory) => return self.on_memory(memory, directives),
             Input::ChosenRead { to, first, entries } => self.replica.send_chosen(to, first, entries, &mut self.out),
             Input::Reread { records, more } => {

@@ -49,10 +49,11 @@ impl Machine {
             return;
         }
         let progress = self.own_progress(now);
+        let measured = self.reports.measured_memory(self.settings.node);
         for to in readers {
             directives.push(Directive::SendProgress { to, progress: progress.clone() });
-            let memory = self.memory.last().filter(|_| identity.both_know(to, FEATURE_FREE_MEMORY));
-            directives.extend(memory.map(|memory| Directive::SendFreeMemory { to, bytes: memory.free_bytes() }));
+            let memory = measured.filter(|_| identity.both_know(to, FEATURE_FREE_MEMORY));
+            directives.extend(memory.map(|(bytes, usage)| Directive::SendFreeMemory { to, bytes, usage }));
         }
     }
 

@@ -22,7 +22,7 @@ const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 pub(super) struct Reports {
     /// At most one for each member.
     last: BTreeMap<NodeId, Report>,
-    /// The free memory of each member that measures it, and this node's usage when it learned that; bytes.
+    /// The free memory of each member that measures it, and that member's usage at the time; bytes.
     free_memory: BTreeMap<NodeId, (u64, u64)>,
     /// The members whose security a dial has found too weak, and when.
     weaknesses: BTreeMap<NodeId, (Time, Weakness)>,
@@ -64,9 +64,14 @@ impl Reports {
         self.free_memory.insert(member, (bytes, usage));
     }
 
-    /// The free memory of a member at this `usage`. Data that was added since its report will take memory there too.
+    /// The free memory and the usage of a member at its last measurement.
+    pub(super) fn measured_memory(&self, member: NodeId) -> Option<(u64, u64)> {
+        self.free_memory.get(&member).copied()
+    }
+
+    /// The free memory of a member at this `usage`. Data that it did not have yet will take memory there too.
     pub(super) fn free_memory(&self, member: NodeId, usage: u64) -> Option<u64> {
-        let (bytes, usage_then) = *self.free_memory.get(&member)?;
+        let (bytes, usage_then) = self.measured_memory(member)?;
         Some(bytes.saturating_sub(usage.saturating_sub(usage_then)))
     }
 

@@ -47,7 +47,7 @@ impl EventLog {
     pub fn push(&mut self, at: Time, event: Event) {
         // Reports between all pairs of nodes would soon displace everything else.
         if let Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _) = &event
-            && frame.name == "PROGRESS"
+            && matches!(frame.name, "PROGRESS" | "FREE_MEMORY")
         {
             return;
         }
@@ -192,6 +192,7 @@ impl fmt::Display for LoggedEvent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use synod_proto::wire::Frame;
 
     fn numbers(event_log: &EventLog, from: Position) -> (u64, Vec<u16>) {
         let (missed, events) = event_log.since(from);
@@ -215,6 +216,15 @@ mod tests {
         assert_eq!((missed, kept.len(), kept[0]), (3, EVENTS_MAX, 3));
         assert_eq!(numbers(&event_log, event_log.last(2)).1, [4097, 4098]);
         assert_eq!(numbers(&event_log, event_log.end()), (0, vec![]));
+    }
+
+    #[test]
+    fn regular_reports_are_not_recorded() {
+        let mut event_log = EventLog::default();
+        for frame in [Frame::Progress(Default::default()), Frame::FreeMemory { bytes: 1, usage: 1 }] {
+            event_log.push(Time::ZERO, Event::Received(NodeId(2), FrameSummary::of(&frame, 0)));
+        }
+        assert_eq!(event_log.count(), 0);
     }
 
     #[test]

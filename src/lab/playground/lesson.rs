@@ -136,7 +136,8 @@ enum Event<'a> {
 /// The run as a Mermaid diagram. An arrow stands where its message arrives or is lost.
 fn diagram(journal: &Journal) -> String {
     let step_of = |moment: usize| journal.step_ends.partition_point(|end| *end <= moment);
-    let is_heartbeat = |message: &MessageRecord| matches!(&*message.kind, "HEARTBEAT" | "HEARTBEAT_ACK" | "PROGRESS");
+    let is_heartbeat =
+        |message: &MessageRecord| matches!(&*message.kind, "HEARTBEAT" | "HEARTBEAT_ACK" | "PROGRESS" | "FREE_MEMORY");
     let mut heartbeats = vec![0; journal.step_ends.len() + 1];
     for message in journal.messages.iter().filter(|message| is_heartbeat(message)) {
         heartbeats[step_of(message.sent)] += 1;

@@ -482,8 +482,8 @@ impl Stage {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
                 Effect::AuthorOfForward(_) => unreachable!("the clients of a stage name no user"),
-                Effect::SendFreeMemory { to, bytes } => {
-                    self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes }.into(), first_line);
+                Effect::SendFreeMemory { to, bytes, usage } => {
+                    self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes, usage }.into(), first_line);
                 }
                 Effect::Forward { to, relay, request, heartbeat, .. } => {
                     let input = Input::Forward { from: id, relay, request, heartbeat };

@@ -42,7 +42,7 @@ impl MessageFilter {
                 "->" => filter.from = std::mem::take(&mut filter.to),
                 only if only.starts_with('#') => filter.only = Some(number(&only[1..], 1..=WAITING_MAX as u64)?),
                 kind if kind.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_') => {
-                    if Words::of(kind).is_none() && kind != "PROGRESS" {
+                    if Words::of(kind).is_none() && !matches!(kind, "PROGRESS" | "FREE_MEMORY") {
                         return Err(format!("there is no message {kind}"));
                     }
                     filter.kinds.push(kind.into());

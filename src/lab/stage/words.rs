@@ -37,7 +37,7 @@ impl Stage {
     pub(super) fn is_shown(&self, kind: &str) -> bool {
         match kind {
             "HEARTBEAT" | "HEARTBEAT_ACK" => self.shown.heartbeats,
-            "PROGRESS" => self.shown.reports,
+            "PROGRESS" | "FREE_MEMORY" => self.shown.reports,
             "ROSTER" => self.shown.founding,
             _ => true,
         }
@@ -153,7 +153,7 @@ impl Stage {
                 let config = progress.config.as_ref().map_or(1, |config| config.number);
                 format!("{kind} applied={} config={config}", progress.applied)
             }
-            Input::FreeMemory { bytes, .. } => format!("{kind} bytes={bytes}"),
+            Input::FreeMemory { bytes, usage, .. } => format!("{kind} bytes={bytes} usage={usage}"),
             Input::Forward { request, .. } => format!("{kind} {}", of_request(&request.op)),
             Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
             other => unreachable!("{other:?} is no message"),

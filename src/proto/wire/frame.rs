@@ -235,7 +235,10 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             put_roster(roster, out);
         }
         Frame::Progress(report) => progress::put_progress(report, out),
-        Frame::FreeMemory { bytes } => out.u64(*bytes),
+        Frame::FreeMemory { bytes, usage } => {
+            out.u64(*bytes);
+            out.u64(*usage);
+        }
         Frame::Transfer(transfer) => transfer::put_transfer(transfer, out),
         Frame::Forward { principal, request, heartbeat } => {
             out.length16(principal.len());
@@ -271,7 +274,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
             detail: from.text16(WORDS_BYTES_MAX, "detail")?,
         },
         FrameType::Progress => Frame::Progress(progress::take_progress(from)?),
-        FrameType::FreeMemory => Frame::FreeMemory { bytes: from.u64("bytes")? },
+        FrameType::FreeMemory => Frame::FreeMemory { bytes: from.u64("bytes")?, usage: from.u64("usage")? },
         FrameType::Roster => Frame::Roster { founded: from.flag("founded")?, roster: take_roster(from)? },
         FrameType::SnapshotOffer => Frame::Transfer(transfer::take_offer(from)?),
         FrameType::SnapshotAsk => Frame::Transfer(transfer::take_ask(from)?),

@@ -59,8 +59,8 @@ pub enum Frame {
         /// Explanation for a person, at most 1 KiB.
         detail: String,
     },
-    /// Between nodes, after a PROGRESS: how far the sender's process is below its memory limit.
-    FreeMemory { bytes: u64 },
+    /// Between nodes, after a PROGRESS: how far the sender's process is below its memory limit, and its usage at that time.
+    FreeMemory { bytes: u64, usage: u64 },
 }
 
 impl Frame {

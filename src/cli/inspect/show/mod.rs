@@ -65,7 +65,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             "connected": of.connected.iter().map(|node| node.0).collect::<Vec<_>>(),
             "config": of.config.as_ref().map(ToString::to_string),
         }),
-        Frame::FreeMemory { bytes } => json!({ "bytes": bytes }),
+        Frame::FreeMemory { bytes, usage } => json!({ "bytes": bytes, "usage": usage }),
         Frame::Transfer(of) => transfer(of),
         Frame::Forward { principal, request: of, heartbeat } => {
             let mut fields = Map::new();

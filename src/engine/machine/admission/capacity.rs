@@ -12,8 +12,9 @@ use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
+use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
 
-/// A unit may take this fraction of a member's free memory. The rest serves other requests, and what the estimate misses.
+/// Whatever the quota, a unit may take this fraction of a member's free memory.
 const FREE_MEMORY_PER_UNIT: u64 = 2;
 /// However little is free, a unit may take this much, so that deletes go on. It is about what one entry takes; bytes.
 const MEASURED_UNIT_BYTES_MIN: u64 = 8 << 20;
@@ -61,25 +62,27 @@ impl Machine {
         limits.has_chains = self.state.has(Capability::Chains);
     }
 
-    /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota counts only where the memory is
-    /// not known, because a full quota may leave too little to pop one element.
+    /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota alone counts only where the memory
+    /// is not known, because a full quota may leave too little to pop one element.
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
         let usage = self.state.usage();
         let scaled = |bytes: u64| (bytes * self.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
         let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
         let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
-        let Some(free) = self.reports.free_memory(node, usage) else { return by_quota };
-        let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
+        let is_connected = self.identity.links.connected().contains(&node);
+        // A member that was rolled back to an older build would never replace its last report.
+        let is_outdated = is_connected && !self.identity.both_know(node, FEATURE_FREE_MEMORY);
+        let Some(free) = self.reports.free_memory(node, usage).filter(|_| !is_outdated) else { return by_quota };
+        let bytes = (free / FREE_MEMORY_PER_UNIT).max(by_quota.bytes.min(free)).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
         // An absent member cannot take back a low report, and will probably start with a compact heap.
-        let is_present = node == self.settings.node || self.identity.links.connected().contains(&node);
-        if is_present { measured } else { measured.max(by_quota) }
+        if is_connected || node == self.settings.node { measured } else { measured.max(by_quota) }
     }
 
-    /// A member, which may be this node, has measured its memory.
-    pub(in crate::machine) fn on_free_memory(&mut self, node: NodeId, bytes: u64) {
+    /// A peer has measured its memory, at its own `usage`.
+    pub(in crate::machine) fn on_free_memory(&mut self, node: NodeId, bytes: u64, usage: u64) {
         if self.replica.membership().is_member(node) {
-            self.reports.note_free_memory(node, bytes, self.state.usage());
+            self.reports.note_free_memory(node, bytes, usage);
         }
     }
 
@@ -96,7 +99,7 @@ impl Machine {
     pub(in crate::machine) fn on_memory(&mut self, memory: Memory, directives: &mut Vec<Directive>) {
         let usage = self.state.usage();
         let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
-        self.on_free_memory(self.settings.node, memory.free_bytes());
+        self.reports.note_free_memory(self.settings.node, memory.free_bytes(), usage);
         self.fit_history();
         self.note_reply_room();
         directives.extend(change.map(|is_short| match is_short {

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
+use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
 use synod_proto::wire::{Code, Request, RequestOp};
 
 const SOON: Duration = Duration::from_millis(200);
@@ -161,7 +162,7 @@ fn a_unit_is_stopped_before_it_fills_the_memory_of_the_smallest_member() {
 }
 
 #[test]
-fn a_unit_may_take_half_of_the_least_free_memory_whatever_the_quota() {
+fn a_unit_is_limited_by_the_least_free_memory() {
     let (mut cluster, leader) = started();
     let small = others(leader)[0];
     let memory = |free_mebibytes: u64| Memory { limit: 1 << 30, used: (1024 - free_mebibytes) << 20 };
@@ -172,10 +173,16 @@ fn a_unit_may_take_half_of_the_least_free_memory_whatever_the_quota() {
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 25"), ";");
 
-    cluster.measure_memory(small, memory(40));
-    cluster.run(SOON);
-    let refusal = write(&mut cluster, leader, "take l 800000");
-    assert!(refusal.contains(&format!("20 MiB that {small} can spare")) && refusal.contains("LTRIM"), "{refusal}");
+    // Half of the free memory, or more if the quota would allow it.
+    for (free, spared) in [(100, 50), (40, 32), (20, 20)] {
+        cluster.measure_memory(small, memory(free));
+        cluster.run(SOON);
+        let refusal = write(&mut cluster, leader, "take l 2000000");
+        assert!(
+            refusal.contains(&format!("{spared} MiB that {small} can spare")) && refusal.contains("LTRIM"),
+            "{refusal}"
+        );
+    }
     cluster.measure_memory(small, memory(0));
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "take l 1"), "0123456789;", "small removals go on");
@@ -184,4 +191,23 @@ fn a_unit_may_take_half_of_the_least_free_memory_whatever_the_quota() {
     cluster.run(SOON);
     let refusal = write(&mut cluster, leader, "take l 1200000");
     assert!(refusal.contains(&format!("32 MiB that {small} can spare")), "its last report has lapsed: {refusal}");
+
+    cluster.adjust = |settings| settings.features &= !FEATURE_FREE_MEMORY;
+    cluster.start_node(small, 4);
+    cluster.run(SOON);
+    let refusal = write(&mut cluster, leader, "take l 1200000");
+    assert!(refusal.contains(&format!("32 MiB that {small} can spare")), "it was rolled back: {refusal}");
+}
+
+#[test]
+fn data_that_a_member_has_yet_to_load_is_not_free_memory() {
+    let (mut cluster, leader) = started();
+    let behind = others(leader)[0];
+    cluster.measure_memory(behind, Memory { limit: 30 << 20, used: 0 });
+    cluster.run(SOON);
+    assert_eq!(write(&mut cluster, leader, "stretch k 20"), ";");
+    // It still reports what it measured without any data.
+    cluster.run(SOON);
+    let refusal = write(&mut cluster, leader, "take l 500000");
+    assert!(refusal.contains(&format!("that {behind} can spare")), "{}", &refusal[..50]);
 }

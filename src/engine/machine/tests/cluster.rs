@@ -326,7 +326,9 @@ impl Cluster {
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
                 Directive::AuthorOfForward(named) => author = Some(named),
-                Directive::SendFreeMemory { to, bytes } => self.send(from, to, Input::FreeMemory { from, bytes }),
+                Directive::SendFreeMemory { to, bytes, usage } => {
+                    self.send(from, to, Input::FreeMemory { from, bytes, usage })
+                }
                 Directive::Forward { to, relay, request, heartbeat, .. } => {
                     let input = match author.take() {
                         None => Input::Forward { from, relay, request, heartbeat },
