@@ -574,7 +574,8 @@ mod tests {
             reply: Some(":1".into()),
         };
         let mut batch = Batch::new(LogTime(1), Some(0), 0);
-        batch.try_push(&command(Op::Effects(effects))).unwrap();
+        let writer = crate::kv::Writer::Client { id: 1, valid_until: LogTime(2) };
+        batch.try_push(&Command { writer, ..command(Op::Effects(effects)) }).unwrap();
         assert_eq!(batch.body.capacity(), batch.bytes());
     }
 }

@@ -205,9 +205,9 @@ fn data_that_a_member_has_yet_to_load_is_not_free_memory() {
     let behind = others(leader)[0];
     cluster.measure_memory(behind, Memory { limit: 30 << 20, used: 0 });
     cluster.run(SOON);
-    assert_eq!(write(&mut cluster, leader, "stretch k 20"), ";");
+    assert_eq!(write(&mut cluster, leader, "stretch k 8"), ";");
     // It still reports what it measured without any data.
     cluster.run(SOON);
-    let refusal = write(&mut cluster, leader, "take l 500000");
+    let refusal = write(&mut cluster, leader, "take l 900000");
     assert!(refusal.contains(&format!("that {behind} can spare")), "{}", &refusal[..50]);
 }
