@@ -24,6 +24,8 @@ const TAG_SHARD_PUBLISH: u8 = 11;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
+/// A larger effect grows the buffer only by its size, because no estimate counts the spare half of a doubled one.
+const LARGE_BYTES: usize = 1 << 20;
 
 const DEADLINE_NEVER: u8 = 0;
 const DEADLINE_AT: u8 = 1;
@@ -63,6 +65,17 @@ impl EffectWriter {
     /// Appends an effect, unless it exceeds a limit.
     pub fn push(&mut self, effect: Effect<'_>) -> Result<(), EffectError> {
         effect.check()?;
+        let bytes = match effect {
+            Effect::Put { key, value, .. } | Effect::Write { key, part: value, .. } => key.len() + value.len(),
+            Effect::Insert { key, subkey, value } => key.len() + subkey.len() + value.len(),
+            Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
+                channel.len() + message.len()
+            }
+            _ => 0,
+        };
+        if bytes > LARGE_BYTES {
+            self.bytes.reserve_exact(bytes + TYPICAL_BYTES);
+        }
         match effect {
             Effect::Put { key, value, deadline } => {
                 let mut out = self.begin(TAG_PUT, key);
