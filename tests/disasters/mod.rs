@@ -289,10 +289,12 @@ table! {
         },
         steps: &[
             ("damage", "keep the other nodes up", |site, _| {
-                site.try_run("synod debug 2 fault clear"); // the acceptor reads the log, so the node exits
-                site.wait_for_exit(2);
+                site.try_run("synod debug 2 fault clear"); // the acceptor reads the log, so the node is stranded
             }),
-            ("node_down", "start n2", |site, _| site.start(&[2])),
+            ("damage", "stop n2, move its directory aside, repair the disk, and start it with an empty one", |site, _| {
+                site.move_aside(&[2]);
+                site.start(&[2]);
+            }),
         ],
     },
     a_leftover_cluster_is_stopped: Row {
