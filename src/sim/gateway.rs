@@ -227,7 +227,8 @@ impl SimGateway {
                 Action::ShutWrite(_) | Action::Close(_) => {}
                 Action::Listen(port, true) => drop(self.closed_ports.remove(&port)),
                 Action::Listen(port, false) => drop(self.closed_ports.insert(port)),
-                Action::Send(..) => unreachable!("no simulated client asks for a trace"),
+                // The claims of blocked pops are only hints, and are lost here. No simulated client asks other nodes.
+                Action::Send(_, question, _) => assert_eq!(question, 0, "a simulated client awaits a peer's answer"),
             }
         }
     }
