@@ -26,12 +26,14 @@ enum Asked {
     Found(usize),
 }
 
+type Answer = dyn FnMut(Asked, &mut [Option<Hello>]) -> Frame + Send;
+
 /// What the nodes say.
 struct Script {
     /// The HELLO at each address. `None`: connections are closed at once.
     hellos: Vec<Option<Hello>>,
     /// The answer to a request, which may also change the HELLOs.
-    answer: Box<dyn FnMut(Asked, &mut [Option<Hello>]) -> Frame + Send>,
+    answer: Box<Answer>,
     asked: Vec<Asked>,
 }
 

@@ -128,9 +128,9 @@ impl EntryRoom<'_> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
-        if progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes) {
-            Err(Stop::Later)
-        } else if effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains && !(self.may_chain)() {
+        let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
+        let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
+        if needs_own_entry || needs_chain && !(self.may_chain)() {
             Err(Stop::Later)
         } else if is_logged || !progress.removes_data || effect_bytes == 0 {
             // Nodes hold a longer reply beside the state.

@@ -159,7 +159,8 @@ mod tests {
     fn an_answer_is_whole_or_refused() {
         let range = |content| RequestOp::Query(Query::Range(Range { content, ..Range::default() }));
         let get = RequestOp::Get { key: "k".into() };
-        let cases: [(RequestOp, usize, fn(usize) -> Answer); 6] = [
+        type Case = (RequestOp, usize, fn(usize) -> Answer);
+        let cases: [Case; 6] = [
             (RequestOp::Query(Query::Keys(Vec::new())), MAX, page),
             (range(RangeContent::Values), MAX, page),
             (range(RangeContent::Tagged), MAX + 1, page),
