@@ -336,6 +336,7 @@ impl SimNode {
     /// thousands of parts.
     pub(super) fn allow_bursts(&mut self) {
         self.settings.batch_bytes = self.settings.batch_bytes.min(self.segment_bytes as usize / 16);
+        self.settings.window_bytes = self.settings.window_bytes.min(self.segment_bytes as usize / 4);
         self.settings.queue_requests = self.settings.queue_requests.max(1_000);
         self.settings.part_bytes = self.segment_bytes as usize / 8;
         self.entry_bytes = self.entry_bytes.max(32 << 10);

@@ -18,6 +18,7 @@ mod refusals;
 mod resident;
 mod workers;
 
+use super::checks::data_bytes;
 use super::client::{Mix, SimClient};
 use super::cluster::Cluster;
 use super::env::Arrival;
@@ -144,8 +145,8 @@ impl Service<'_> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
         let host = replace_clients(world, &mut rng)?;
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
-        let usage = machines.map(|machine: &Machine| machine.state().usage()).max();
-        let (bytes, is_explicit) = (usage.unwrap_or(0) + FREE_BYTES, true);
+        let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
+        let (bytes, is_explicit) = (data.unwrap_or(0) + FREE_BYTES, true);
         for node in 0..world.cluster.nodes.len() {
             world.cluster.nodes[node].repair();
             world.cluster.nodes[node].upgrade();
@@ -234,10 +235,12 @@ impl Service<'_> {
         self.world.run_for(MOMENT)
     }
 
-    /// A full disk may have ended a node, and a long cut sends Redis clients away. Nothing else may end a connection.
+    /// A full disk may have ended a node. A node that cannot apply entries for long, because of its disk or a cut, sends its
+    /// Redis clients away. Nothing else may end a connection.
     fn reconnect_after(&mut self, cause: Cause) -> Result<(), Violation> {
         for resident in &mut self.residents {
-            let may_be_sent_away = resident.dialect == Dialect::Redis && matches!(cause, Cause::Cut { .. });
+            let may_be_sent_away =
+                resident.dialect == Dialect::Redis && matches!(cause, Cause::Cut { .. } | Cause::FullDisks);
             if resident.has_lost_its_node(&self.world.cluster)
                 || may_be_sent_away && !resident.is_connected(&self.world.cluster, self.host)
             {
