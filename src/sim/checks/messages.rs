@@ -77,7 +77,7 @@ impl Checks {
             }
             Message::Accept { ballot, slot, chosen_upto, entry, .. } => {
                 self.time.on_entry(*slot, entry, now);
-                self.check_upgrade(node, *slot, entry, now)?;
+                self.check_upgrade(node, (*ballot, *slot), entry, now)?;
                 self.check_proposal(node, *slot, *ballot, entry)?;
                 self.check_watermark(node, message, *chosen_upto)
             }

@@ -57,7 +57,13 @@ impl Checks {
 
     /// A leader proposes an entry. If it is the first to propose this change of the version, every member must be there
     /// and know the new one, or must have done so a moment ago.
-    pub(super) fn check_upgrade(&self, leader: NodeId, slot: Slot, entry: &Entry, now: Time) -> CheckResult {
+    pub(super) fn check_upgrade(
+        &self,
+        leader: NodeId,
+        (ballot, slot): (Ballot, Slot),
+        entry: &Entry,
+        now: Time,
+    ) -> CheckResult {
         if entry.kind != EntryKind::Version {
             return Ok(());
         }
@@ -68,16 +74,17 @@ impl Checks {
         if proposed.any(|(_, crc)| *crc == entry.crc) {
             return Ok(());
         }
-        let Some(missing) =
-            self.builds.0.iter().take(self.founders().len()).position(|running| !running.has_known(version, now))
-        else {
+        // An absent read replica does not count.
+        let members = self.configurations.numbered(ballot.config()).into_iter().flat_map(|it| &it.members);
+        let mut needed = members.filter(|member| !member.is_read_replica()).map(|member| member.node);
+        let build_of = |node: NodeId| &self.builds.0[usize::from(node.0) - 1];
+        let Some(missing) = needed.find(|node| !build_of(*node).has_known(version, now)) else {
             return Ok(());
         };
-        let text = match self.builds.0[missing].version {
-            0 => format!("{leader} proposes version {version}, and n{} is down", missing + 1),
+        let text = match build_of(missing).version {
+            0 => format!("{leader} proposes version {version}, and {missing} is down"),
             known => format!(
-                "{leader} proposes version {version}, and the build of n{} knows {known}: it cannot apply this entry",
-                missing + 1
+                "{leader} proposes version {version}, and the build of {missing} knows {known}: it cannot apply this entry"
             ),
         };
         self.report("upgrade-with-all", text)
