@@ -116,6 +116,8 @@ pub(super) struct Checks {
     followed: Followed,
     /// Whether any durable state was lost or damaged. Only then may a node report that a peer lost its state.
     pub any_state_lost: bool,
+    /// Nodes that have taken a new incarnation because they started without a roster (`one-id-one-store`).
+    renewed: BTreeSet<NodeId>,
     /// The incarnation with which each node's directory was created.
     created: BTreeMap<NodeId, Incarnation>,
     /// Every incarnation that a node's disk has held.
@@ -276,6 +278,7 @@ impl Checks {
             asked_positions: AskedPositions::default(),
             followed: Followed::default(),
             any_state_lost: false,
+            renewed: BTreeSet::new(),
             created: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             lost_state: BTreeMap::new(),
@@ -414,7 +417,9 @@ impl Checks {
 
     /// A node has opened a directory that was created with this incarnation.
     pub(super) fn on_directory(&mut self, node: NodeId, created: Incarnation) {
-        self.created.insert(node, created);
+        if self.created.insert(node, created).is_some_and(|before| before != created) {
+            self.renewed.insert(node);
+        }
         self.incarnations.entry(node).or_default().insert(created);
     }
 

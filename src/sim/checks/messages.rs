@@ -210,7 +210,9 @@ impl Checks {
             }
             _ => {}
         }
-        if accuses && !self.any_state_lost {
+        // A peer may have met the earlier incarnation, and cannot tell that from a lost directory.
+        let is_renewed = matches!(note, Note::LostMemory { .. }) && self.renewed.contains(&node);
+        if accuses && !self.any_state_lost && !is_renewed {
             return fail("no-false-alarm", format!("{node} {note}, and nobody's memory was touched"));
         }
         Ok(())
