@@ -140,7 +140,7 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     let refusal = ask(RequestOp::Get { key: "http".into() });
     assert!(matches!(&refusal, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
     let listed = ask(RequestOp::Query(Query::Range(Range::of_prefix("http"))));
-    assert!(matches!(&listed, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("\"http\"")));
+    assert!(matches!(&listed, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
 }
 
 #[test]

@@ -13,8 +13,6 @@ use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 
 /// Longest list of changes that version 3 could report.
 const CHANGES_BYTES_MAX: usize = 7 << 19;
-/// A refusal shows this much of a key.
-const KEY_BYTES_SHOWN: usize = 128;
 
 /// The watches and range queries of one such client that are in flight, by their ids.
 #[derive(Debug, Default)]
@@ -60,7 +58,7 @@ impl Version3 {
         };
         let unreadable = match outcome {
             Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => screen(&mut done.answer, tag_bytes),
-            Outcome::Done(Served::Stale { found: Some(found), .. }) => large(None, &found.value, 0),
+            Outcome::Done(Served::Stale { found: Some(found), .. }) => large(&found.value, 0),
             _ => None,
         };
         if let Some(what) = unreadable {
@@ -86,26 +84,26 @@ impl Version3 {
 /// Fails a transaction's reads of large values. For any other answer, returns what the client cannot read in it.
 fn screen(answer: &mut Answer, tag_bytes: usize) -> Option<String> {
     match answer {
-        Answer::Page(page) => page.entries.iter().find_map(|it| large(Some(&it.key), &it.value.value, tag_bytes)),
+        Answer::Page(page) => page.entries.iter().find_map(|it| large(&it.value.value, tag_bytes)),
         Answer::Elements(page) => {
             let bytes = elements_bytes(&page.elements);
             (bytes > SMALL_ELEMENTS_BYTES_MAX).then(|| format!("an element of about {bytes} bytes"))
         }
         Answer::Txn(txn) => {
-            let is_large = |it: &&mut ActionAnswer| it.carried().is_some_and(|it| large(None, &it.value, 0).is_some());
+            let is_large = |it: &&mut ActionAnswer| it.carried().is_some_and(|it| large(&it.value, 0).is_some());
             txn.answers.iter_mut().filter(is_large).for_each(|it| *it = ActionAnswer::Failed(ActionError::TooLarge));
             None
         }
-        other => large(None, &other.carried()?.value, 0),
+        other => large(&other.carried()?.value, 0),
     }
 }
 
 /// The first revision of a list that the client cannot read, and what is too large in it.
 fn first_unreadable(list: &KeyChanges, tag_bytes: usize) -> Option<(u64, String)> {
     let mut bytes = 0;
-    list.changes.iter().find_map(|change @ KeyChange { revision, key, value }| {
+    list.changes.iter().find_map(|change @ KeyChange { revision, value, .. }| {
         bytes += change.memory_bytes();
-        let what = value.as_ref().and_then(|value| large(Some(key), value, tag_bytes));
+        let what = value.as_ref().and_then(|value| large(value, tag_bytes));
         // Only its last revision can make a list so long.
         let what = what.or_else(|| (bytes > CHANGES_BYTES_MAX).then(|| "the sum of one revision's changes".into()))?;
         Some((*revision, what))
@@ -113,10 +111,9 @@ fn first_unreadable(list: &KeyChanges, tag_bytes: usize) -> Option<(u64, String)
 }
 
 /// Describes a value if it is large.
-fn large(key: Option<&Bytes>, value: &Bytes, tag_bytes: usize) -> Option<String> {
+fn large(value: &Bytes, tag_bytes: usize) -> Option<String> {
     let bytes = value.len().checked_sub(tag_bytes).filter(|bytes| *bytes > SMALL_VALUE_BYTES_MAX)?;
-    let at = key.map(|key| format!(" at \"{}\"", key[..key.len().min(KEY_BYTES_SHOWN)].escape_ascii()));
-    Some(format!("a value of {bytes} bytes{}", at.unwrap_or_default()))
+    Some(format!("a value of {bytes} bytes"))
 }
 
 fn too_large(what: &str, alternative: &str) -> Outcome {
