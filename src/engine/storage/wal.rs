@@ -474,8 +474,8 @@ impl<Fs: Files> Wal<Fs> {
         Ok(is_ready && needed <= self.ahead_room())
     }
 
-    /// Bytes of records that the log can still take, without the reserve: the space in its segments and, if another
-    /// segment can be created, the free space of the disk. Quotas and a lack of inodes are not part of the reported
+    /// Bytes of records that the log can still take, without the reserve: the space in its segments, and the whole
+    /// segments that fit the free space of the disk. Quotas and a lack of inodes are not part of the reported
     /// free space. So it does not count while a segment cannot be created.
     pub fn free_bytes(&self) -> Result<u64, StorageError> {
         let failed = |source| Failure::new("ask", self.files.directory(), source);
@@ -484,8 +484,8 @@ impl<Fs: Files> Wal<Fs> {
         }
         let segment = u64::from(self.segment_bytes);
         let free = self.files.free_bytes().map_err(failed)?.saturating_add(self.spares.count() * segment);
-        let is_usable = free >= segment && !self.ahead.is_paused();
-        Ok(self.sure_bytes().saturating_add(if is_usable { free } else { 0 }))
+        let segments = if self.ahead.is_paused() { 0 } else { free.saturating_add(self.ahead.written()) / segment };
+        Ok(self.sure_bytes().saturating_add(segments * segment))
     }
 
     /// Whether the disk had no space for the last segment or write.

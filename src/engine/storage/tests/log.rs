@@ -200,6 +200,18 @@ fn a_large_segment_is_made_over_many_turns() {
 }
 
 #[test]
+fn free_space_that_holds_no_whole_segment_does_not_count() {
+    let disk = SimDisk::new(1);
+    let (storage, ..) = open(&disk).unwrap();
+    let segment = u64::from(SEGMENT_BYTES);
+    let free = [segment - 1, segment, 2 * segment - 1, 2 * segment].map(|bytes| {
+        disk.set_capacity(disk.used_bytes() + bytes);
+        storage.wal().free_bytes().unwrap() - storage.wal().sure_bytes()
+    });
+    assert_eq!(free, [0, segment, segment, 2 * segment]);
+}
+
+#[test]
 fn a_full_disk_leaves_room_for_promises_and_is_used_again_when_it_has_space() {
     let disk = SimDisk::new(1);
     let (mut storage, ..) = open(&disk).unwrap();

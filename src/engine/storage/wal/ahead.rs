@@ -70,11 +70,15 @@ impl<Fs: Files> Ahead<Fs> {
     fn missing(&self, due: u64) -> u32 {
         let size = self.segment_bytes.into();
         let due = due.next_multiple_of(AHEAD_SLICE_BYTES_MIN.into()).min(size) as u32; // the size is a `u32`
-        let written = match &self.progress {
-            Progress::Creating(segment) => segment.written(),
+        due.saturating_sub(self.written() as u32)
+    }
+
+    /// Bytes of the segment that is being created; at most its size.
+    pub(super) fn written(&self) -> u64 {
+        match &self.progress {
+            Progress::Creating(segment) => segment.written().into(),
             Progress::Idle | Progress::NoSpace { .. } => 0,
-        };
-        due.saturating_sub(written)
+        }
     }
 
     /// A turn has passed.
