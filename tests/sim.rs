@@ -106,6 +106,12 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     assert!(missing(&total).is_empty(), "these never happened: {:?}", missing(&total));
 }
 
+/// In this run, a node without `--read-lease` loses its log but keeps a snapshot, and takes the length from its peers.
+#[test]
+fn a_node_that_has_lost_only_its_log_uses_the_length_of_the_cluster_s_read_leases() {
+    run(&Options::new(1_239_314_502));
+}
+
 /// `make soak` runs ten times its seeds.
 #[test]
 fn no_store_is_founded_without_an_init_of_its_own() {

@@ -216,7 +216,6 @@ impl Machine {
         for (node, peer) in self.identity.peers.known_peers() {
             self.replica.know(node, peer.incarnation);
         }
-        self.replica.set_read_lease_length(self.identity.read_lease_length());
         self.update_peers(now, directives);
         self.follow_configuration(now, directives);
         self.replica.start(now);

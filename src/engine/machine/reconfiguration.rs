@@ -37,9 +37,10 @@ impl Machine {
 
     /// Takes the voters of configuration 1 from the roster, and closes the connections that are no longer wanted.
     pub(super) fn update_peers(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        // The length comes with the roster, also for a node that knows its members from a snapshot.
+        self.replica.set_read_lease_length(self.identity.read_lease_length());
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
-            self.replica.set_read_lease_length(self.identity.read_lease_length());
             let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
             directives.extend(weaker.map(|(peer, detail)| Directive::Refuse { peer, code, detail }));
         }
