@@ -306,7 +306,8 @@ impl<Fs: Files> Snapshots<Fs> {
         let sent_at = self.transfer.sent_at();
         let is_sent = sent_at.is_some_and(|at| context.now.since(at) < SEND_TIMEOUT);
         let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes;
-        is_sent && context.storage.wal().bytes() + self.interval() < log_bytes_max
+        let copied = context.copied() - self.copied_at_begin; // `copying-counts-as-work`
+        is_sent && context.storage.wal().bytes() + copied + self.interval() < log_bytes_max
     }
 
     fn begin_write(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
