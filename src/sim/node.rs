@@ -337,6 +337,7 @@ impl SimNode {
     pub(super) fn allow_bursts(&mut self) {
         self.settings.batch_bytes = self.settings.batch_bytes.min(self.segment_bytes as usize / 16);
         self.settings.window_bytes = self.settings.window_bytes.min(self.segment_bytes as usize / 4);
+        self.settings.backlog_bytes = self.settings.backlog_bytes.max(self.segment_bytes as usize);
         self.settings.queue_requests = self.settings.queue_requests.max(1_000);
         self.settings.part_bytes = self.segment_bytes as usize / 8;
         self.entry_bytes = self.entry_bytes.max(32 << 10);
