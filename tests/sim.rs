@@ -112,6 +112,12 @@ fn a_node_that_has_lost_only_its_log_uses_the_length_of_the_cluster_s_read_lease
     run(&Options::new(1_239_314_502));
 }
 
+/// In this run, a node has just sent its snapshot to a peer when the TTL of a large value is renewed many times.
+#[test]
+fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
+    assert_eq!(run(&Options::new(417)).counts.marked("renews a large value"), 1);
+}
+
 /// `make soak` runs ten times its seeds.
 #[test]
 fn no_store_is_founded_without_an_init_of_its_own() {

@@ -136,7 +136,6 @@ impl Load<'_> {
             false => (Dialect::Debug, format!("expire {KEY_PREFIX}-load/large 600s\n")),
         };
         self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
-        self.world.run_for(STEADY)?; // what a lagging node applies for the first time is no replay
         self.world.cluster.end_process(node, StopCause::Killed);
         self.world.cluster.start(node)?;
         self.world.run_for(STEADY)?; // its log may not show that the last entries are chosen
