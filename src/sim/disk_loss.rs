@@ -120,7 +120,8 @@ pub(super) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
 /// Kills the process, and overwrites its log with zeros from the beginning or the end of its oldest segment on.
 pub(super) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     // On a full disk, `SYNCED` may be behind.
-    if !may_lose_disk(cluster, node) || cluster.nodes[node].is_full {
+    let was_alone = cluster.shared.checks.borrow().was_only_voter(cluster.nodes[node].id);
+    if !may_lose_disk(cluster, node) || cluster.nodes[node].is_full || was_alone {
         return;
     }
     cluster.fault(Fault::EmptyDirectory);

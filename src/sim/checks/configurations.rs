@@ -92,6 +92,11 @@ impl Checks {
         self
     }
 
+    /// Whether `node` was ever the only voter. If its damaged log ends there, it keeps the log and does not start.
+    pub(crate) fn was_only_voter(&self, node: NodeId) -> bool {
+        self.configurations.chosen.iter().any(|configuration| configuration.ids(MemberRole::Voter) == [node])
+    }
+
     /// The newest configuration that is chosen.
     pub(crate) fn newest_configuration(&self) -> Arc<Configuration> {
         Arc::clone(self.configurations.chosen.last().expect("the founders are the first"))
