@@ -27,6 +27,7 @@
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
+##   make test-cost [RECORD=1]                          fail if a command takes 5% more instructions than recorded; needs valgrind
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
 ##   make test-async                                    the async client and its example under tokio, across leader kills
@@ -76,7 +77,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 REDIS_CLIENTS = $(CURDIR)/target/clients
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
+.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro test-cost \
 	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
 
@@ -85,7 +86,7 @@ c++-compiler:
 	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
 		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
 
-build build-lab build-external install deb test lint bench bench-micro test-unit: c++-compiler
+build build-lab build-external install deb test lint bench bench-micro test-unit test-cost: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -154,6 +155,11 @@ bench-compare:
 bench-instructions:
 	@$(MAKE) --no-print-directory bench TABLES=instructions
 
+# Only the node is optimized. The benchmark around it is built like a test.
+test-cost:
+	$(CARGO) build --release --locked --bin synodd
+	BUILT=target/release TABLES=instructions TOOLS=callgrind $(TEST) --bench figures
+
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
 
@@ -166,6 +172,7 @@ test:
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
+	$(MAKE) test-cost
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 

@@ -1,31 +1,26 @@
 //! Instructions and system calls per operation, counted by callgrind and strace in a cluster that runs in lockstep.
 //!
-//! Start-up is not counted, and the work of an idle node in the same time is subtracted. Instructions are those of user
-//! space, in all threads.
+//! Start-up is not counted. Instructions are those of user space, in all threads. They are compared with the recorded ones.
 
 use crate::conditions::Wrapper;
+use crate::counted_loads::{self, Load};
 use crate::driver::{Driver, Row};
 use crate::figure::Figures;
-use crate::generator::Operation;
 use crate::lockstep::Lockstep;
 use crate::settings::{Settings, Tool};
-use crate::support::{self, now};
+use crate::support;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const BATCH: usize = 64;
-/// A name, the operation, the requests in a batch, and the number of batches.
-const LOADS: [(&str, Operation, usize, usize); 4] = [
-    ("put-64", Operation::Put, BATCH, 64),
-    ("put-1", Operation::Put, 1, 256),
-    ("get-64", Operation::Get, BATCH, 64),
-    ("get-1", Operation::Get, 1, 256),
-];
+/// Each line has the name of a load and its instructions, or is a comment.
+const RECORDED: &str = "benches/instructions.txt";
+/// A count may exceed the recorded one by this share.
+const RISE_MAX: f64 = 0.05;
 /// The tools make every sync look slow. Older builds ignore this variable.
-const FAST_DISK: [&str; 1] = ["SYNOD_FAST_SYNC=1s"];
+const FAST_DISK: &str = "SYNOD_FAST_SYNC=10s";
 const TRIES: usize = 3;
 const IDLE: Duration = Duration::from_secs(2);
 
@@ -54,7 +49,18 @@ impl Counter {
         }
         let directory = self.directory.path().display().to_string();
         let words: Vec<String> = words.split(' ').map(|word| word.replace("DIR", &directory)).collect();
-        Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), &FAST_DISK, synodd)
+        let clock = (self.tool == Tool::Callgrind).then(|| format!("LD_PRELOAD={}", self.compile_clock().display()));
+        let variables = Vec::from_iter([FAST_DISK].into_iter().chain(clock.as_deref()));
+        Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), &variables, synodd)
+    }
+
+    fn compile_clock(&self) -> PathBuf {
+        let library = self.directory.path().join("clock.so");
+        let mut compiler = Command::new("cc");
+        compiler.args(["-O2", "-shared", "-fPIC", "-ftls-model=initial-exec", "-o"]).arg(&library);
+        let status = compiler.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/figures/clock.c")).status();
+        assert!(status.is_ok_and(|status| status.success()), "this benchmark needs a C compiler named cc");
+        library
     }
 
     /// What the tool has written about a process since the last call, by file.
@@ -74,13 +80,13 @@ impl Counter {
         files.map(read).collect()
     }
 
-    /// The counts of the leader and of the two followers since the last call, each with its longest output.
-    fn take(&mut self, cluster: &mut Lockstep) -> [(Counts, String); 3] {
+    /// The counts of the leader and of each follower since the last call, each with its longest output.
+    fn take(&mut self, cluster: &mut Lockstep) -> Vec<(Counts, String)> {
         if self.tool == Tool::Callgrind {
             cluster.knock();
         }
-        [2, 0, 1].map(|offset| {
-            let news = self.news(cluster.pid((cluster.leader + offset) % 3 + 1));
+        let take = |pid| {
+            let news = self.news(pid);
             let mut counts = Counts::new();
             for line in news.iter().flat_map(|text| text.lines()) {
                 let count = match self.tool {
@@ -95,7 +101,8 @@ impl Counter {
                 }
             }
             (counts, news.into_iter().max_by_key(String::len).unwrap_or_default())
-        })
+        };
+        cluster.pids().into_iter().map(take).collect()
     }
 }
 
@@ -107,62 +114,100 @@ fn crashes_under_valgrind(synodd: &Path) -> bool {
     String::from_utf8_lossy(&version.stdout).contains("protocol 1 to 2,")
 }
 
-/// For each load, the counts per operation of the leader and of both followers together.
-fn count(settings: &Settings, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
-    let counts = (0..TRIES).find_map(|_| count_once(settings, tool, build, synodd));
-    counts.expect("the leader changed in every run: the machine is too busy")
+/// For each load, the counts per operation of the leader and of the followers together.
+fn count(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Load]) -> Vec<[Counts; 2]> {
+    let count_cluster = |loads| {
+        let counts = (0..TRIES).find_map(|_| count_once(settings, tool, build, loads));
+        counts.expect("the leader changed in every run: the machine is too busy")
+    };
+    loads.chunk_by(|a, b| a.nodes() == b.nodes()).flat_map(count_cluster).collect()
 }
 
-/// `None`: the leader has changed, so that requests were forwarded.
-fn count_once(settings: &Settings, tool: Tool, build: &str, synodd: &Path) -> Option<Vec<[Counts; 2]>> {
+/// Runs loads on one cluster. `None`: the leader has changed, so that requests were forwarded.
+fn count_once(settings: &Settings, tool: Tool, build: (&str, &Path), loads: &[Load]) -> Option<Vec<[Counts; 2]>> {
     let mut counter = Counter { tool, directory: support::directory(), read_bytes: BTreeMap::new() };
-    let mut cluster = Lockstep::start(counter.wrapper(synodd), settings);
-    cluster.idle(IDLE); // until the protocol version has risen
-    let mut clients = cluster.connect(BATCH);
-    cluster.idle(IDLE); // until the next log segment is prepared
-    counter.take(&mut cluster);
-    cluster.idle(IDLE);
-    let idle = counter.take(&mut cluster);
-    let measure = |(load, operation, batch, rounds)| {
-        let began = now();
-        cluster.repeat(&mut clients, operation, batch, rounds);
-        let idle_share = began.elapsed().div_duration_f64(IDLE);
-        let busy = counter.take(&mut cluster);
+    let mut cluster = Lockstep::start(counter.wrapper(build.1), loads[0].nodes(), settings);
+    cluster.idle(IDLE); // until the protocol version has risen, and the next log segment is prepared
+    let measure = |load: &Load| {
+        let (mut batch, (rounds, operations)) = (counted_loads::prepare(&mut cluster, *load), load.size());
+        cluster.repeat(&mut *batch, 1, Duration::ZERO);
+        counter.take(&mut cluster);
+        cluster.repeat(&mut *batch, rounds, Duration::ZERO);
+        let nodes = counter.take(&mut cluster);
         if tool == Tool::Callgrind {
             let profiles = settings.figures.join("profiles");
             fs::create_dir_all(&profiles).expect("the directory can be made");
-            for (role, (_, profile)) in ["leader", "follower"].iter().zip(&busy) {
-                fs::write(profiles.join(format!("{build}-{load}-{role}")), profile).expect("the file can be written");
+            for (role, (_, profile)) in ["leader", "follower"].iter().zip(&nodes) {
+                let path = profiles.join(format!("{}-{}-{role}", build.0, load.name()));
+                fs::write(path, profile).expect("the file can be written");
             }
         }
         let mut roles = [Counts::new(), Counts::new()];
-        for (node, ((busy, _), (idle, _))) in busy.into_iter().zip(&idle).enumerate() {
-            for (name, count) in busy {
-                let own = count - idle.get(&name).unwrap_or(&0.0) * idle_share;
-                *roles[node.min(1)].entry(name).or_default() += own.max(0.0) / (batch * rounds) as f64;
+        for (node, (counts, _)) in nodes.into_iter().enumerate() {
+            assert!(node > 0 || !counts.is_empty(), "{}: nothing was counted", load.name());
+            for (name, count) in counts {
+                *roles[node.min(1)].entry(name).or_default() += count / (operations * rounds) as f64;
             }
         }
         roles
     };
-    let counts = LOADS.into_iter().map(measure).collect();
+    let counts = loads.iter().map(measure).collect();
     cluster.has_same_leader().then_some(counts)
 }
 
-/// `put-64`: 64 clients put in one batch. The profiles are for `callgrind_annotate`.
+fn total(roles: &[Counts]) -> f64 {
+    roles.iter().flat_map(Counts::values).fold(0.0, |sum, count| sum + count) // an empty `sum` is -0
+}
+
+/// Replaces the recorded counts if the settings say so. Otherwise fails if one has risen too far.
+fn compare_with_record(settings: &Settings, loads: &[Load], counts: &[[Counts; 2]]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED);
+    let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{RECORDED}: {error}"));
+    let mut lines: Vec<String> = text.lines().map(String::from).collect();
+    let mut risen = String::new();
+    for (name, count) in loads.iter().zip(counts).map(|(load, counts)| (load.name(), total(counts))) {
+        let line = lines.iter_mut().find(|line| line.split(' ').next() == Some(&name));
+        let line = line.unwrap_or_else(|| panic!("{RECORDED} has no line for {name}"));
+        let recorded: f64 = line[name.len()..].trim().parse().unwrap_or_else(|_| panic!("{RECORDED}: {line}"));
+        if count > recorded * (1.0 + RISE_MAX) {
+            risen += &format!("\n  {name}: {count:.0} instead of {recorded}");
+        }
+        *line = format!("{name:10} {count:6.0}");
+    }
+    if settings.record {
+        return fs::write(path, lines.join("\n") + "\n").expect("the file can be written");
+    }
+    assert!(
+        risen.is_empty(),
+        "these loads take over {:.0}% more instructions than {RECORDED} says:{risen}\nThe profiles are in {}. \
+         If the cost is justified, run `make test-cost RECORD=1`, and say why in the commit.",
+        RISE_MAX * 100.0,
+        settings.figures.join("profiles").display()
+    );
+}
+
+/// `put-64`: 64 clients put in one batch. `SET-16`: each client has 16 in flight. The profiles are for `callgrind_annotate`.
 pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
+    let loads =
+        Vec::from_iter(Load::all().filter(|load| settings.loads.is_empty() || settings.loads.contains(&load.name())));
+    assert!(!loads.is_empty(), "LOADS names none of {:?}", Vec::from_iter(Load::all().map(Load::name)));
     let mut builds = vec![("this", settings.synodd())];
     builds.extend(settings.older_synodd().map(|synodd| ("older", synodd)));
     for &tool in &settings.tools {
-        let counts = builds.iter().map(|(build, synodd)| (*build, count(settings, tool, build, synodd)));
+        let counts = builds.iter().map(|(build, synodd)| (*build, count(settings, tool, (build, synodd), &loads)));
         let mut counts: Vec<_> = counts.collect();
         let what = if tool == Tool::Strace { "system calls" } else { "instructions" };
-        let rows = Vec::from_iter((0..LOADS.len()).map(|load| Row { name: LOADS[load].0.into(), load, targets: &[] }));
+        let rows = Vec::from_iter((0..loads.len()).map(|load| Row { name: loads[load].name(), load, targets: &[] }));
         driver.rows(1, &mut counts, &rows, |counts, &load| {
-            let [leader, followers] = counts[load].each_ref().map(|counts| counts.values().sum::<f64>());
-            Figures::of(what, leader + followers).and("leader", leader).and("both followers", followers)
+            let (leader, followers) = counts[load].split_at(1);
+            Figures::of(what, total(&counts[load])).and("leader", total(leader)).and("followers", total(followers))
         });
+        // A count depends a little on the data of earlier loads, so only a whole run compares.
+        if tool == Tool::Callgrind && settings.loads.is_empty() {
+            compare_with_record(settings, &loads, &counts[0].1);
+        }
         for (build, counts) in counts.iter().filter(|_| tool == Tool::Strace) {
-            for ((load, ..), roles) in LOADS.iter().zip(counts) {
+            for (load, roles) in loads.iter().map(|load| load.name()).zip(counts) {
                 for (role, calls) in ["leader", "followers"].iter().zip(roles) {
                     let frequent = calls.iter().filter(|(_, count)| **count >= 0.01);
                     frequent.for_each(|(call, count)| driver.note(format!("{build}, {load}, {role}: {call}"), *count));

@@ -4,30 +4,35 @@
 
 use crate::cluster::{BEHIND_PROXY, Cluster};
 use crate::conditions::Wrapper;
-use crate::generator::{Clients, KEYS, Operation, SynodClients, key};
 use crate::now;
 use crate::settings::Settings;
 use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
-use synod_gateway::trace::recorder::SLOWEST_MAX;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// Timers rarely fire, and nothing else runs in the background.
-const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0";
+const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0 --snapshot-bytes 1GiB";
 const TIMEOUT: Duration = Duration::from_secs(120);
-const SLOW_REQUEST: Duration = Duration::from_millis(500);
-const PAUSE: Duration = Duration::from_micros(100);
+const PAUSE: Duration = Duration::from_millis(2);
 
-/// Three nodes, and clients of the leader.
+/// Requests that clients of the leader send at the same time, again and again.
+pub(crate) trait Batch {
+    /// Whether it is one request.
+    fn is_single(&self) -> bool;
+    fn send(&mut self);
+    /// Reads the answers that have arrived, and returns whether they are all.
+    fn is_answered(&mut self) -> bool;
+}
+
+/// Three nodes for native clients, or a single node for Redis clients.
 pub(crate) struct Lockstep {
     nodes: Cluster,
-    pub(crate) leader: u16,
+    leader: u16,
     /// Each node's address in `--cluster`, and the address on which it listens.
     listeners: Vec<(TcpListener, SocketAddr)>,
     connections: Vec<[TcpStream; 2]>,
-    /// How long the messages of a batch are held back.
-    delay: Duration,
     buffer: Vec<u8>,
     log: Vec<String>,
 }
@@ -42,26 +47,27 @@ impl Drop for Lockstep {
 
 impl Lockstep {
     /// Starts the nodes, and waits for a leader.
-    pub(crate) fn start(wrapper: Wrapper, settings: &Settings) -> Lockstep {
-        let flags: Vec<&str> = FLAGS.split(' ').chain(BEHIND_PROXY).collect();
-        let nodes = Cluster::launch(wrapper, (3, 3), &settings.flags(&flags));
+    pub(crate) fn start(wrapper: Wrapper, count: u16, settings: &Settings) -> Lockstep {
+        let port = if count == 1 { ["--redis-listen", REDIS_ADDRESS] } else { BEHIND_PROXY };
+        let flags: Vec<&str> = FLAGS.split(' ').chain(port).collect();
+        let nodes = Cluster::launch(wrapper, (count, count), &settings.flags(&flags));
         let listen = |id| {
             let listener = TcpListener::bind(nodes.address(id)).expect("the port is still free");
             listener.set_nonblocking(true).expect("the socket is open");
             (listener, nodes.redis_address(id))
         };
         let mut cluster = Lockstep {
-            listeners: nodes.ids().into_iter().map(listen).collect(),
+            listeners: nodes.ids().into_iter().filter(|_| count > 1).map(listen).collect(),
             nodes,
             leader: 0,
             connections: Vec::new(),
-            delay: Duration::ZERO,
             buffer: vec![0; 1 << 20],
             log: Vec::new(),
         };
         let began = now();
         cluster.leader = loop {
-            cluster.idle(Duration::from_millis(200));
+            // With the clocks of clock.c, a timer fires only while the node is left alone.
+            cluster.idle(began.elapsed() + Duration::from_millis(200));
             if let Some(leader) = cluster.nodes.leader() {
                 break leader;
             }
@@ -75,42 +81,40 @@ impl Lockstep {
         self.nodes.leader() == Some(self.leader)
     }
 
-    pub(crate) fn pid(&self, node: u16) -> u32 {
+    /// The processes of the nodes, the leader's first.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        let mut ids = self.nodes.ids();
+        ids.sort_by_key(|id| *id != self.leader);
+        ids.into_iter().map(|id| self.pid(id)).collect()
+    }
+
+    fn pid(&self, node: u16) -> u32 {
         self.nodes.pid(node).expect("the node runs")
     }
 
-    /// Connects clients to the leader, and writes every key.
-    pub(crate) fn connect(&mut self, count: usize) -> SynodClients {
-        let leader = self.nodes.redis_address(self.leader);
-        let mut clients = SynodClients::new(&[leader.to_string()], count);
-        self.repeat(&mut clients, Operation::Put, count, KEYS.div_ceil(count) + 1);
-        // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
-        self.delay = SLOW_REQUEST;
-        self.repeat(&mut clients, Operation::Put, count, SLOWEST_MAX.div_ceil(count));
-        self.delay = Duration::ZERO;
-        clients
+    /// Where the leader serves its clients.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.nodes.redis_address(self.leader)
     }
 
-    /// Runs `rounds` batches, in each of which `batch` clients send one request.
-    pub(crate) fn repeat(&mut self, clients: &mut SynodClients, operation: Operation, batch: usize, rounds: usize) {
-        for round in 0..rounds {
+    /// Runs a batch `rounds` times. The messages between the nodes are held back for `delay` in each.
+    pub(crate) fn repeat(&mut self, batch: &mut dyn Batch, rounds: usize, delay: Duration) {
+        for _ in 0..rounds {
             // A stopped leader finds all requests in one turn. Stopping also interrupts its poll, so a lone client avoids it.
-            if batch > 1 {
+            if batch.is_single() {
+                batch.send();
+            } else {
                 self.nodes.signal(self.leader, Signal::STOP);
                 while !self.is_in_state(self.leader, "Tt") {
                     std::thread::sleep(PAUSE);
                 }
-            }
-            (0..batch).for_each(|client| clients.begin(client, operation, key((round * batch + client) % KEYS)));
-            let (mut ended, began) = (Vec::new(), now());
-            clients.poll(&mut ended);
-            if batch > 1 {
+                batch.send();
                 self.nodes.signal(self.leader, Signal::CONT);
             }
-            std::thread::sleep(self.delay);
+            std::thread::sleep(delay);
+            let began = now();
             // Clients run all the time, or their handshakes could time out.
-            while self.step() || ended.len() < batch {
-                clients.poll(&mut ended);
+            while !batch.is_answered() | self.step() {
                 assert!(began.elapsed() < TIMEOUT, "the leader does not answer");
             }
         }
@@ -143,7 +147,7 @@ impl Lockstep {
         let ended = self.nodes.pump(Duration::ZERO, |id, line| self.log.push(format!("n{id} {line}")));
         let ended = ended.expect("log lines can be read");
         assert!(ended.is_empty(), "nodes ended: {ended:?}");
-        if (1..=3).all(|node| self.is_in_state(node, "S")) {
+        if self.nodes.ids().into_iter().all(|node| self.is_in_state(node, "S")) {
             return self.accept() || self.forward();
         }
         std::thread::sleep(PAUSE);

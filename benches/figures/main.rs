@@ -8,6 +8,7 @@ mod background;
 mod cluster;
 mod compare;
 mod conditions;
+mod counted_loads;
 mod driver;
 mod etcd;
 mod failover;
@@ -57,10 +58,10 @@ const TABLES: &[Table] = &[
     ("watch", "the cost of idle watches, and the delay of a change at many watches", overhead::watch),
     ("scan", "a scan during writes, beside etcd", scan::scan),
     ("http", "the HTTP API beside etcd's JSON gateway; needs wrk", http::http),
-    ("redis", "six commands on one and three nodes, beside Redis; needs redis-benchmark", redis::commands),
+    ("redis", "seven commands on one and three nodes, beside Redis; needs redis-benchmark", redis::commands),
     ("growth", "writes to a collection of ten million elements, beside one of a million", redis::growth),
     ("redis-types", "commands of collections, and a script, beside Redis", redis::types),
-    ("hot-key", "a Redis transaction on one key, beside INCR", redis::hot_key),
+    ("hot-key", "a Redis transaction and INCR on one key", redis::hot_key),
     ("bullmq", "BullMQ jobs beside Redis; needs Node.js", redis::bullmq),
     ("redis-memory", "memory of collections beside Redis", redis::memory),
     ("stalls", "the longest PING beside a very large sorted set", redis::stalls),

@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     /// Directory with the `synodd` to measure [default: this build]
     #[arg(long, env = "BUILT", value_name = "DIR")]
     built: Option<PathBuf>,
-    /// disks, links, instructions: directory with the `synodd` of an older build
+    /// disks, links, redis, hot-key, bullmq, instructions: directory with the `synodd` of an older build
     #[arg(long, env = "SYNOD_RELEASE_DIR", value_name = "DIR")]
     release: Option<PathBuf>,
     /// Directory for the results as JSON, and for the profiles of callgrind
@@ -66,7 +66,7 @@ pub(crate) struct Settings {
     /// disks, links, scan: the stores beside Synod. `synod` alone: none
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
-    /// disks, links: only these loads, such as `w64`, or `r1+w8` for a reader beside eight writers
+    /// disks, links, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync
@@ -111,6 +111,9 @@ pub(crate) struct Settings {
     /// instructions: the counters
     #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
     pub(crate) tools: Vec<Tool>,
+    /// instructions: write the counts to benches/instructions.txt, instead of comparing them with it
+    #[arg(long, env = "RECORD", value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) record: bool,
 
     /// Runs a reference server instead of tables
     #[arg(long, hide = true, num_args = 1..)]

@@ -1,0 +1,188 @@
+//! The loads whose instructions are counted, and the clients that send them to a cluster in lockstep.
+
+use crate::generator::{Clients, KEYS, Operation, SynodClients, key};
+use crate::lockstep::{Batch, Lockstep};
+use crate::redis::ask;
+use crate::redis_server::connect;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+use synod_gateway::trace::recorder::SLOWEST_MAX;
+
+const NATIVE_CLIENTS: usize = 64;
+const REDIS_CLIENTS: usize = 50;
+const SLOW_REQUEST: Duration = Duration::from_millis(500);
+/// A rate limiter.
+const LIMITER: &str = "redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, ARGV[1] - 60000) local count = redis.call('ZCARD', KEYS[1]) \
+    if count < 100 then redis.call('ZADD', KEYS[1], ARGV[1], ARGV[2]) redis.call('PEXPIRE', KEYS[1], 3600000) end return count";
+
+/// Redis commands that are sent together, separated by `;`. In them, `#` is a random number below a million, `@` one below
+/// a hundred, `VALUE` has 256 bytes, and `HASH` names [`LIMITER`].
+#[derive(Clone, Copy)]
+pub(crate) struct Request {
+    name: &'static str,
+    commands: &'static str,
+    reply_lines: usize,
+    /// A command and the arguments for one element. Each load first adds ten thousand elements.
+    fill: (&'static str, &'static str),
+}
+
+const REQUESTS: [Request; 9] = [
+    Request { name: "SET", commands: "SET key:# VALUE", reply_lines: 1, fill: ("MSET", "key:# x") },
+    Request { name: "GET", commands: "GET read:@", reply_lines: 2, fill: ("MSET", "read:@ VALUE") },
+    Request { name: "INCR", commands: "INCR counter:#", reply_lines: 1, fill: ("MSET", "counter:# 1") },
+    Request { name: "HSET", commands: "HSET hash field:# VALUE", reply_lines: 1, fill: ("HSET hash", "field:# x") },
+    Request { name: "SADD", commands: "SADD set member:#", reply_lines: 1, fill: ("SADD set", "member:#") },
+    Request { name: "LPUSH", commands: "LPUSH list VALUE", reply_lines: 1, fill: ("LPUSH list", "x") },
+    Request { name: "ZADD", commands: "ZADD zset # member:#", reply_lines: 1, fill: ("ZADD zset", "# member:#") },
+    Request { name: "EVALSHA", commands: "EVALSHA HASH 1 limit:@ # r:#", reply_lines: 1, fill: ("MSET", "key:# x") },
+    Request {
+        name: "MULTI",
+        commands: "MULTI;HSET job:# data VALUE;LPUSH jobs #;SADD owners o:#;INCR total;EXEC",
+        reply_lines: 10,
+        fill: ("LPUSH jobs", "#"),
+    },
+];
+
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    /// At the leader of three nodes: an operation, and the clients that send one each in a batch.
+    Native(Operation, usize),
+    /// At a single node: a request, and how many each client has in flight.
+    Redis(Request, usize),
+}
+
+impl Load {
+    pub(crate) fn all() -> impl Iterator<Item = Load> {
+        let native = [Operation::Put, Operation::Get].map(|op| [NATIVE_CLIENTS, 1].map(|size| Load::Native(op, size)));
+        let redis = REQUESTS.map(|request| [1, 16].map(|depth| Load::Redis(request, depth)));
+        native.into_iter().chain(redis).flatten()
+    }
+
+    pub(crate) fn name(self) -> String {
+        match self {
+            Load::Native(operation, clients) => format!("{operation:?}-{clients}").to_lowercase(),
+            Load::Redis(request, depth) => format!("{}-{depth}", request.name),
+        }
+    }
+
+    pub(crate) fn nodes(self) -> u16 {
+        if matches!(self, Load::Native(..)) { 3 } else { 1 }
+    }
+
+    /// The number of batches, and of the operations in each.
+    pub(crate) fn size(self) -> (usize, usize) {
+        match self {
+            Load::Native(_, clients) => (if clients == 1 { 128 } else { 32 }, clients),
+            Load::Redis(_, depth) => (if depth == 1 { 20 } else { 3 }, REDIS_CLIENTS * depth),
+        }
+    }
+}
+
+/// Connects the clients of `load`, and writes its data.
+pub(crate) fn prepare(cluster: &mut Lockstep, load: Load) -> Box<dyn Batch> {
+    match load {
+        Load::Native(operation, batch) => {
+            let pool = SynodClients::new(&[cluster.address().to_string()], NATIVE_CLIENTS);
+            let mut clients = NativeBatch { pool, operation: Operation::Put, size: NATIVE_CLIENTS, sent: 0, open: 0 };
+            cluster.repeat(&mut clients, KEYS.div_ceil(NATIVE_CLIENTS) + 1, Duration::ZERO);
+            // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
+            cluster.repeat(&mut clients, SLOWEST_MAX.div_ceil(NATIVE_CLIENTS), SLOW_REQUEST);
+            Box::new(NativeBatch { operation, size: batch, ..clients })
+        }
+        Load::Redis(request, depth) => {
+            let sockets = Vec::from_iter((0..REDIS_CLIENTS).map(|_| connect(cluster.address())));
+            let loaded = ask(&sockets[0], &format!("SCRIPT LOAD \"{LIMITER}\""));
+            let hash = loaded.lines().nth(1).expect("the reply is a hash").to_owned();
+            let random = fastrand::Rng::with_seed(depth as u64);
+            let mut clients = RedisBatch { sockets, request, depth, hash, random, lines_left: 0 };
+            let (command, element) = request.fill;
+            for _ in 0..50 {
+                let line = clients.expand(&format!("{command}{}", format!(" {element}").repeat(200)));
+                ask(&clients.sockets[0], &line);
+            }
+            clients.sockets.iter().for_each(|socket| socket.set_nonblocking(true).expect("the socket is open"));
+            Box::new(clients)
+        }
+    }
+}
+
+struct NativeBatch {
+    pool: SynodClients,
+    operation: Operation,
+    size: usize,
+    sent: usize,
+    open: usize,
+}
+
+impl Batch for NativeBatch {
+    fn is_single(&self) -> bool {
+        self.size == 1
+    }
+
+    fn send(&mut self) {
+        (0..self.size).for_each(|client| self.pool.begin(client, self.operation, key((self.sent + client) % KEYS)));
+        (self.sent, self.open) = (self.sent + self.size, self.size);
+        self.is_answered();
+    }
+
+    fn is_answered(&mut self) -> bool {
+        let mut ended = Vec::new();
+        self.pool.poll(&mut ended);
+        self.open -= ended.len();
+        self.open == 0
+    }
+}
+
+struct RedisBatch {
+    sockets: Vec<TcpStream>,
+    request: Request,
+    depth: usize,
+    hash: String,
+    random: fastrand::Rng,
+    lines_left: usize,
+}
+
+impl RedisBatch {
+    fn expand(&mut self, pattern: &str) -> String {
+        let mut text = String::new();
+        for sign in pattern.replace("VALUE", &"x".repeat(256)).replace("HASH", &self.hash).chars() {
+            match sign {
+                '#' => text += &format!("{:012}", self.random.u32(..1_000_000)),
+                '@' => text += &format!("{:012}", self.random.u32(..100)),
+                _ => text.push(sign),
+            }
+        }
+        text
+    }
+}
+
+impl Batch for RedisBatch {
+    fn is_single(&self) -> bool {
+        false
+    }
+
+    fn send(&mut self) {
+        let pipeline = vec![self.request.commands; self.depth].join(";");
+        for client in 0..self.sockets.len() {
+            let encode = |command: &str| crate::support::redis::resp(&Vec::from_iter(command.split(' ')));
+            let bytes: String = self.expand(&pipeline).split(';').map(encode).collect();
+            self.sockets[client].write_all(bytes.as_bytes()).expect("the socket takes a pipeline");
+        }
+        self.lines_left = self.sockets.len() * self.depth * self.request.reply_lines;
+    }
+
+    fn is_answered(&mut self) -> bool {
+        let mut buffer = [0; 8192];
+        for mut socket in &self.sockets {
+            let replies = match socket.read(&mut buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
+                read => &buffer[..read.expect("the node keeps the connection")],
+            };
+            // No error, and no absent key.
+            assert!(!replies.contains(&b'-'), "{}: {}", self.request.name, String::from_utf8_lossy(replies));
+            self.lines_left -= replies.iter().filter(|byte| **byte == b'\n').count();
+        }
+        self.lines_left == 0
+    }
+}
