@@ -4,24 +4,24 @@ use crate::background::beside;
 use crate::cluster::Cluster;
 use crate::conditions::Delays;
 use crate::driver::Bound::{AtLeast, AtMost};
-use crate::driver::{Driver, Row};
+use crate::driver::{Driver, Row, Target};
 use crate::figure::{Figures, MIB, RATE};
 use crate::generator::{self, Clients, Connection, Connections, Operation};
 use crate::redis_server::{RedisServer, connect};
 use crate::settings::Settings;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const SCRIPT: &str = "redis.call('hset', KEYS[1], 'data', ARGV[1]) redis.call('pexpire', KEYS[1], 60000) \
     return redis.call('incr', 'jobs')";
-/// Nodes, commands in flight on each connection, and the target shares of Redis: of SET, of GET, and of the others.
-const SHARES: [(u16, usize, [f64; 3]); 4] =
-    [(1, 1, [1.0, 1.0, 1.0]), (1, 16, [1.0, 1.0, 0.8]), (3, 1, [0.7, 0.9, 0.7]), (3, 16, [0.75, 0.75, 0.5])];
 /// Tests of `redis-benchmark`. The last four each add to one collection.
-const TESTS: [&str; 6] = ["SET", "GET", "LPUSH", "SADD", "HSET", "ZADD"];
+const TESTS: [&str; 7] = ["SET", "GET", "INCR", "LPUSH", "SADD", "HSET", "ZADD"];
+/// No build may be slower than an older one, beyond the noise.
+const NOT_SLOWER: &[Target] = &[("older", AtLeast(0.85))];
 /// Random numbers from this range hardly repeat. Adding a member again is no write for Redis, which then does not sync.
 const DISTINCT: usize = 1_000_000_000;
 /// A command, and its target as a multiple of SET's share of Redis. `VALUE` stands for a value, and LPOP empties the
@@ -48,25 +48,28 @@ const TYPES: [(&str, &str, &str, usize); 5] = [
 /// A cluster and a `redis-server`.
 pub(crate) struct Servers {
     pub(crate) cluster: Cluster,
-    /// The Redis ports of the leader and of that server.
-    pub(crate) subjects: [(&'static str, SocketAddr); 2],
-    _redis: RedisServer,
+    /// The Redis ports of the leader, of that server, and of an older build's leader if there is one.
+    pub(crate) subjects: Vec<(&'static str, SocketAddr)>,
+    _others: (RedisServer, Option<Cluster>),
 }
 
 impl Servers {
     pub(crate) fn start(settings: &Settings) -> Servers {
-        Servers::of_nodes(settings, 3)
+        Servers::of_nodes(settings, 3, None)
     }
 
-    fn of_nodes(settings: &Settings, nodes: u16) -> Servers {
+    fn of_nodes(settings: &Settings, nodes: u16, older_synodd: Option<PathBuf>) -> Servers {
         let flags = settings.flags(&["--redis-listen", REDIS_ADDRESS]);
-        let mut cluster = Cluster::start_build(&settings.synodd(), nodes, Delays::default(), &flags);
-        let (leader, redis) = (cluster.wait_for_leader(), RedisServer::start(&settings.redis_server, Duration::ZERO));
-        Servers {
-            subjects: [("Synod", cluster.redis_address(leader)), ("Redis", redis.address)],
-            cluster,
-            _redis: redis,
-        }
+        let start = |synodd: PathBuf| {
+            let mut cluster = Cluster::start_build(&synodd, nodes, Delays::default(), &flags);
+            let leader = cluster.wait_for_leader();
+            (cluster.redis_address(leader), cluster)
+        };
+        let ((address, cluster), (older_address, older)) = (start(settings.synodd()), older_synodd.map(start).unzip());
+        let redis = RedisServer::start(&settings.redis_server, Duration::ZERO);
+        let mut subjects = vec![("Synod", address), ("Redis", redis.address)];
+        subjects.extend(older_address.map(|address| ("older", address)));
+        Servers { cluster, subjects, _others: (redis, older) }
     }
 }
 
@@ -96,14 +99,10 @@ pub(crate) fn last_line(command: &mut Command) -> String {
 
 /// As in a plain run of `redis-benchmark -r`, GET finds only the keys that SET has happened to write.
 pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
-    for (nodes, pipeline, shares) in SHARES {
-        let mut servers = Servers::of_nodes(settings, nodes);
-        let targets = shares.map(|share| [("Redis", AtLeast(share))]);
-        let row = |(index, load): (usize, &&'static str)| {
-            let name = format!("{load}, nodes: {nodes}, in flight: {pipeline}");
-            Row { name, load: *load, targets: &targets[index.min(2)] }
-        };
-        let rows = Vec::from_iter(TESTS.iter().enumerate().map(row));
+    for (nodes, pipeline) in [(1, 1), (1, 16), (3, 1), (3, 16)] {
+        let mut servers = Servers::of_nodes(settings, nodes, settings.older_synodd());
+        let name = |test| format!("{test}, nodes: {nodes}, in flight: {pipeline}");
+        let rows = TESTS.map(|load| Row { name: name(load), load, targets: NOT_SLOWER });
         let shape = (settings.requests * if pipeline > 1 { 4 } else { 1 }, pipeline, settings.keys_or(1_000_000));
         driver.rows(settings.rounds_or(5), &mut servers.subjects, &rows, |address, test| {
             redis_benchmark(settings, *address, shape, &["-t", test])
@@ -113,12 +112,12 @@ pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
 
 /// Two single nodes, whose collections have ten million elements and one million.
 pub(crate) fn growth(settings: &Settings, driver: &mut Driver) {
-    for test in &TESTS[2..] {
+    for test in &TESTS[3..] {
         let add = |address, count, pipeline| {
             redis_benchmark(settings, address, (count, pipeline, DISTINCT), &["-t", test, "-d", "16"])
         };
         let mut nodes = [("large", 10), ("small", 1)].map(|(name, factor)| {
-            let servers = Servers::of_nodes(settings, 1);
+            let servers = Servers::of_nodes(settings, 1, None);
             add(servers.subjects[0].1, factor * settings.keys_or(1_000_000), 200);
             (name, servers)
         });
@@ -172,21 +171,24 @@ impl Connection for Repeating {
 }
 
 pub(crate) fn hot_key(settings: &Settings, driver: &mut Driver) {
-    let servers = Servers::start(settings);
-    let clients = |request| {
-        let connect = || Repeating { socket: connect(servers.subjects[0].1), request, lines_left: 0 };
-        [(Box::new(Connections::new(settings.clients_or(50), connect)) as Box<dyn Clients>, Operation::Put)]
-    };
-    let transaction = clients(("MULTI\r\nINCR hot\r\nEXPIRE hot 3600 NX\r\nEXEC\r\n", 6));
-    let subjects = &mut [("MULTI, INCR, EXPIRE NX, EXEC", transaction), ("INCR", clients(("INCR hot\r\n", 1)))];
-    driver.row(settings.rounds_or(10), subjects, ("one key", &[("INCR", AtLeast(0.5))]), |groups| {
-        generator::measure(groups, Duration::ZERO, settings.span_or(2.0))
+    let mut servers = Servers::of_nodes(settings, 3, settings.older_synodd());
+    let rows = [
+        ("MULTI, INCR, EXPIRE NX, EXEC", ("MULTI\r\nINCR hot\r\nEXPIRE hot 3600 NX\r\nEXEC\r\n", 6)),
+        ("INCR", ("INCR hot\r\n", 1)),
+    ];
+    let rows = rows.map(|(name, load)| Row { name: name.into(), load, targets: NOT_SLOWER });
+    let measured = driver.rows(settings.rounds_or(10), &mut servers.subjects, &rows, |&mut address, &request| {
+        let connect = || Repeating { socket: connect(address), request, lines_left: 0 };
+        let clients: Box<dyn Clients> = Box::new(Connections::new(settings.clients_or(50), connect));
+        generator::measure(&mut [(clients, Operation::Put)], Duration::ZERO, settings.span_or(2.0))
     });
+    let rate = |row: usize| measured[row].spread(RATE).median();
+    driver.check("the transaction's rate, relative to INCR's", rate(0) / rate(1), AtLeast(0.5));
 }
 
 pub(crate) fn bullmq(settings: &Settings, driver: &mut Driver) {
-    let mut servers = Servers::start(settings);
-    driver.row(settings.rounds_or(10), &mut servers.subjects, ("jobs", &[("Redis", AtLeast(0.5))]), |address| {
+    let mut servers = Servers::of_nodes(settings, 3, settings.older_synodd());
+    driver.row(settings.rounds_or(10), &mut servers.subjects, ("jobs", NOT_SLOWER), |address| {
         let mut node = Command::new(std::env::var_os("NODE").unwrap_or_else(|| "node".into()));
         node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/apps/bullmq_load.mjs"));
         let line = last_line(node.args([&settings.jobs.to_string(), "0"]).env("NODES", format!("{address},{address}")));
