@@ -73,6 +73,7 @@ capabilities! {
     5 ReplyLimits "Redis commands that name the longest reply that their node can take",
     5 Authors "writes that name their user",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
+    5 ContentDigest "a digest of the log that hashes each value once",
 }
 
 impl Capability {

@@ -81,22 +81,13 @@ impl Notices {
         self.unfinished += 1;
     }
 
-    /// Gives the notices of a program their revision, which is known only after its last effect.
-    pub(super) fn end_program(&mut self, revision: u64) {
-        let first = self.recent.len() - std::mem::take(&mut self.unfinished);
+    /// Gives the notices of a program their revision, which is known only after its last effect. Returns their number.
+    pub(super) fn end_program(&mut self, revision: u64) -> usize {
+        let count = std::mem::take(&mut self.unfinished);
+        let first = self.recent.len() - count;
         self.recent.range_mut(first..).for_each(|notice| notice.revision = revision);
         self.forget(Slot::ZERO);
-    }
-
-    /// A turn begins.
-    pub(super) fn on_turn(&mut self, now: Time) {
-        self.headroom.on_turn(now);
-        self.turns.push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
-        if self.turns.len() > KEPT_TURNS
-            && let Some(old) = self.turns.pop_front()
-        {
-            self.forget(old);
-        }
+        count
     }
 
     /// Forgets the notices up to a slot, and those that exceed the memory.

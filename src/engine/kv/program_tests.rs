@@ -115,6 +115,35 @@ fn entry(state: &mut State, (round, time): (u64, u64), commands: Vec<Command>) -
     applied.iter().map(|applied| matches!(applied, Applied::Done(_))).collect()
 }
 
+/// The digest after a write by one client.
+fn digest_after(version: u16, op: Op) -> u64 {
+    let mut state = State::new();
+    state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(version), &mut Vec::new());
+    let writer = Writer::Client { id: 1, valid_until: LogTime(1_000) };
+    assert_eq!(entry(&mut state, (1, 2), vec![]), []);
+    assert_eq!(entry(&mut state, (1, 3), vec![Command { writer, number: 1, low: 1, op }]), [true]);
+    state.digest()
+}
+
+#[test]
+fn the_digest_of_each_version_is_fixed_and_covers_values_and_messages() {
+    let of = |version, effect| {
+        let mut writer = EffectWriter::default();
+        writer.push(effect).unwrap();
+        let effects =
+            Effects { base: Slot(2), is_conditional: false, encoded: writer.finish(), reply: Some(":1".into()) };
+        digest_after(version, Op::Effects(effects))
+    };
+    let put = |value| Effect::Put { key: b"k", value, deadline: Deadline::Never };
+    let publish = |message| Effect::Publish { channel: b"c", message };
+    for version in [4, 5] {
+        assert_ne!(of(version, put(b"a")), of(version, put(b"b")));
+        assert_ne!(of(version, publish(b"a")), of(version, publish(b"b")));
+    }
+    // With other numbers, nodes of two builds disagree.
+    assert_eq!([4, 5].map(|version| of(version, put(b"a"))), [0, 0]);
+}
+
 #[test]
 fn the_overlay_predicts_the_state_whatever_the_effects() {
     for seed in 0..30 {

@@ -240,11 +240,26 @@ impl State {
             for command in together {
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
                 let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
-                self.digest.command(command);
-                self.digest.applied(&effect);
+                self.note_in_digest(command, &effect);
                 applied.push(refusal.map_or(effect, Applied::Refused));
                 index += 1;
             }
+        }
+    }
+
+    /// The sums of the content already cover the keys, the writer and its kept reply. Before version 5, a command is hashed
+    /// a second time.
+    fn note_in_digest<B: AsRef<[u8]>>(&mut self, command: &Command<B>, effect: &Applied) {
+        let takes_sums = self.has(Capability::ContentDigest);
+        if takes_sums {
+            let writers = self.clients.content().wrapping_add(self.sessions.content());
+            self.digest.word(self.store.content().wrapping_add(writers));
+            self.digest.word(self.store.revision());
+            self.digest.word(self.timeline.floor.0.wrapping_add(self.timeline.guarded_until.0));
+        }
+        if !takes_sums || matches!(effect, Applied::Refused(_)) {
+            self.digest.command(command);
+            self.digest.applied(effect);
         }
     }
 
@@ -669,7 +684,10 @@ impl State {
         }
         done.revision = self.store.revision();
         client.keep(command.number, &done).expect("there is space for the reply");
-        self.notices.end_program(done.revision);
+        // No sum of the content covers a notice.
+        if self.notices.end_program(done.revision) > 0 && self.has(Capability::ContentDigest) {
+            self.digest.command(command);
+        }
         Applied::Done(done)
     }
 
