@@ -1,7 +1,16 @@
 //! One node of a simulated cluster. Its disk and clocks outlive its process.
+//!
+//! Not here: its build (`builds`), damage to its files (`damage`), and why its process ends (`exits`).
 
+mod builds;
+mod damage;
+mod exits;
 #[cfg(test)]
 mod tests;
+
+pub(super) use builds::Build;
+pub(super) use damage::{DirectoryCopy, FlippedBit};
+pub(super) use exits::{Exit, StopCause};
 
 use super::checks::KnownQuotas;
 use super::clock::Clock;
@@ -13,57 +22,23 @@ use super::report::Violation;
 use super::shared::Shared;
 use super::sockets::address_of;
 use super::syncs::DiskSpeed;
-use fastrand::Rng;
-use std::fmt;
+use builds::BUILDS;
 use std::time::Duration;
-use synod_engine::env::StorageStatus;
-use synod_engine::fatal::Fatal;
 use synod_engine::machine::{Machine, Quota, Settings};
-use synod_engine::recover::{self, Progress, RecoverError};
+use synod_engine::recover::{self, Progress};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
-use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp, SimDisk};
-use synod_engine::storage::{DamageKind, OpenError, Options, StorageError};
+use synod_engine::storage::sim::{Op as DiskOp, SimDisk};
+use synod_engine::storage::{DamageKind, Options};
 use synod_engine::turn::{Flow, Turn};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
-use synod_proto::wire::Record;
-use synod_proto::wire::hello::{self, PROTOCOL_VERSION_MAX};
 
-/// What a node says that cannot apply an entry of a newer version of the protocol.
-const NEEDS_NEWER: &str = "a newer version is needed";
 /// One start in this number runs without `--read-lease`.
 const LIVES_WITHOUT_THE_OPTION: u64 = 8;
 
 /// The most work in a turn without a pause. It is less than the election timeout.
 const UNANNOUNCED_WORK_MAX: Duration = Duration::from_millis(250);
-
-/// A build of the program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Build {
-    /// Highest version of the protocol that it knows.
-    pub version: u16,
-    /// Its feature bits.
-    pub features: u64,
-}
-
-/// The feature bits of 0.2.0: all that are older than `FEATURE_CLOCKS`.
-const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
-
-/// The feature bits of 0.3.0.
-const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
-
-/// The feature bits of 0.4.0.
-const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
-
-/// The newest build, then each release with its version of the protocol as its index.
-const BUILDS: [Build; 5] = [
-    Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
-    Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
-    Build { version: 2, features: FEATURES_OF_VERSION_2 },
-    Build { version: 3, features: FEATURES_OF_VERSION_3 },
-    Build { version: 4, features: FEATURES_OF_VERSION_4 },
-];
 
 /// One node.
 pub(super) struct SimNode {
@@ -137,83 +112,12 @@ pub(super) struct SimNode {
     failed_before: (u64, u64),
 }
 
-/// A flipped bit.
-#[derive(Clone, Debug)]
-pub(super) struct FlippedBit {
-    /// Name of the file.
-    pub name: String,
-    /// Offset in the file.
-    pub offset: usize,
-    /// The byte with the flipped bit. `None`: the file system has checksums, so the block is unreadable.
-    pub byte: Option<u8>,
-    /// Scrub passes of this process before the bit flipped, or before the node last reported it. A reported file is
-    /// repaired, and gone, within as many passes as it took to find the damage.
-    pub passes: u64,
-}
-
-/// A copy of a data directory, with its flipped bit and the start in which it was taken.
-pub(super) struct DirectoryCopy {
-    disk: SimDisk,
-    flipped_bit: Option<FlippedBit>,
-    deleted_after: Option<u64>,
-    pub start: Start,
-}
-
-impl DirectoryCopy {
-    pub(super) fn of(node: &SimNode) -> DirectoryCopy {
-        DirectoryCopy {
-            disk: node.disk.fork(),
-            flipped_bit: node.flipped_bit.clone(),
-            deleted_after: node.deleted_after,
-            start: node.start,
-        }
-    }
-
-    /// Restores the copy. The capacity of the disk stays as it is.
-    pub(super) fn restore_into(self, node: &mut SimNode) {
-        self.disk.set_capacity(node.disk.capacity());
-        (node.disk, node.flipped_bit, node.deleted_after) = (self.disk, self.flipped_bit, self.deleted_after);
-    }
-}
-
 /// A running process.
 pub(super) struct Process {
     /// The event loop with its machine.
     pub turn: Turn<SimDisk>,
     /// Its simulated environment.
     pub env: SimEnvironment,
-}
-
-/// How a process stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopCause {
-    /// It was killed or ended by itself: the page cache stays, and its connections close.
-    Killed,
-    /// The power failed: unsynced writes are lost, and its connections go silent.
-    PowerLost,
-}
-
-/// Why a process ended. Each of these has a legitimate cause, so none is a violation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exit {
-    /// The power failed during a file operation.
-    PowerCut,
-    /// It was killed during a file operation.
-    KilledInOperation,
-    /// A write failed.
-    WriteFailed,
-    /// A sync failed.
-    SyncFailed,
-    /// The disk is full, including the reserve.
-    NoSpace,
-    /// The log is damaged.
-    Damaged,
-    /// The cluster uses a version of the protocol that the build does not know.
-    Outdated,
-    /// It has stored a fetched snapshot for which it had no memory.
-    NeedsRestart,
-    /// It was asked to shut down.
-    Finished,
 }
 
 impl SimNode {
@@ -275,38 +179,9 @@ impl SimNode {
         self.process.is_some()
     }
 
-    /// Whether no file is damaged or missing.
-    pub(super) fn has_whole_files(&self) -> bool {
-        self.flipped_bit.is_none() && self.deleted_after.is_none()
-    }
-
-    /// Complete passes of its scrub since it started; 0 while it is down.
-    pub(super) fn scrub_passes(&self) -> u64 {
-        let process = self.process.as_ref();
-        process.map_or(0, |process| process.turn.storage_status().scrub.passes)
-    }
-
     /// The machine, while the node runs.
     pub(super) fn machine(&self) -> Option<&Machine> {
         self.process.as_ref().map(|process| process.turn.machine())
-    }
-
-    /// The build of the present or next process.
-    pub(super) fn build(&self) -> Build {
-        let Settings { version, features, .. } = self.settings;
-        Build { version, features }
-    }
-
-    fn set_build(&mut self, build: Build) {
-        (self.settings.version, self.settings.features) = (build.version, build.features);
-    }
-
-    /// Selects another build for the next starts: in half of all cases the newest.
-    pub(crate) fn change_build(&mut self, rng: &mut Rng) -> Build {
-        let drawn = BUILDS[rng.usize(..) % (2 * BUILDS.len()) % BUILDS.len()];
-        let is_newest = drawn == self.build() || rng.bool();
-        self.set_build(if is_newest && self.build() != BUILDS[0] { BUILDS[0] } else { drawn });
-        self.build()
     }
 
     /// Sets `--cluster` for the next starts, to the first `count` nodes.
@@ -362,23 +237,6 @@ impl SimNode {
         self.speed = self.usual_speed;
         self.disk.spare();
         self.ends_in_install = None;
-    }
-
-    /// Selects the newest build for the next starts.
-    pub(super) fn upgrade(&mut self) {
-        self.set_build(BUILDS[0]);
-    }
-
-    /// Selects the release with an older version for the next starts.
-    pub(super) fn downgrade(&mut self, version: u16) {
-        self.set_build(BUILDS[usize::from(version)]);
-    }
-
-    /// The cluster has changed to a version of the protocol that this build does not know. A real build of that age
-    /// refuses the files of the newer version; this one reads them, so the simulator ends it.
-    fn is_outdated(&self) -> bool {
-        let machine = self.machine();
-        machine.is_some_and(|machine| machine.state().version() > self.settings.version)
     }
 
     /// Starts the process from its disk.
@@ -578,152 +436,5 @@ impl SimNode {
                 self.has_power = false;
             }
         }
-    }
-
-    fn failures(&self, op: DiskOp) -> u64 {
-        self.disk.fired().get(&(op, DiskFault::Io)).copied().unwrap_or_default()
-    }
-
-    /// Number of short and interrupted writes, over all starts.
-    pub(crate) fn short_writes(&self) -> u64 {
-        let fired = self.disk.fired();
-        let of = |fault| fired.get(&(DiskOp::Write, fault)).copied().unwrap_or_default();
-        of(DiskFault::Short) + of(DiskFault::Interrupted)
-    }
-
-    /// The failed disk operation that explains the end of this process, if there is one.
-    fn failed_disk_operation(&self) -> Option<Exit> {
-        let (syncs, writes) = self.failed_before;
-        if self.failures(DiskOp::Sync) > syncs {
-            return Some(Exit::SyncFailed);
-        }
-        (self.failures(DiskOp::Write) > writes).then_some(Exit::WriteFailed)
-    }
-
-    /// How the process is to end during the present file operation, if it is.
-    fn exit_in_operation(&self) -> Option<Exit> {
-        let ending = if self.is_killed_in_operation { Exit::KilledInOperation } else { Exit::PowerCut };
-        self.disk.is_cut().then_some(ending)
-    }
-
-    /// Clears the flipped bit if its file is gone or was replaced.
-    pub(crate) fn forget_repaired_bit(&mut self) {
-        let is_there = |FlippedBit { name, offset, byte, .. }: &FlippedBit| match byte {
-            Some(_) => self.disk.byte(name, *offset as u64) == *byte,
-            None => self.disk.is_unreadable(name, *offset as u64),
-        };
-        if !self.flipped_bit.as_ref().is_some_and(is_there) {
-            self.flipped_bit = None;
-        }
-    }
-
-    /// Checks that the scrub finds a flipped bit by its second pass. The first pass may already have been beyond it.
-    pub(crate) fn check_scrub(&self) -> Result<(), Violation> {
-        let (Some(flipped_bit), Some(process)) = (&self.flipped_bit, &self.process) else {
-            return Ok(());
-        };
-        let StorageStatus { scrub, damage, .. } = process.turn.storage_status();
-        if scrub.passes < flipped_bit.passes + 2
-            || damage.findings().iter().any(|found| found.file.ends_with(&flipped_bit.name))
-        {
-            return Ok(());
-        }
-        let FlippedBit { name, offset, .. } = flipped_bit;
-        Err(Violation {
-            rule: "scrub-finds-damage",
-            text: format!("{} has read {name} again, and does not see what rotted at {offset}", self.id),
-        })
-    }
-
-    /// Checks that a log which replaced a damaged one was begun for a reason. Its node has lost the durable state of
-    /// the old one.
-    fn check_new_log(&mut self, records: &[Record], shared: &Shared) -> Result<(), Violation> {
-        let is_mark = |record: &Record| matches!(record, Record::Peer { node, .. } if *node == self.id);
-        let has_new_life = records.iter().any(|record| matches!(record, Record::Life(_)));
-        if !records.first().is_some_and(is_mark) || has_new_life {
-            return Ok(());
-        }
-        let flipped_bit = self.flipped_bit.take();
-        let is_explained = flipped_bit.is_some() || self.deleted_after.is_some();
-        self.flipped_bit = flipped_bit.filter(|flipped_bit| !flipped_bit.name.ends_with(".log"));
-        if shared.checks.borrow().has_lost_state(self.id) {
-            return Ok(()); // perhaps as it began the new log in an earlier start
-        }
-        if !is_explained {
-            let text = format!("{} sets a log aside on a disk that is well", self.id);
-            return Err(Violation { rule: "sound-disk-starts", text });
-        }
-        shared.counts.borrow_mut().mark("log set aside");
-        shared.checks.borrow_mut().on_disk_loss(self.id);
-        Ok(())
-    }
-
-    /// Whether an older build has stopped for the reason that it is one.
-    fn is_told_to_upgrade(&self, reason: &str) -> bool {
-        self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
-    }
-
-    fn check_refused_start(&self, why: &RecoverError) -> Result<Exit, Violation> {
-        if let Some(ending) = self.exit_in_operation() {
-            return Ok(ending);
-        }
-        if self.is_told_to_upgrade(&why.to_string()) {
-            return Ok(Exit::Outdated);
-        }
-        match (why, self.failed_disk_operation()) {
-            (RecoverError::Directory(OpenError::Failed(_)), _) if self.is_full => Ok(Exit::NoSpace),
-            (RecoverError::Directory(OpenError::Failed(_)), Some(ending)) => Ok(ending),
-            _ => Err(Violation {
-                rule: "sound-disk-starts",
-                text: format!("{} does not start on a disk that is well: {why}", self.id),
-            }),
-        }
-    }
-
-    fn is_acceptor_down(&self) -> bool {
-        self.machine().is_some_and(|machine| machine.replica().acceptor().is_none())
-    }
-
-    fn exit_of(&self, fatal: &Fatal) -> Result<Exit, Violation> {
-        if let Some(ending) = self.exit_in_operation() {
-            return Ok(ending);
-        }
-        match (fatal, self.failed_disk_operation()) {
-            (Fatal::Storage(StorageError::Damage(_)), _) if self.flipped_bit.is_some() => Ok(Exit::Damaged),
-            // An acceptor that restarts has only the log.
-            (Fatal::Storage(_), None) if self.deleted_after.is_some() && self.is_acceptor_down() => Ok(Exit::Damaged),
-            (Fatal::Storage(_), _) if self.is_full => Ok(Exit::NoSpace),
-            (Fatal::Storage(_), Some(ending)) => Ok(ending),
-            (Fatal::NeedsRestart, _) if self.process.as_ref().is_some_and(|process| process.env.heap.is_some()) => {
-                Ok(Exit::NeedsRestart)
-            }
-            (Fatal::Halt(reason), _) if self.is_told_to_upgrade(reason) => Ok(Exit::Outdated),
-            _ => Err(Violation { rule: "halt-needs-cause", text: format!("{} ends itself: {fatal}", self.id) }),
-        }
-    }
-}
-
-impl fmt::Display for StopCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            StopCause::Killed => "the process ends",
-            StopCause::PowerLost => "the power fails",
-        })
-    }
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Exit::PowerCut => "the power fails within a file operation",
-            Exit::KilledInOperation => "it is killed within a file operation",
-            Exit::WriteFailed => "a write failed",
-            Exit::SyncFailed => "a sync failed",
-            Exit::NoSpace => "its disk is full",
-            Exit::Damaged => "its log is damaged",
-            Exit::Outdated => "the cluster needs a newer build",
-            Exit::NeedsRestart => "it has no memory for two states",
-            Exit::Finished => "it was told to",
-        })
     }
 }

@@ -1,0 +1,113 @@
+//! Damage to a node's files, and the checks that the node finds it and gives up no file without a reason.
+
+use super::SimNode;
+use crate::report::Violation;
+use crate::shared::Shared;
+use synod_engine::env::StorageStatus;
+use synod_engine::storage::sim::SimDisk;
+use synod_paxos::Start;
+use synod_proto::wire::Record;
+
+/// A flipped bit.
+#[derive(Clone, Debug)]
+pub(crate) struct FlippedBit {
+    /// Name of the file.
+    pub name: String,
+    /// Offset in the file.
+    pub offset: usize,
+    /// The byte with the flipped bit. `None`: the file system has checksums, so the block is unreadable.
+    pub byte: Option<u8>,
+    /// Scrub passes of this process before the bit flipped, or before the node last reported it. A reported file is
+    /// repaired, and gone, within as many passes as it took to find the damage.
+    pub passes: u64,
+}
+
+/// A copy of a data directory, with its flipped bit and the start in which it was taken.
+pub(crate) struct DirectoryCopy {
+    disk: SimDisk,
+    flipped_bit: Option<FlippedBit>,
+    deleted_after: Option<u64>,
+    pub start: Start,
+}
+
+impl DirectoryCopy {
+    pub(crate) fn of(node: &SimNode) -> DirectoryCopy {
+        DirectoryCopy {
+            disk: node.disk.fork(),
+            flipped_bit: node.flipped_bit.clone(),
+            deleted_after: node.deleted_after,
+            start: node.start,
+        }
+    }
+
+    /// Restores the copy. The capacity of the disk stays as it is.
+    pub(crate) fn restore_into(self, node: &mut SimNode) {
+        self.disk.set_capacity(node.disk.capacity());
+        (node.disk, node.flipped_bit, node.deleted_after) = (self.disk, self.flipped_bit, self.deleted_after);
+    }
+}
+
+impl SimNode {
+    /// Whether no file is damaged or missing.
+    pub(crate) fn has_whole_files(&self) -> bool {
+        self.flipped_bit.is_none() && self.deleted_after.is_none()
+    }
+
+    /// Complete passes of its scrub since it started; 0 while it is down.
+    pub(crate) fn scrub_passes(&self) -> u64 {
+        let process = self.process.as_ref();
+        process.map_or(0, |process| process.turn.storage_status().scrub.passes)
+    }
+
+    /// Clears the flipped bit if its file is gone or was replaced.
+    pub(crate) fn forget_repaired_bit(&mut self) {
+        let is_there = |FlippedBit { name, offset, byte, .. }: &FlippedBit| match byte {
+            Some(_) => self.disk.byte(name, *offset as u64) == *byte,
+            None => self.disk.is_unreadable(name, *offset as u64),
+        };
+        if !self.flipped_bit.as_ref().is_some_and(is_there) {
+            self.flipped_bit = None;
+        }
+    }
+
+    /// Checks that the scrub finds a flipped bit by its second pass. The first pass may already have been beyond it.
+    pub(crate) fn check_scrub(&self) -> Result<(), Violation> {
+        let (Some(flipped_bit), Some(process)) = (&self.flipped_bit, &self.process) else {
+            return Ok(());
+        };
+        let StorageStatus { scrub, damage, .. } = process.turn.storage_status();
+        if scrub.passes < flipped_bit.passes + 2
+            || damage.findings().iter().any(|found| found.file.ends_with(&flipped_bit.name))
+        {
+            return Ok(());
+        }
+        let FlippedBit { name, offset, .. } = flipped_bit;
+        Err(Violation {
+            rule: "scrub-finds-damage",
+            text: format!("{} has read {name} again, and does not see what rotted at {offset}", self.id),
+        })
+    }
+
+    /// Checks that a log which replaced a damaged one was begun for a reason. Its node has lost the durable state of
+    /// the old one.
+    pub(super) fn check_new_log(&mut self, records: &[Record], shared: &Shared) -> Result<(), Violation> {
+        let is_mark = |record: &Record| matches!(record, Record::Peer { node, .. } if *node == self.id);
+        let has_new_life = records.iter().any(|record| matches!(record, Record::Life(_)));
+        if !records.first().is_some_and(is_mark) || has_new_life {
+            return Ok(());
+        }
+        let flipped_bit = self.flipped_bit.take();
+        let is_explained = flipped_bit.is_some() || self.deleted_after.is_some();
+        self.flipped_bit = flipped_bit.filter(|flipped_bit| !flipped_bit.name.ends_with(".log"));
+        if shared.checks.borrow().has_lost_state(self.id) {
+            return Ok(()); // perhaps as it began the new log in an earlier start
+        }
+        if !is_explained {
+            let text = format!("{} sets a log aside on a disk that is well", self.id);
+            return Err(Violation { rule: "sound-disk-starts", text });
+        }
+        shared.counts.borrow_mut().mark("log set aside");
+        shared.checks.borrow_mut().on_disk_loss(self.id);
+        Ok(())
+    }
+}
