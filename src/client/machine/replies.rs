@@ -189,6 +189,7 @@ impl ClientMachine {
                 | Code::NoQuorum
                 | Code::NotFounded
                 | Code::ShuttingDown
+                | Code::NotCaughtUp
                 | Code::Diverged
                 | Code::Other
         );

@@ -192,6 +192,20 @@ fn a_node_that_cannot_serve_is_left_for_one_that_is_not_connected_yet() {
     assert_eq!(script.did(), "a< put#2 low=2");
 }
 
+/// A node that is cut off never catches up.
+#[test]
+fn a_stale_read_leaves_a_node_that_is_behind() {
+    let mut script = Script::with_session();
+    script.submit(2, RequestOp::GetStale { key: "k".into(), at_least: Slot(9) });
+    script.did();
+    script.answer("a", not_done(Code::NotCaughtUp));
+    assert_eq!(script.did(), "connect b");
+    script.up("b", 2);
+    script.did();
+    script.wait_until_it_acts();
+    assert!(script.did().starts_with("b< "));
+}
+
 /// An operation waits for a dial that fails, while the only other node is connected already. That node must get the
 /// operation.
 #[test]
