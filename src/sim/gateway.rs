@@ -16,7 +16,7 @@ use synod_gateway::{Action, Gateway, Handover, Held, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Hello;
-use synod_proto::wire::frame::bytes_missing;
+use synod_proto::wire::frame::{bytes_missing, encode_to_bytes};
 
 /// The address of every client.
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -227,8 +227,9 @@ impl SimGateway {
                 Action::ShutWrite(_) | Action::Close(_) => {}
                 Action::Listen(port, true) => drop(self.closed_ports.remove(&port)),
                 Action::Listen(port, false) => drop(self.closed_ports.insert(port)),
-                // The claims of blocked pops are only hints, and are lost here. No simulated client asks other nodes.
-                Action::Send(_, question, _) => assert_eq!(question, 0, "a simulated client awaits a peer's answer"),
+                Action::Send(link, question, frame) => {
+                    self.queued.push(Out::Frame(link, encode_to_bytes(&frame, question)));
+                }
             }
         }
     }
