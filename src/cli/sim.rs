@@ -98,7 +98,7 @@ pub struct SimArgs {
     /// Whether nodes have --join, and `synod init` founds the cluster [default: random]
     #[arg(long)]
     pub join: Option<bool>,
-    /// Whether long-lived connections meet every kind of refusal after the faults [default: random]
+    /// Whether the faults are followed by overload and every kind of refusal [default: overload and a few refusals]
     #[arg(long)]
     pub service: Option<bool>,
     /// Read lease duration, or 0s for none [default: random]

@@ -1,5 +1,6 @@
 //! All kinds of clients, and which of them gets an event.
 
+use super::caller::Caller;
 use super::client::SimClient;
 use super::cluster::Cluster;
 use super::connections::ToClient;
@@ -22,6 +23,7 @@ pub(super) struct Clients {
     pub lanes: Lanes,
     pub watchers: Watchers,
     pub lockers: Lockers,
+    pub caller: Caller,
     pub redis: RedisClients,
     pub http: HttpClients,
 }
@@ -49,6 +51,7 @@ impl Clients {
             lanes: Lanes::default(),
             watchers: Watchers::default(),
             lockers: Lockers::default(),
+            caller: Caller::default(),
             redis: RedisClients::new(prng),
             http: HttpClients::default(),
         }
@@ -67,6 +70,7 @@ impl Clients {
         let program: &mut dyn Program = match client {
             _ if cluster.watchers.contains(&client) => &mut self.watchers,
             _ if self.lockers.contains(client) => &mut self.lockers,
+            _ if self.caller.client == Some(client) => &mut self.caller,
             _ => &mut self.lanes,
         };
         (&mut self.library, program)

@@ -164,6 +164,14 @@ impl Cluster {
         (0..machines).filter(is_outdated).collect()
     }
 
+    /// Sets the room for kept replies at all nodes; `u64::MAX`: the real one.
+    pub(super) fn limit_reply_room(&mut self, bytes: u64) {
+        self.shared.checks.borrow_mut().limit_reply_room(bytes);
+        for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
+            process.turn.limit_reply_room(bytes);
+        }
+    }
+
     pub(super) fn cut(&mut self, from: usize, to: usize, until: Time) {
         self.log(|| format!("{} does not reach {} any more", Host::Node(from), Host::Node(to)));
         self.network.cut(from, to, self.now);

@@ -62,7 +62,6 @@ impl World {
         self.cluster.shared.checks.borrow().unless_ignored(checked)?;
         match self.cluster.options.has_service_phase() {
             true => service::check(self),
-            false if self.cluster.options.has_load_phase() => service::load::check(self),
             false => Ok(()),
         }
     }

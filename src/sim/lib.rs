@@ -34,6 +34,7 @@
 //! | `clients` | all kinds of clients, each with its own state |
 //! | `library`, `client`, `operations` | clients of the binary port; one of them, and what it asks for |
 //! | `lanes`, `watchers`, `lockers` | those that run operations, watch a range, or take turns at a lock |
+//! | `caller` | one whose operations the service phase chooses |
 //! | `leases`, `loads` | operations on leases, and imports of lists |
 //! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
 //! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
@@ -45,8 +46,7 @@
 //! | `queue` | future events |
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
 //! | `liveness` | the end of a run: faults end, and every request must be served |
-//! | `service` | after that: connections meet every refusal, and must be served as if they were new |
-//! | `service::load` | or else: large writes on slow links, beside which small ones must be served |
+//! | `service` | after that: a healthy cluster meets refusals and scaled-down limits, and must serve ordinary requests |
 //! | `checks` | what must hold after each step |
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`text`], [`diagram`] | requests and replies as text, and Mermaid's syntax; other tools use them, too |
@@ -62,6 +62,7 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
 mod bad_hello;
+mod caller;
 mod checks;
 pub mod client;
 mod clients;

@@ -1,6 +1,6 @@
 //! Clients of the binary port: the library's state machine on the simulated network, and the history of its operations.
 //!
-//! Not here: which operations they run. That is up to a [`Program`]: `lanes`, `watchers` or `lockers`.
+//! Not here: which operations they run. That is up to a [`Program`]: `lanes`, `watchers`, `lockers` or `caller`.
 
 use super::checks::{WatchPosition, name_of};
 use super::client::UnknownWrite;

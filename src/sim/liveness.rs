@@ -35,7 +35,7 @@ pub(super) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Viol
     cluster.down_us = 100_000;
     lanes.begin_last_requests(cluster);
     lift_quotas(cluster);
-    lift_reply_room(cluster);
+    cluster.limit_reply_room(u64::MAX); // the replies of clients that have gone could fill a small one for ten minutes
     if cluster.operator_rng.is_some() && cluster.are_founders_founded() {
         for node in cluster.extend_lists() {
             cluster.stop_process(node, StopCause::Killed);
@@ -152,13 +152,5 @@ fn lift_quotas(cluster: &mut Cluster) {
         if cluster.nodes[node].is_up() {
             cluster.stop_process(node, StopCause::Killed);
         }
-    }
-}
-
-/// The replies of clients that have gone could fill a small room for ten minutes.
-fn lift_reply_room(cluster: &mut Cluster) {
-    cluster.shared.checks.borrow_mut().reply_room.bytes = u64::MAX;
-    for process in cluster.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
-        process.turn.limit_reply_room(u64::MAX);
     }
 }

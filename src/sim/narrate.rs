@@ -221,7 +221,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 84] = [
+pub const RULES: [(&str, &str); 85] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -333,6 +333,7 @@ pub const RULES: [(&str, &str); 84] = [
     ("resend-after-arrival", "copies of an entry that is still on its way fill a slow link, and stop all writes"),
     ("progress-is-no-timeout", "a large write must not fail or cost the leadership while its transfer advances"),
     ("pause-is-announced", "peers replace a node that is silent for an election timeout without a warning"),
+    ("waiters-take-turns", "the leader learns of each job first, so its waiters could get all of them"),
     ("copying-counts-as-work", "small changes of a large value must not add up to a long start"),
     ("quick-work-goes-first", "a few clients with large writes must not cost another client its lock"),
     ("files-between-syncs", "a disk on which a sync hangs would block the event loop"),

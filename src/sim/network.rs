@@ -19,8 +19,8 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::FrameType;
 
-/// A frame of this size holds data, and not only the state of the protocol.
-const BULK_BYTES_MIN: usize = 1 << 10;
+/// A frame of this size holds data. Shorter ones take no bandwidth: it is scaled down like the data, and their size is not.
+const BULK_BYTES_MIN: usize = 512;
 
 /// A node or a client, as an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -229,12 +229,10 @@ impl Network {
         self.client_cut.fill(false);
     }
 
-    /// How long a frame between nodes occupies its connection; `None`: the bandwidth is unlimited.
+    /// How long a frame between nodes occupies its connection; `None`: no time at all.
     pub(super) fn transmit(&mut self, way: (Host, Host), bytes: usize) -> Option<Duration> {
-        let bytes_per_second = self.bytes_per_second?;
-        if bytes >= BULK_BYTES_MIN {
-            *self.bulk_bytes.entry(way).or_default() += bytes;
-        }
+        let bytes_per_second = self.bytes_per_second.filter(|_| bytes >= BULK_BYTES_MIN)?;
+        *self.bulk_bytes.entry(way).or_default() += bytes;
         Some(Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second))
     }
 

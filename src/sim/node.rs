@@ -206,18 +206,6 @@ impl SimNode {
         self.settings.quota = quota;
     }
 
-    /// From the next start on, as with real sizes: a few waiting requests are no overload, the entries of one turn fit a segment
-    /// even if they hold large replies, an ordinary reply makes no chain, and a large request is not cut into
-    /// thousands of parts.
-    pub(super) fn allow_bursts(&mut self) {
-        self.settings.batch_bytes = self.settings.batch_bytes.min(self.segment_bytes as usize / 16);
-        self.settings.window_bytes = self.settings.window_bytes.min(self.segment_bytes as usize / 4);
-        self.settings.backlog_bytes = self.settings.backlog_bytes.max(self.segment_bytes as usize);
-        self.settings.queue_requests = self.settings.queue_requests.max(1_000);
-        self.settings.part_bytes = self.segment_bytes as usize / 8;
-        self.entry_bytes = self.entry_bytes.max(32 << 10);
-    }
-
     /// Limits the real memory of the running process.
     pub(super) fn limit_memory(&mut self, bytes: u64, until: Time) {
         if let Some(process) = &mut self.process {

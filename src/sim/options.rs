@@ -43,7 +43,7 @@ pub struct Options {
     pub members: Option<bool>,
     /// Whether nodes have `--join`, and `synod init` founds the cluster; `None`: drawn.
     pub join: Option<bool>,
-    /// Whether the run ends with the service phase; `None`: drawn.
+    /// Whether the run ends with the service phase, and meets every refusal in it; `None`: it meets a few.
     pub service: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
     /// change the rest of the plan.
@@ -127,15 +127,9 @@ impl Options {
         self.leases.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }
 
-    /// Whether the run ends with the service phase. By default, a quarter of the runs with all kinds of faults do.
+    /// Whether the run ends with the service phase. By default, every run with all kinds of faults does.
     pub fn has_service_phase(&self) -> bool {
-        let drawn = Prng::new(self.seed).stream(Stream::Shape, 3, 0).u8(0..4) == 0;
-        self.service.unwrap_or(drawn && self.faults == FaultSet::ALL)
-    }
-
-    /// Whether a run without the service phase ends with the load phase. A small α would hold up every chain.
-    pub(crate) fn has_load_phase(&self) -> bool {
-        self.service.is_none() && self.faults == FaultSet::ALL && !self.changes_members()
+        self.service.unwrap_or(self.faults == FaultSet::ALL)
     }
 
     /// Whether a fault of the plan is injected.

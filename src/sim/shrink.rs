@@ -194,7 +194,7 @@ impl Search<'_, '_> {
         if self.best.uses_join() {
             self.lowest([false], |options, is_on| options.join = Some(is_on));
         }
-        if self.best.has_service_phase() || self.best.has_load_phase() {
+        if self.best.has_service_phase() {
             self.lowest([false], |options, is_on| options.service = Some(is_on));
         }
         if self.best.has_leases() {

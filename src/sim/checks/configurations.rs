@@ -92,6 +92,11 @@ impl Checks {
         self
     }
 
+    /// All nodes restart with this α. No change of members may be in progress.
+    pub(crate) fn set_alpha(&mut self, alpha: u64) {
+        self.configurations.alpha = alpha;
+    }
+
     /// Whether `node` was ever the only voter. If its damaged log ends there, it keeps the log and does not start.
     pub(crate) fn was_only_voter(&self, node: NodeId) -> bool {
         self.configurations.chosen.iter().any(|configuration| configuration.ids(MemberRole::Voter) == [node])

@@ -30,14 +30,14 @@ pub(super) struct Operations {
 }
 
 /// The name of an operation: the beginning of the value that it writes, or the last key of a transaction's other list.
-/// A deletion has none, nor has a request for a lock, or a transaction that only reads.
+/// A load is named by its key and first element. A deletion has none, nor has a request for a lock, or a transaction that only reads.
 pub(crate) fn name_of(op: &Op) -> Option<Bytes> {
     match op {
         Op::Put { value, .. } | Op::Cas { value, .. } => {
             let end = value.iter().position(|byte| *byte == PADDING);
             Some(value.slice(..end.unwrap_or(value.len())))
         }
-        Op::Load(load) => load.elements.first().map(|(_, value)| value.clone()),
+        Op::Load(load) => load.elements.first().map(|(subkey, value)| [&load.key[..], subkey, value].concat().into()),
         Op::Txn(txn) if !txn.may_write() => None,
         Op::Txn(txn) => match txn.otherwise.last() {
             Some(Action::Get { key }) if !key.starts_with(lock::PREFIX.as_bytes()) => Some(key.clone()),

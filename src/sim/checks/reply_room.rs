@@ -1,7 +1,7 @@
 //! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the kept replies grow beyond their room, or those of
 //! one user beyond eleven sixteenths of it.
 
-use super::{CheckResult, fail};
+use super::{CheckResult, Checks, fail};
 use std::collections::BTreeMap;
 use synod_engine::kv::State;
 use synod_paxos::Slot;
@@ -23,6 +23,17 @@ pub(crate) struct ReplyRoomCheck {
     pub(super) large_shares: u64,
 }
 
+fn kept_in(state: &State) -> Vec<u64> {
+    [state.kept_reply_bytes()].into_iter().chain(state.kept_reply_bytes_by_user()).collect()
+}
+
+impl Checks {
+    /// Every node has this room from now on.
+    pub(crate) fn limit_reply_room(&mut self, bytes: u64) {
+        (self.reply_room.bytes, self.reply_room.kept) = (bytes, kept_in(&self.reference));
+    }
+}
+
 impl ReplyRoomCheck {
     pub(super) fn new() -> ReplyRoomCheck {
         ReplyRoomCheck { bytes: u64::MAX, kept: Vec::new(), most_of_client: BTreeMap::new(), large_shares: 0 }
@@ -42,8 +53,7 @@ impl ReplyRoomCheck {
             let most = self.most_of_client.entry(id).or_default();
             *most = state.kept_bytes_of(id, u64::MAX).max(*most);
         }
-        let now = Vec::from_iter([state.kept_reply_bytes()].into_iter().chain(state.kept_reply_bytes_by_user()));
-        let earlier = std::mem::replace(&mut self.kept, now);
+        let earlier = std::mem::replace(&mut self.kept, kept_in(state));
         self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 2));
         for (user, after) in self.kept.iter().enumerate() {
             let (rule, limit) = match user {

@@ -42,7 +42,8 @@ fn without_entities(text: &str) -> String {
 #[test]
 fn a_run_makes_a_valid_diagram_of_bounded_length() {
     for seed in 1..6 {
-        let options = Options { fault_duration: std::time::Duration::from_secs(3), ..Options::new(seed) };
+        let options =
+            Options { fault_duration: std::time::Duration::from_secs(3), service: Some(false), ..Options::new(seed) };
         let transcript = Transcript::whole();
         attempt(&options, &transcript).expect("it holds");
         let lines = transcript.lines();

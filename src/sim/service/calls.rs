@@ -2,7 +2,7 @@
 //! values, and deleting a prefix. Each request goes to a random member.
 
 use super::dialect::Dialect;
-use super::{MOMENT, REPLY_TIMEOUT, Service, connect, disconnect};
+use super::{MOMENT, ORDINARY, REPLY_TIMEOUT, Service, connect, disconnect, require};
 use crate::network::Host;
 use crate::operations::KEY_PREFIX;
 use crate::report::Violation;
@@ -15,15 +15,11 @@ pub(super) const EVENT: &str = "HTTP locks and ranges";
 const WAITERS: usize = 3;
 const WAITER_TTL: Duration = Duration::from_secs(15);
 
-pub(super) fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
-    if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
-}
-
 impl Service<'_> {
     pub(super) fn check_calls(&mut self) -> Result<(), Violation> {
         let members = self.call("GET /v1/members", None)?;
         let is_listed = members["members"].as_array().is_some_and(|members| !members.is_empty());
-        require(is_listed, "ordinary-requests-succeed", || format!("the members are {members}"))?;
+        require(is_listed, ORDINARY, || format!("the members are {members}"))?;
         self.take_turns()?;
         self.watch_and_delete()
     }
@@ -49,7 +45,7 @@ impl Service<'_> {
             disconnect(&mut self.world.cluster, self.host, abandoned);
             waits.insert(0, self.request(LOCK, Some(body))?);
         }
-        if self.rng.u8(..3) == 0 {
+        if self.is_rare(3) {
             self.world.run_for(WAITER_TTL + WAITER_TTL / 10)?; // only the nodes renew their leases
         }
         for (turn, lease) in leases.iter().enumerate() {
@@ -76,10 +72,11 @@ impl Service<'_> {
         }
         let watch = self.request(&format!("GET /v1/watch?prefix={prefix}&initial&keys_only"), None)?;
         let has_ended = |text: &str| text.contains("\"error\"");
-        let initial = self.read_until(watch, |text| text.contains("event: progress") || has_ended(text))?;
+        let initial = self.read_until(watch, ORDINARY, |text| text.contains("event: progress") || has_ended(text))?;
         let deleted = self.call(&format!("DELETE /v1/keys?prefix={prefix}"), None)?;
         require(deleted["count"] == count, "reads-see-done-writes", || format!("{count} keys give {deleted}"))?;
-        let all = self.read_until(watch, |text| text.matches("\"delete\"").count() >= count || has_ended(text))?;
+        let all =
+            self.read_until(watch, ORDINARY, |text| text.matches("\"delete\"").count() >= count || has_ended(text))?;
         disconnect(&mut self.world.cluster, self.host, watch);
         // Some clusters remember almost no changes.
         if all.contains("\"compacted\"") {
@@ -113,13 +110,20 @@ impl Service<'_> {
 
     /// The body of a response, which must be a successful one. The connection closes.
     fn response(&mut self, connection: u64) -> Result<Value, Violation> {
-        let text = self.read_until(connection, |text| Dialect::Http.take_reply(&mut text.into()).is_some())?;
+        let text =
+            self.read_until(connection, ORDINARY, |text| Dialect::Http.take_reply(&mut text.into()).is_some())?;
         disconnect(&mut self.world.cluster, self.host, connection);
-        require(text.starts_with("HTTP/1.1 2"), "ordinary-requests-succeed", || format!("a call gets {text:?}"))?;
+        require(text.starts_with("HTTP/1.1 2"), ORDINARY, || format!("a call gets {text:?}"))?;
         Ok(serde_json::from_str(text.lines().last().unwrap_or_default()).expect("the body is one line of JSON"))
     }
 
-    pub(super) fn read_until(&mut self, connection: u64, is_whole: impl Fn(&str) -> bool) -> Result<String, Violation> {
+    /// Waits until the input of a connection is whole. A timeout breaks `rule`.
+    pub(super) fn read_until(
+        &mut self,
+        connection: u64,
+        rule: &'static str,
+        is_whole: impl Fn(&str) -> bool,
+    ) -> Result<String, Violation> {
         let deadline = self.world.cluster.now + 2 * REPLY_TIMEOUT;
         loop {
             let text = String::from_utf8_lossy(&self.world.cluster.sockets[&connection]);
@@ -127,7 +131,7 @@ impl Service<'_> {
                 return Ok(text.into());
             }
             let is_early = self.world.cluster.now <= deadline;
-            require(is_early, "ordinary-requests-succeed", || format!("a call gets no more than {text:?}"))?;
+            require(is_early, rule, || format!("a call gets no more than {text:?}"))?;
             self.world.step()?;
         }
     }

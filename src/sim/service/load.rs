@@ -1,6 +1,4 @@
-//! The load phase: a healthy cluster on slow links takes large writes, at the leader and at followers.
-//!
-//! The size limits of consensus are the real ones divided by [`SCALE`], so a value of 64 KiB acts like one of 16 MiB. Checks:
+//! Large writes on slow links, at the leader and at followers.
 //! * `progress-is-no-timeout`: Every large write succeeds, and the leader stays.
 //! * `resend-after-arrival`: No link carries the large values more than twice.
 //! * `ordinary-requests-succeed`: Small writes at every member succeed meanwhile.
@@ -8,53 +6,51 @@
 //! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
 
 use super::dialect::{Dialect, resp};
-use super::{MOMENT, STEADY, await_health, connect, disconnect, replace_clients};
+use super::limits::LARGE_BYTES;
+use super::{MOMENT, ORDINARY, Service, connect, disconnect, key, require};
 use crate::network::Host;
-use crate::node::StopCause;
-use crate::operations::KEY_PREFIX;
-use crate::prng::Stream;
+use crate::node::SimNode;
 use crate::report::Violation;
 use crate::syncs::DiskSpeed;
 use crate::world::World;
 use fastrand::Rng;
 use std::time::Duration;
-use synod_engine::machine::{Machine, Quota, Settings};
+use synod_engine::limits::SEND_TIMEOUT;
 use synod_paxos::time::Time;
-use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
-/// A byte of this phase stands for this many real ones.
-const SCALE: usize = 256;
-const VALUE_BYTES: usize = 16_000_000 / SCALE;
+/// What a run counts for its uploads and renewals.
+pub(super) const EVENTS: [&str; 4] =
+    ["uploads on slow links", "uploads at a follower", "uploads to slow disks", "renews a large value"];
+/// What a run counts when a node has fetched a snapshot.
+pub(super) const FETCHES: &str = "installs a snapshot";
 /// The slowest links stand for 48 Mbit/s.
-const BYTES_PER_SECOND_MIN: u64 = 6_000_000 / SCALE as u64;
-/// A window of entries does not fit a smaller segment of the log, which would look like a full disk.
-const SEGMENT_BYTES_MIN: u32 = 64 << 10;
+const BYTES_PER_SECOND_MIN: usize = 6_000_000;
 /// The nodes' `--redis-timeout`. It outlasts all large writes that wait together.
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// Pause between two small writes of one connection.
 const SMALL_WRITE_EVERY: Duration = Duration::from_millis(300);
-/// The most large writes at once.
-const UPLOADERS: usize = 4;
+/// A run draws one of these numbers of large writes at once.
+const UPLOADERS: [usize; 4] = [1, 2, 2, 4];
 /// Longest time from the end of a chain until a write that it has held up is repeated and applied.
 const RETRY_TIME: Duration = Duration::from_millis(750);
 /// Duration of a sync on a slow disk, microseconds.
 const SLOW_SYNC_US: u64 = 300_000;
 /// This many connections renew the TTL of a large value at once, which is 1.5 s of copying.
 const RENEWALS: usize = 150;
-/// What a node copies in a second.
-const REPLAYED_BYTES_MAX: usize = 1_600_000_000 / SCALE;
+/// What a real node copies in a second.
+const REPLAYED_BYTES_MAX: usize = 1_600_000_000;
 
 struct Load<'a> {
     world: &'a mut World,
     /// The host of the small writers. That of the large ones is the next.
     host: usize,
     leader: usize,
+    large_bytes: usize,
     /// Number of values so far. The checker requires each to be unique.
     values: u64,
     /// The longest wait of a small write.
     wait_max: Duration,
-    rng: Rng,
+    rng: &'a mut Rng,
 }
 
 /// A connection that sends one command at a time.
@@ -67,87 +63,76 @@ struct Writer {
     answered_at: Time,
 }
 
-/// Runs the phase, if the seed has drawn segments that are large enough. All other clients have been served, and stay silent.
-pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
-    if world.cluster.nodes[0].segment_bytes < SEGMENT_BYTES_MIN {
-        return Ok(());
+impl Service<'_> {
+    pub(super) fn check_load(&mut self) -> Result<(), Violation> {
+        let mut nodes = vec![self.any_follower().unwrap_or_else(|| self.any_member())];
+        nodes.extend((1..UPLOADERS[self.rng.usize(..UPLOADERS.len())]).map(|_| self.any_member()));
+        let has_slow_disks = self.is_rare(2);
+        for node in &mut self.world.cluster.nodes {
+            node.redis_timeout = TIMEOUT;
+            node.process.iter_mut().for_each(|process| process.env.set_redis_timeout(TIMEOUT));
+        }
+        let leader = self.world.cluster.leader().expect("the cluster is healthy");
+        let bytes_per_second = self.scale.bytes(BYTES_PER_SECOND_MIN) * [1, 1, 2, 4][self.rng.usize(..4)];
+        let (world, rng, large_bytes) = (&mut *self.world, &mut self.rng, self.scale.bytes(LARGE_BYTES));
+        let mut load = Load { world, host: self.host, leader, large_bytes, values: 0, wait_max: TIMEOUT, rng };
+        load.run(&nodes, bytes_per_second as u64, has_slow_disks)?;
+        // A node that has just sent a snapshot puts off its next one.
+        if self.marked(FETCHES) > self.begun.1 && self.world.cluster.now.since(self.begun.0) < SEND_TIMEOUT {
+            self.mark("renews just after a fetch");
+        }
+        Ok(())
     }
-    world.cluster.log(|| "the load phase begins".into());
-    let checked = Load::begin(world).and_then(|mut load| load.run());
-    world.cluster.shared.checks.borrow().unless_ignored(checked)
-}
 
-fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
-    if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
+    /// All nodes have restarted after the renewals, and have caught up: a log may not show that its last entries are chosen.
+    pub(super) fn check_replays(&self) -> Result<(), Violation> {
+        let most = self.scale.bytes(REPLAYED_BYTES_MAX) as u64;
+        self.world.cluster.nodes.iter().try_for_each(|node| {
+            let bytes = node.machine().map_or(0, |machine| machine.copied_bytes());
+            require(bytes <= most, "copying-counts-as-work", || {
+                format!("the start of {} has copied {bytes} B, and {most} B take a second", node.id)
+            })
+        })
+    }
 }
 
 impl Load<'_> {
-    /// Ends the remaining faults, and restarts every node with the newest build and the scaled limits.
-    fn begin(world: &mut World) -> Result<Load<'_>, Violation> {
-        let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 1, 0);
-        let host = replace_clients(world, &mut rng)?;
-        for index in 0..world.cluster.nodes.len() {
-            let node = &mut world.cluster.nodes[index];
-            node.repair();
-            node.upgrade();
-            node.set_quota(Quota::NONE);
-            let (real, settings) = (Settings::new(node.id, vec![node.id]), &mut node.settings);
-            (settings.batch_bytes, settings.part_bytes) = (real.batch_bytes / SCALE, real.part_bytes / SCALE);
-            (settings.window_bytes, settings.backlog_bytes) = (real.window_bytes / SCALE, real.backlog_bytes / SCALE);
-            (settings.window_slots, settings.queue_requests) = (real.window_slots, real.queue_requests);
-            (node.entry_bytes, node.redis_timeout) = (BODY_BYTES_MAX / SCALE, TIMEOUT);
-            node.byte_scale = SCALE as u64;
-            node.snapshot_bytes = (64 << 20) / SCALE as u64;
-            world.cluster.stop_process(index, StopCause::Killed);
-        }
-        world.cluster.permit_all_but(None)?;
-        await_health(world, PROTOCOL_VERSION_MAX)?;
-        let leader = world.cluster.leader().expect("the cluster is healthy");
-        Ok(Load { world, host, leader, values: 0, wait_max: TIMEOUT, rng })
-    }
-
-    fn run(&mut self) -> Result<(), Violation> {
-        let bytes_per_second = BYTES_PER_SECOND_MIN * [1, 1, 2, 4][self.rng.usize(..4)];
+    fn run(&mut self, nodes: &[usize], bytes_per_second: u64, has_slow_disks: bool) -> Result<(), Violation> {
+        let large_bytes = self.large_bytes;
         self.world.cluster.network.bytes_per_second = Some(bytes_per_second);
-        let members = self.world.cluster.majority();
-        let nodes = [(); UPLOADERS].map(|()| members[self.rng.usize(..members.len())]);
-        if self.rng.u8(..4) == 0 {
-            self.slow_down_followers();
-            return self.upload(&nodes[..1]);
-        }
         // The reply to a follower may also wait behind the first parts of the next chain.
-        let chain = Duration::from_millis(1_000 * VALUE_BYTES as u64 / bytes_per_second);
+        let chain = Duration::from_millis(1_000 * large_bytes as u64 / bytes_per_second);
         self.wait_max = chain + chain / 2 + RETRY_TIME;
-        let uploaders = self.rng.usize(1..=UPLOADERS);
-        self.upload(&nodes[..uploaders])?;
+        self.upload(nodes)?;
         let bytes = self.world.cluster.network.bulk_bytes.values().max().copied().unwrap_or(0);
-        require(bytes <= 2 * uploaders * VALUE_BYTES, "resend-after-arrival", || {
-            format!("a link has carried {bytes} B for {uploaders} values of {VALUE_BYTES} B")
+        require(bytes <= 2 * nodes.len() * large_bytes, "resend-after-arrival", || {
+            format!("a link has carried {bytes} B for {} values of {large_bytes} B", nodes.len())
         })?;
+        self.world.cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(bytes >= large_bytes / 2));
         self.wait_max = TIMEOUT;
-        if self.rng.bool() { self.renew(nodes[0]) } else { Ok(()) }
+        if has_slow_disks {
+            self.slow_down_followers();
+            self.upload(&nodes[..1])?;
+            self.world.cluster.nodes.iter_mut().for_each(SimNode::repair);
+        }
+        self.renew(nodes[nodes.len() - 1])?;
+        self.world.cluster.network.bytes_per_second = None;
+        Ok(())
     }
 
-    /// Renews the TTL of the large value many times at once, and restarts `node`.
+    /// Renews the TTL of the large value many times at once, through `node`.
     fn renew(&mut self, node: usize) -> Result<(), Violation> {
-        self.world.cluster.shared.counts.borrow_mut().mark("renews a large value");
+        self.world.cluster.shared.counts.borrow_mut().mark(EVENTS[3]);
         let (dialect, command) = match self.rng.bool() {
-            true => (Dialect::Redis, resp(&["EXPIRE", &format!("{KEY_PREFIX}-load/large"), "600"])),
-            false => (Dialect::Debug, format!("expire {KEY_PREFIX}-load/large 600s\n")),
+            true => (Dialect::Redis, resp(&["EXPIRE", &key("large"), "600"])),
+            false => (Dialect::Debug, format!("expire {} 600s\n", key("large"))),
         };
-        self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
-        self.world.cluster.end_process(node, StopCause::Killed);
-        self.world.cluster.start(node)?;
-        self.world.run_for(STEADY)?; // its log may not show that the last entries are chosen
-        let bytes = self.world.cluster.nodes[node].machine().map_or(0, Machine::copied_bytes);
-        require(bytes <= REPLAYED_BYTES_MAX as u64, "copying-counts-as-work", || {
-            format!("the start of {} has copied {bytes} B, each of which stands for {SCALE}", Host::Node(node))
-        })
+        self.beside_small_writes(dialect, vec![(node, command); RENEWALS])
     }
 
     /// A slow disk looks like a lost message, so entries may be sent more often from now on.
     fn slow_down_followers(&mut self) {
-        self.world.cluster.shared.counts.borrow_mut().mark("uploads to slow disks");
+        self.world.cluster.shared.counts.borrow_mut().mark(EVENTS[2]);
         for (_, node) in self.world.cluster.nodes.iter_mut().enumerate().filter(|(index, _)| *index != self.leader) {
             node.speed = DiskSpeed::between(SLOW_SYNC_US, SLOW_SYNC_US);
             node.process.iter_mut().for_each(|process| process.turn.never_block());
@@ -157,16 +142,16 @@ impl Load<'_> {
     /// Stores a large value through each of these nodes at once.
     fn upload(&mut self, nodes: &[usize]) -> Result<(), Violation> {
         let followers = nodes.iter().filter(|node| **node != self.leader).count();
-        self.world.cluster.shared.counts.borrow_mut().marks("uploads at a follower", followers as u64);
-        let set = |node: &usize| (*node, self.set("large", VALUE_BYTES));
+        self.world.cluster.shared.counts.borrow_mut().marks(EVENTS[1], followers as u64);
+        let set = |node: &usize| (*node, self.set("large", self.large_bytes));
         let commands = nodes.iter().map(set).collect();
         self.beside_small_writes(Dialect::Redis, commands)
     }
 
-    fn set(&mut self, key: &str, bytes: usize) -> String {
+    fn set(&mut self, name: &str, bytes: usize) -> String {
         self.values += 1;
         let value = format!("load-{}-{}", self.values, "x".repeat(bytes));
-        resp(&["SET", &format!("{KEY_PREFIX}-load/{key}"), &value])
+        resp(&["SET", &key(name), &value])
     }
 
     /// Sends each command to its node. Until all are answered, a client of each member makes small writes.
@@ -185,7 +170,7 @@ impl Load<'_> {
             })?;
             large.iter_mut().try_for_each(|writer| self.receive(writer, "progress-is-no-timeout"))?;
             for writer in &mut small {
-                self.receive(writer, "ordinary-requests-succeed")?;
+                self.receive(writer, ORDINARY)?;
                 let waited = writer.sent_at.map_or(Duration::ZERO, |sent_at| self.world.cluster.now.since(sent_at));
                 require(waited <= self.wait_max, "quick-work-goes-first", || {
                     format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node))
@@ -194,7 +179,7 @@ impl Load<'_> {
                 if is_due && large.iter().any(Writer::is_waiting) {
                     let command = match self.rng.bool() {
                         true => self.set("small", 0),
-                        false => resp(&["INCR", &format!("{KEY_PREFIX}-load/count")]),
+                        false => resp(&["INCR", &key("count")]),
                     };
                     self.send(self.host, writer, command);
                 }

@@ -1,18 +1,29 @@
-//! The service phase: long-lived connections meet every kind of refusal, and must then be served as if they were new.
+//! The service phase: a healthy cluster with scaled-down limits meets refusals and overload, and must go on serving.
 //!
 //! While faults are injected, any request may be refused, as long as it has not run. This phase follows them, on the cluster
 //! that they have left behind, and checks the other half:
 //! * `ordinary-requests-succeed`: In a healthy cluster, an ordinary request succeeds, whatever happened earlier on its
 //!   connection, and whatever other clients do short of real overload.
 //!
-//! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
-//! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP. `workers`: slow readers
-//! that fill the buffers with jobs. `drain`: taking the data out. `load`: the phase that other runs end with.
+//! | module | contents |
+//! |---|---|
+//! | `limits` | the limits of the nodes |
+//! | `refusals`, `resident` | kinds of refusals; a long-lived connection that meets them, and the check of its replies |
+//! | `neighbour` | a client that misbehaves meanwhile |
+//! | `calls` | locks and ranges over HTTP |
+//! | `kept_replies`, `workers` | clients that fill the room for kept replies, and slow readers that fill the buffers |
+//! | `load` | large writes on slow links |
+//! | `drain`, `export` | taking the data out |
+//! | `dialect`, `commands` | the bytes of each port, and single Redis commands |
 
 mod calls;
+mod commands;
 mod dialect;
 mod drain;
-pub(super) mod load;
+mod export;
+mod kept_replies;
+mod limits;
+mod load;
 mod neighbour;
 mod refusals;
 mod resident;
@@ -24,11 +35,13 @@ use super::cluster::Cluster;
 use super::env::Arrival;
 use super::network::Host;
 use super::node::StopCause;
+use super::operations::KEY_PREFIX;
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
 use dialect::{Dialect, Request};
 use fastrand::Rng;
+use limits::Scale;
 use refusals::{Cause, REFUSALS, Refusal};
 use resident::Resident;
 use std::time::Duration;
@@ -39,6 +52,9 @@ use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{self, Frame, RequestOp, frame};
 
+const ORDINARY: &str = "ordinary-requests-succeed";
+/// Every run meets the limits. The refusals take longer, so a run meets only one in this number, unless it has `--service true`.
+const RARITY: u8 = 4;
 /// The number of the first host of this phase, which selects its random streams.
 const FIRST_NAME: usize = 300;
 /// Space that the quota leaves, bytes.
@@ -56,40 +72,49 @@ const MOMENT: Duration = Duration::from_millis(5);
 
 struct Service<'a> {
     world: &'a mut World,
-    /// The host, and so the user, of all residents. The neighbour's is the next one.
+    /// The host, and so the user, of all residents. The neighbour's is the next one, and the exporter's the one after.
     host: usize,
     residents: Vec<Resident>,
+    scale: Scale,
+    /// When the phase began, and how many snapshots nodes had fetched by then.
+    begun: (Time, u64),
     rng: Rng,
 }
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
-/// written, one for each kind of misbehaviour, one for the HTTP calls, one for the drain, and those of the workers.
+/// written, one for each kind of misbehaviour, and those of the later steps.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
     REFUSALS
         .iter()
         .flat_map(|refusal| refusal.events)
         .chain(neighbour::EVENTS)
-        .chain([calls::EVENT, drain::EVENT])
+        .chain([calls::EVENT, kept_replies::EVENT])
         .chain(workers::EVENTS)
+        .chain(load::EVENTS)
+        .chain(drain::EVENTS)
 }
 
 /// Runs the phase. All other clients have been served, and stay silent.
 pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     world.cluster.log(|| "the service phase begins".into());
-    let mut service = Service::begin(world)?;
-    let mut refusals: Vec<&Refusal> = REFUSALS.iter().collect();
-    service.rng.shuffle(&mut refusals);
-    refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
-    refusals.into_iter().try_for_each(|refusal| service.meet(refusal))?;
-    let checked = service.check_calls().and_then(|()| service.check_workers()).and_then(|()| service.drain());
+    let checked = Service::begin(world)?.run();
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 
-/// Silences all clients, ends all cuts, and adds two hosts. Returns the first of them.
+fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
+    if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
+}
+
+/// A key of this phase.
+fn key(name: &str) -> String {
+    format!("{KEY_PREFIX}-service/{name}")
+}
+
+/// Silences all clients, ends all cuts, and adds three hosts. Returns the first of them.
 fn replace_clients(world: &mut World, rng: &mut Rng) -> Result<usize, Violation> {
     let host = world.cluster.clients.len();
     world.clients.stop(&mut world.cluster)?;
-    for name in FIRST_NAME..FIRST_NAME + 2 {
+    for name in FIRST_NAME..FIRST_NAME + 3 {
         let mix = Mix::draw(1, rng); // it is never used
         let client = SimClient::new(name, 0, world.cluster.nodes.len(), mix, world.cluster.prng);
         world.cluster.clients.push(client);
@@ -140,27 +165,89 @@ fn disconnect(cluster: &mut Cluster, host: usize, connection: u64) {
 }
 
 impl Service<'_> {
-    /// Ends the remaining faults, and restarts every node with the newest build, a quota, and its own amount of memory.
+    /// Ends the remaining faults, and restarts every node with the newest build, the scaled limits, a quota, and its own amount of
+    /// memory.
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
         let host = replace_clients(world, &mut rng)?;
+        let begun = (world.cluster.now, world.cluster.shared.counts.borrow().marked(load::FETCHES));
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
+        let scale = Scale::of(&world.cluster.nodes[0]);
         let (bytes, is_explicit) = (data.unwrap_or(0) + FREE_BYTES, true);
         for node in 0..world.cluster.nodes.len() {
             world.cluster.nodes[node].repair();
             world.cluster.nodes[node].upgrade();
             world.cluster.nodes[node].set_quota(Quota { bytes, is_explicit });
             world.cluster.nodes[node].memory_bytes = Some(MEMORY_BYTES_MIN << rng.u32(..6));
-            world.cluster.nodes[node].allow_bursts();
+            scale.apply(&mut world.cluster.nodes[node]);
             world.cluster.stop_process(node, StopCause::Killed);
         }
+        world.cluster.shared.checks.borrow_mut().set_alpha(world.cluster.nodes[0].settings.alpha);
         world.cluster.permit_all_but(None)?;
         await_health(world, 1)?;
         let members = world.cluster.majority();
+        world.cluster.shared.counts.borrow_mut().marks("serves with one member", u64::from(members.len() == 1));
         let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
         let resident = |(name, dialect)| Resident::new(name, dialect, members[rng.usize(..members.len())]);
-        Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, rng })
+        Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, scale, begun, rng })
+    }
+
+    fn run(&mut self) -> Result<(), Violation> {
+        self.meet_refusals()?;
+        self.check_calls()?;
+        self.step("kept replies", Self::fill_reply_room)?;
+        self.step("slow workers", Self::check_slow_workers)?;
+        self.step("waiting workers", Self::check_turns)?;
+        let imported = self.step("export and import", Self::replace_by_import)?;
+        self.step("large writes", Self::check_load)?;
+        // One restart serves both checks.
+        self.step("a restart at a full quota", |service| service.restart_at_full_quota(&imported))?;
+        self.check_replays()?;
+        self.step("the drain", |service| service.drain(&imported))
+    }
+
+    /// Takes a step without the connections of earlier ones, whose commands would take the memory.
+    fn step<T>(&mut self, name: &str, step: impl FnOnce(&mut Self) -> Result<T, Violation>) -> Result<T, Violation> {
+        self.world.cluster.log(|| format!("the service phase goes on with {name}"));
+        [self.host, self.host + 1].into_iter().for_each(|host| self.world.cluster.disconnect_all(host));
+        self.world.cluster.sockets.clear();
+        step(self)
+    }
+
+    /// Whether this run takes a costly step that one in `runs` of those with `--service true` takes.
+    fn is_rare(&mut self, runs: u8) -> bool {
+        self.rng.u8(..runs * if self.world.cluster.options.service.is_some() { 1 } else { RARITY }) == 0
+    }
+
+    fn any_member(&mut self) -> usize {
+        self.rng.choice(self.world.cluster.majority()).expect("a cluster has members")
+    }
+
+    /// `None`: the leader is the only member.
+    fn any_follower(&mut self) -> Option<usize> {
+        let (mut members, leader) = (self.world.cluster.majority(), self.world.cluster.leader());
+        members.retain(|node| Some(*node) != leader);
+        self.rng.choice(members)
+    }
+
+    fn mark(&self, event: &'static str) {
+        self.world.cluster.shared.counts.borrow_mut().mark(event);
+    }
+
+    fn marked(&self, event: &str) -> u64 {
+        self.world.cluster.shared.counts.borrow().marked(event)
+    }
+
+    /// Meets the refusals of this run, and leaves the cluster with the newest version.
+    fn meet_refusals(&mut self) -> Result<(), Violation> {
+        let is_drawn = |refusal: &&Refusal| refusal.cause == Cause::OldVersion || self.is_rare(1);
+        let mut refusals = Vec::from_iter(REFUSALS.iter().filter(is_drawn));
+        self.rng.shuffle(&mut refusals);
+        refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need a newer version
+        refusals.into_iter().try_for_each(|refusal| self.meet(refusal))?;
+        let is_upgraded = self.world.cluster.shared.checks.borrow().version() == PROTOCOL_VERSION_MAX;
+        if is_upgraded { Ok(()) } else { await_health(self.world, PROTOCOL_VERSION_MAX) }
     }
 
     /// Every resident meets a refusal, and goes on.
@@ -190,7 +277,7 @@ impl Service<'_> {
                 self.reconnect_after(refusal.cause)?;
             }
         }
-        neighbour::misbehave(self.world, self.host + 1, &mut self.rng)?;
+        neighbour::misbehave(self.world, self.host + 1, self.scale, &mut self.rng)?;
         (0..2).try_for_each(|_| self.talk(true, Resident::ordinary))
     }
 

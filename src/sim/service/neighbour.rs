@@ -1,6 +1,7 @@
 //! Another user, whose connections misbehave while the residents make their ordinary requests.
 
 use super::dialect::resp;
+use super::limits::Scale;
 use super::{MOMENT, connect, disconnect};
 use crate::network::Host;
 use crate::operations::KEY_PREFIX;
@@ -9,8 +10,9 @@ use crate::world::World;
 use fastrand::Rng;
 use synod_gateway::Port;
 
-/// Size of the value that it fetches again and again.
-const PAGE_BYTES: usize = 4 << 10;
+/// The real size of the value that it fetches again and again, and the number of connections that do so.
+const PAGE_BYTES: usize = 1 << 20;
+const FETCHERS: usize = 40;
 
 /// What a run counts for each kind of misbehaviour.
 pub(super) const EVENTS: [&str; 5] = [
@@ -22,7 +24,7 @@ pub(super) const EVENTS: [&str; 5] = [
 ];
 
 /// Closes the neighbour's connections, and begins something else on new ones.
-pub(super) fn misbehave(world: &mut World, host: usize, rng: &mut Rng) -> Result<(), Violation> {
+pub(super) fn misbehave(world: &mut World, host: usize, scale: Scale, rng: &mut Rng) -> Result<(), Violation> {
     for connection in Vec::from_iter(world.cluster.clients[host].connections.values().copied()) {
         disconnect(&mut world.cluster, host, connection);
     }
@@ -36,13 +38,13 @@ pub(super) fn misbehave(world: &mut World, host: usize, rng: &mut Rng) -> Result
         }
         1 => {
             let bytes = resp(&["GETEX", &key, "EX", "600"]);
-            (150, Port::Redis, bytes)
+            (FETCHERS, Port::Redis, bytes)
         }
         2 => {
             let body = format!(r#"{{"then":[{{"op":"get","key":"{key}"}}]}}"#);
             let head = "POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json";
             let bytes = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-            (150, Port::Api, bytes)
+            (FETCHERS, Port::Api, bytes)
         }
         3 => (20, Port::Redis, "*3\r\n$3\r\nSET\r\n$900000\r\nk".into()),
         _ => {
@@ -56,7 +58,7 @@ pub(super) fn misbehave(world: &mut World, host: usize, rng: &mut Rng) -> Result
     let connections: Vec<u64> = (0..count).map(open).collect();
     let writer = connect(&mut world.cluster, host, members[0], Port::Redis);
     world.run_for(MOMENT)?;
-    let page = resp(&["SET", &key, &"p".repeat(PAGE_BYTES), "NX"]);
+    let page = resp(&["SET", &key, &"p".repeat(scale.bytes(PAGE_BYTES)), "NX"]);
     world.cluster.send(writer, Host::Client(host), page.into(), world.cluster.now);
     world.run_for(10 * MOMENT)?;
     for connection in connections {

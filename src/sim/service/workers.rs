@@ -1,70 +1,68 @@
-//! Workers take large jobs and do not read them for a while, at a leader or a follower whose buffers hold only a few.
+//! Workers that take jobs from a list.
+//!
+//! At a leader or a follower whose buffers hold only a few large jobs, they pop or read one each, and leave the replies unread.
 //! * `write-that-ran-is-answered`: Nothing fails here, so each job reaches exactly one worker, or stays in its list.
 //! * `large-replies-leave-space`: Meanwhile the node serves small commands.
+//!
+//! At two nodes, they wait for small jobs.
+//! * `waiters-take-turns`: Both get some, although the leader learns of each job first.
 
-use super::calls::require;
-use super::dialect::resp;
-use super::{MOMENT, Service, connect, disconnect};
+use super::{ORDINARY, Service, key, require};
 use crate::env::Arrival;
-use crate::network::Host;
-use crate::operations::KEY_PREFIX;
-use crate::redis::{ParseError, Reply};
+use crate::redis::Reply;
 use crate::report::Violation;
 use std::ops::Range;
 use std::time::Duration;
-use synod_gateway::Port;
 
-/// What a run counts if jobs had to wait for memory.
-pub(super) const EVENTS: [&str; 2] = ["slow readers at the leader", "slow readers at a follower"];
+/// What a run counts if jobs had to wait for memory, and when two nodes have shared jobs.
+pub(super) const EVENTS: [&str; 3] = ["slow readers at the leader", "slow readers at a follower", "waiters take turns"];
 const ANSWERED: &str = "write-that-ran-is-answered";
+const LEAVES_SPACE: &str = "large-replies-leave-space";
 /// The node's `--buffer-bytes`.
 const BUFFER_BYTES: usize = 12 << 10;
-/// The number of jobs, and of workers.
-const JOBS: usize = 7;
-/// Every job is a large reply, and some take more than half of the buffers. The smallest segment must hold their entries.
+/// The number of jobs, and of the workers that pop them.
+const JOBS: usize = 5;
+/// The number of workers that only read a job. Their replies alone would fill the buffers.
+const READERS: usize = 4;
+/// Every job is a large reply, and some take more than half of the buffers.
 const JOB_BYTES: Range<usize> = 4_200..6_500;
-/// Longest time for which the workers do not read, milliseconds. It often exceeds `--redis-timeout`.
-const UNREAD_MS: u64 = 4_000;
+/// The time for which the workers do not read, milliseconds. It often exceeds `--redis-timeout`.
+const UNREAD_MS: Range<u64> = 100..4_000;
+/// The number of small jobs, and the time between two. In that time, all nodes learn of a job and of the claims that follow.
+const TURNS: usize = 5;
+const TURN_TIME: Duration = Duration::from_millis(150);
 
 impl Service<'_> {
-    pub(super) fn check_workers(&mut self) -> Result<(), Violation> {
-        let cluster = &mut self.world.cluster;
-        // The neighbour's commands would take the memory.
-        for connection in Vec::from_iter(cluster.clients[self.host + 1].connections.values().copied()) {
-            disconnect(cluster, self.host + 1, connection);
-        }
-        let members = cluster.majority();
-        let node = members[self.rng.usize(..members.len())];
-        let event = EVENTS[usize::from(cluster.leader() != Some(node))];
-        let [producer, workers @ ..] = [(); 1 + JOBS].map(|()| connect(cluster, self.host, node, Port::Redis));
-        self.world.run_for(MOMENT)?;
-
-        let list = format!("{KEY_PREFIX}-service/jobs");
+    pub(super) fn check_slow_workers(&mut self) -> Result<(), Violation> {
+        let (node, list) = (self.any_member(), key("jobs"));
+        let event = EVENTS[usize::from(self.world.cluster.leader() != Some(node))];
+        let [producer, workers @ ..] = self.connect_to([node; 1 + JOBS + READERS])?;
         let jobs = Vec::from_iter((0..JOBS).map(|number| number.to_string().repeat(self.rng.usize(JOB_BYTES))));
         for job in &jobs {
-            let reply = self.command(producer, &["RPUSH", &list, job])?;
-            require(matches!(reply, Reply::Number(_)), "ordinary-requests-succeed", || format!("RPUSH gets {reply}"))?;
+            self.ask(producer, &["RPUSH", &list, job], ORDINARY)?;
         }
         self.world.cluster.arrive(node, Arrival::BufferBytes(Some(BUFFER_BYTES)))?;
-        let commands: [&[&str]; 3] = [&["BLPOP", &list, "0"], &["LPOP", &list], &["LINDEX", &list, "-1"]];
-        let names = workers.map(|worker| (worker, commands[[0, 0, 0, 1, 1, 2][self.rng.usize(..6)]]));
-        for (worker, words) in names {
+        let [blocked, pop, read]: [&[&str]; 3] = [&["BLPOP", &list, "0"], &["LPOP", &list], &["LINDEX", &list, "-1"]];
+        let mut commands = vec![read; READERS];
+        commands.extend((0..JOBS).map(|_| self.rng.choice([blocked, blocked, pop]).unwrap_or(pop)));
+        self.rng.shuffle(&mut commands);
+        for (worker, words) in workers.into_iter().zip(&commands) {
             self.world.cluster.arrive(node, Arrival::Reads(worker, false))?;
             self.send(worker, words);
         }
-        self.world.run_for(Duration::from_millis(self.rng.u64(100..UNREAD_MS)))?;
-        let left_before = self.check_small_commands(producer, &list)?;
+        self.world.run_for(Duration::from_millis(self.rng.u64(UNREAD_MS)))?;
+        self.ask_small_commands(producer, LEAVES_SPACE)?;
+        if self.ask(producer, &["LLEN", &list], LEAVES_SPACE)? != Reply::Number(0) {
+            self.mark(event);
+        }
 
         workers.iter().try_for_each(|worker| self.world.cluster.arrive(node, Arrival::Reads(*worker, true)))?;
         let mut received = Vec::new();
-        for (worker, words) in names {
-            received.extend(job_in(self.reply(worker)?, words[0])?);
+        for (worker, words) in workers.into_iter().zip(commands) {
+            received.extend(job_in(self.reply(worker, ANSWERED)?, words[0])?);
         }
         self.world.cluster.arrive(node, Arrival::BufferBytes(None))?;
-        if received.len() + left_before > JOBS {
-            self.world.cluster.shared.counts.borrow_mut().mark(event);
-        }
-        while let Some(job) = job_in(self.command(producer, &["LPOP", &list])?, "LPOP")? {
+        while let Some(job) = job_in(self.ask(producer, pop, ORDINARY)?, "LPOP")? {
             received.push(job);
         }
         received.sort();
@@ -72,39 +70,25 @@ impl Service<'_> {
         require(received == jobs, ANSWERED, || format!("of {JOBS} jobs, only these come out: {}", numbers()))
     }
 
-    /// Returns the length of the list.
-    fn check_small_commands(&mut self, connection: u64, list: &str) -> Result<usize, Violation> {
-        let (counter, rule) = (format!("{list}-count"), "large-replies-leave-space");
-        let commands: [&[&str]; 4] = [&["PING"], &["INCR", &counter], &["GET", &counter], &["LLEN", list]];
-        let mut length = 0;
-        for words in commands {
-            let reply = self.command(connection, words).map_err(|violation| match violation.rule {
-                "ordinary-requests-succeed" => Violation { rule, ..violation },
-                _ => violation,
-            })?;
-            require(reply.code().is_none(), rule, || format!("beside slow readers, {} gets {reply}", words[0]))?;
-            if let Reply::Number(number) = reply {
-                length = number as usize;
+    pub(super) fn check_turns(&mut self) -> Result<(), Violation> {
+        let (Some(leader), Some(follower)) = (self.world.cluster.leader(), self.any_follower()) else { return Ok(()) };
+        let [producer, waiters @ ..] = self.connect_to([leader, leader, follower])?;
+        let (list, mut served) = (key("turns"), [0; 2]);
+        waiters.into_iter().for_each(|waiter| self.send(waiter, &["BLPOP", &list, "0"]));
+        for _ in 0..TURNS {
+            self.world.run_for(TURN_TIME)?;
+            self.ask(producer, &["RPUSH", &list, "job"], ORDINARY)?;
+            self.world.run_for(TURN_TIME)?;
+            for (waiter, served) in waiters.into_iter().zip(&mut served) {
+                if !self.world.cluster.sockets[&waiter].is_empty() {
+                    *served += job_in(self.reply(waiter, ANSWERED)?, "BLPOP")?.iter().count();
+                    self.send(waiter, &["BLPOP", &list, "0"]);
+                }
             }
         }
-        Ok(length)
-    }
-
-    fn command(&mut self, connection: u64, words: &[&str]) -> Result<Reply, Violation> {
-        self.send(connection, words);
-        self.reply(connection)
-    }
-
-    fn send(&mut self, connection: u64, words: &[&str]) {
-        let cluster = &mut self.world.cluster;
-        cluster.send(connection, Host::Client(self.host), resp(words).into(), cluster.now);
-    }
-
-    fn reply(&mut self, connection: u64) -> Result<Reply, Violation> {
-        let text = self.read_until(connection, |text| Reply::parse(text) != Err(ParseError::Incomplete))?;
-        self.world.cluster.sockets.insert(connection, Vec::new());
-        let reply = Reply::parse(&text).map(|(reply, _)| reply);
-        reply.map_err(|_| Violation { rule: "redis-linearizable", text: format!("{text:?} is no reply") })
+        self.mark(EVENTS[2]);
+        let text = || format!("of {TURNS} jobs, the waiters at the leader and at a follower get {served:?}");
+        require(served[0] + served[1] == TURNS && !served.contains(&0), "waiters-take-turns", text)
     }
 }
 

@@ -1,0 +1,43 @@
+//! The limits of the service phase: the real ones divided by one factor, so that values of some kilobytes meet them.
+
+use crate::node::SimNode;
+use synod_engine::machine::Settings;
+use synod_proto::wire::body::BODY_BYTES_MAX;
+
+/// The real size of a large value or job.
+pub(super) const LARGE_BYTES: usize = 16_000_000;
+/// The real size of a log segment, and the real growth of the log between two snapshots.
+const SEGMENT_BYTES: usize = 16 << 20;
+const SNAPSHOT_BYTES: usize = 64 << 20;
+/// With a lower factor, copying large values would take too long.
+const SCALE_MIN: usize = 256;
+
+/// The number of real bytes that a byte stands for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scale(usize);
+
+impl Scale {
+    /// The factor by which the seed has reduced the segments: 256, 512 or 1,024. With a lower one, a window of entries would
+    /// not fit a segment, which looks like a full disk.
+    pub(super) fn of(node: &SimNode) -> Scale {
+        Scale(SCALE_MIN.max(SEGMENT_BYTES / node.segment_bytes as usize))
+    }
+
+    /// The size that stands for this real one.
+    pub(super) fn bytes(self, real: usize) -> usize {
+        real / self.0
+    }
+
+    /// Gives a node these limits from its next start on.
+    pub(super) fn apply(self, node: &mut SimNode) {
+        let (real, settings) = (Settings::new(node.id, vec![node.id]), &mut node.settings);
+        (settings.batch_bytes, settings.part_bytes) = (self.bytes(real.batch_bytes), self.bytes(real.part_bytes));
+        (settings.window_bytes, settings.backlog_bytes) =
+            (self.bytes(real.window_bytes), self.bytes(real.backlog_bytes));
+        (settings.window_slots, settings.queue_requests) = (real.window_slots, real.queue_requests);
+        settings.alpha = real.alpha; // no round of heartbeats begins during a longer chain, so its parts would be resent
+        node.entry_bytes = self.bytes(BODY_BYTES_MAX);
+        node.snapshot_bytes = self.bytes(SNAPSHOT_BYTES) as u64;
+        node.byte_scale = self.0 as u64;
+    }
+}
