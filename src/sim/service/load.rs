@@ -16,6 +16,7 @@ use crate::world::World;
 use fastrand::Rng;
 use std::time::Duration;
 use synod_engine::limits::SEND_TIMEOUT;
+use synod_paxos::MemberRole;
 use synod_paxos::time::Time;
 
 /// What a run counts for its uploads and renewals.
@@ -67,6 +68,11 @@ impl Service<'_> {
     pub(super) fn check_load(&mut self) -> Result<(), Violation> {
         let mut nodes = vec![self.any_follower().unwrap_or_else(|| self.any_member())];
         nodes.extend((1..UPLOADERS[self.rng.usize(..UPLOADERS.len())]).map(|_| self.any_member()));
+        // Only voters slow the leader down. If it has no other, a write at a read replica waits for every chain before it.
+        let members = self.world.cluster.shared.checks.borrow().newest_configuration();
+        if self.any_follower().is_some() && members.ids(MemberRole::Voter).len() == 1 {
+            nodes.truncate(1);
+        }
         let has_slow_disks = self.is_rare(2);
         for node in &mut self.world.cluster.nodes {
             node.redis_timeout = TIMEOUT;
