@@ -119,6 +119,7 @@ impl<'a> Effect<'a> {
     }
 
     /// Whether it exceeds a size limit of version 3.
+    #[inline]
     pub fn is_large(&self) -> bool {
         match *self {
             Effect::Put { value, .. } => value.len() > SMALL_VALUE_BYTES_MAX,
@@ -130,7 +131,7 @@ impl<'a> Effect<'a> {
     }
 
     /// Checks the limits. The encoder and the decoder both do, so whatever is encoded can be decoded.
-    #[inline]
+    #[inline(always)] // where the variant is known, little remains of it
     pub fn check(&self) -> Result<(), EffectError> {
         self.changed_key().map_or(Ok(()), check_key)?;
         match *self {

@@ -105,6 +105,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The number of remaining bytes.
+    #[inline]
     pub fn left(&self) -> usize {
         self.rest.len()
     }

@@ -24,6 +24,8 @@ const TAG_SHARD_PUBLISH: u8 = 11;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
+/// A writer keeps a buffer of up to this size for the next program.
+const KEPT_BYTES: usize = 64 << 10;
 /// A larger effect grows the buffer only by its size, because no estimate counts the spare half of a doubled one.
 const LARGE_BYTES: usize = 1 << 20;
 
@@ -47,6 +49,7 @@ pub struct EffectReader<'a> {
 
 impl EffectWriter {
     /// The encoded effects.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -54,6 +57,16 @@ impl EffectWriter {
     /// Takes the encoded effects.
     pub fn finish(self) -> Bytes {
         self.bytes.into()
+    }
+
+    /// The same for a writer that goes on with the next program.
+    pub fn take(&mut self) -> Bytes {
+        if self.bytes.capacity() > KEPT_BYTES {
+            return std::mem::take(self).finish();
+        }
+        let encoded = Bytes::copy_from_slice(&self.bytes);
+        self.truncate(0);
+        encoded
     }
 
     /// Drops the effects after the first `length` bytes, where one must end.
@@ -112,29 +125,35 @@ impl EffectWriter {
         Ok(())
     }
 
+    #[inline]
     fn begin(&mut self, tag: u8, key: &[u8]) -> Writer<'_> {
+        if self.bytes[self.last_key.clone()] == *key {
+            self.bytes.extend_from_slice(&[tag, 0, 0]);
+        } else {
+            self.begin_with_key(tag, key);
+        }
+        Writer::new(&mut self.bytes)
+    }
+
+    fn begin_with_key(&mut self, tag: u8, key: &[u8]) {
         if self.bytes.is_empty() {
             self.bytes.reserve(TYPICAL_BYTES);
         }
-        let is_repeated = self.bytes[self.last_key.clone()] == *key;
-        if !is_repeated {
-            let start = self.bytes.len() + 1 + 2;
-            self.last_key = start..start + key.len();
-        }
-        let mut out = Writer::new(&mut self.bytes);
-        out.u8(tag);
-        put_key(if is_repeated { b"" } else { key }, &mut out);
-        out
+        self.bytes.push(tag);
+        put_key(key, &mut Writer::new(&mut self.bytes));
+        self.last_key = self.bytes.len() - key.len()..self.bytes.len();
     }
 }
 
+// A node reads each effect several times. Inlined, a caller builds only the fields and errors that it looks at.
 impl<'a> EffectReader<'a> {
     /// Reads what an [`EffectWriter`] wrote.
+    #[inline]
     pub fn new(encoded: &'a [u8]) -> EffectReader<'a> {
         EffectReader { from: Reader::copying(encoded), last_key: b"" }
     }
 
-    #[inline]
+    #[inline(always)]
     fn take_effect(&mut self) -> Result<Effect<'a>, DecodeError> {
         let from = &mut self.from;
         let tag = from.u8("effect")?;
@@ -144,43 +163,78 @@ impl<'a> EffectReader<'a> {
             self.last_key = key;
         }
         let key = self.last_key;
-        let effect = match tag {
-            TAG_PUT => Effect::Put { key, value: take_value(from, "value")?, deadline: take_deadline(from)? },
-            TAG_WRITE => Effect::Write { key, offset: from.u32("offset")?, part: take_value(from, "part")? },
-            TAG_SET_DEADLINE => Effect::SetDeadline { key, deadline: take_deadline(from)? },
-            TAG_REMOVE => Effect::Remove { key },
-            TAG_COPY => Effect::Copy { from: take_key(from)?, to: key },
-            TAG_CREATE => Effect::Create { key, kind: from.u8("kind")? },
-            TAG_INSERT => {
-                Effect::Insert { key, subkey: take_value(from, "subkey")?, value: take_value(from, "value")? }
+        match tag {
+            TAG_PUT => {
+                checked(tag, Effect::Put { key, value: take_value(from, "value")?, deadline: take_deadline(from)? })
             }
-            TAG_CUT => Effect::Cut { key, rank: from.u64("rank")?, count: from.u64("count")? },
-            TAG_PUBLISH => {
-                Effect::Publish { channel: take_value(from, "channel")?, message: take_value(from, "message")? }
+            TAG_WRITE => {
+                checked(tag, Effect::Write { key, offset: from.u32("offset")?, part: take_value(from, "part")? })
             }
-            TAG_SHARD_PUBLISH => {
-                Effect::ShardPublish { channel: take_value(from, "channel")?, message: take_value(from, "message")? }
+            TAG_SET_DEADLINE => checked(tag, Effect::SetDeadline { key, deadline: take_deadline(from)? }),
+            TAG_REMOVE => checked(tag, Effect::Remove { key }),
+            TAG_COPY => checked(tag, Effect::Copy { from: take_key(from)?, to: key }),
+            TAG_CREATE => checked(tag, Effect::Create { key, kind: from.u8("kind")? }),
+            TAG_INSERT => checked(
+                tag,
+                Effect::Insert { key, subkey: take_value(from, "subkey")?, value: take_value(from, "value")? },
+            ),
+            TAG_CUT => checked(tag, Effect::Cut { key, rank: from.u64("rank")?, count: from.u64("count")? }),
+            TAG_PUBLISH | TAG_SHARD_PUBLISH => {
+                let (channel, message) = (take_value(from, "channel")?, take_value(from, "message")?);
+                checked(
+                    tag,
+                    match tag {
+                        TAG_PUBLISH => Effect::Publish { channel, message },
+                        _ => Effect::ShardPublish { channel, message },
+                    },
+                )
             }
-            TAG_EVENT => Effect::Event { key, code: from.u8("event")? },
-            byte => return Err(DecodeError::Unknown { field: "effect", byte }),
-        };
-        effect.check().map(|()| effect).map_err(|_| DecodeError::OutOfRange { field: "effect", value: tag.into() })
+            TAG_EVENT => checked(tag, Effect::Event { key, code: from.u8("event")? }),
+            byte => Err(DecodeError::Unknown { field: "effect", byte }),
+        }
+    }
+}
+
+#[inline(always)]
+fn checked(tag: u8, effect: Effect<'_>) -> Result<Effect<'_>, DecodeError> {
+    match effect.check() {
+        Ok(()) => Ok(effect),
+        Err(_) => Err(DecodeError::OutOfRange { field: "effect", value: tag.into() }),
     }
 }
 
 impl<'a> Iterator for EffectReader<'a> {
     type Item = Result<Effect<'a>, DecodeError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
-        (self.from.left() > 0).then(|| self.take_effect().inspect_err(|_| self.from = Reader::copying(b"")))
+        if self.from.left() == 0 {
+            return None;
+        }
+        let effect = self.take_effect();
+        if effect.is_err() {
+            self.from = Reader::copying(b"");
+        }
+        Some(effect)
+    }
+}
+
+/// The effects before the first error.
+struct Valid<'a>(EffectReader<'a>);
+
+impl<'a> Iterator for Valid<'a> {
+    type Item = Effect<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Effect<'a>> {
+        self.0.next()?.ok()
     }
 }
 
 impl<B: AsRef<[u8]>> Effects<B> {
     /// The effects in order. The decoder of an entry has checked them all.
     pub fn iter(&self) -> impl Iterator<Item = Effect<'_>> {
-        EffectReader::new(self.encoded.as_ref()).map_while(Result::ok)
+        Valid(EffectReader::new(self.encoded.as_ref()))
     }
 
     /// Bytes of the fields in a command.
@@ -204,12 +258,19 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
     let base = Slot::take(from, "base")?;
     let is_conditional = from.flag("conditional")?;
     let encoded: B = take_value(from, "effects")?;
-    EffectReader::new(encoded.as_ref()).try_for_each(|effect| effect.map(drop))?;
+    check_all(encoded.as_ref())?;
     let reply = match from.flag("has reply")? {
         true => Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?),
         false => None,
     };
     Ok(Effects { base, is_conditional, encoded, reply })
+}
+
+fn check_all(encoded: &[u8]) -> Result<(), DecodeError> {
+    for effect in EffectReader::new(encoded) {
+        effect?;
+    }
+    Ok(())
 }
 
 fn take_at_most<'a, B: ByteString<'a>>(
@@ -234,6 +295,7 @@ fn put_deadline(deadline: Deadline, out: &mut Writer<'_>) {
     }
 }
 
+#[inline(always)]
 fn take_deadline(from: &mut Reader<'_>) -> Result<Deadline, DecodeError> {
     let field = "deadline";
     match from.u8(field)? {

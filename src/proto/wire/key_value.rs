@@ -11,6 +11,7 @@ pub(super) fn put_key(key: &[u8], out: &mut Writer<'_>) {
     out.slice(key);
 }
 
+#[inline]
 pub(super) fn take_key<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<B, DecodeError> {
     let length = from.u16("key length")?;
     B::take(from, usize::from(length), "key")
@@ -22,6 +23,7 @@ pub(super) fn put_value(value: &[u8], out: &mut Writer<'_>) {
     out.slice(value);
 }
 
+#[inline]
 pub(super) fn take_value<'a, B: ByteString<'a>>(from: &mut Reader<'a>, field: &'static str) -> Result<B, DecodeError> {
     let length = from.u32(field)?;
     B::take(from, length as usize, field)
