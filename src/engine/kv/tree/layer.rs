@@ -84,13 +84,13 @@ impl Layer {
         let (Ok(rank) | Err(rank)) = below;
         let has_lower_key = |piece: &Piece| piece.own.is_some_and(|own| self.element(own).0 < key);
         let is_before = |piece: &Piece| piece.below < rank || piece.below == rank && has_lower_key(piece);
-        // Ranks are compared without branches, and mostly decide alone. Otherwise the key is often appended to others.
+        // Ranks are compared without branches, and mostly decide alone. Otherwise the key is often at an end of others.
         let mut next = match self.pieces.last() {
             Some(last) if last.below > rank => self.pieces.partition_point(|piece| piece.below <= rank),
             _ => self.pieces.len(),
         };
         if self.pieces[..next].last().is_some_and(|last| !is_before(last)) {
-            next = self.pieces[..next].partition_point(is_before);
+            next = if is_before(&self.pieces[0]) { self.pieces[..next].partition_point(is_before) } else { 0 };
         }
         let index = match self.pieces.get(next).filter(|piece| piece.below == rank).map(|piece| piece.own) {
             Some(Some(own)) if self.element(own).0 == key => return Ok(self.starts[next]),

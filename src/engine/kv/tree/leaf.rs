@@ -59,6 +59,15 @@ struct Large {
     key_bytes: usize,
 }
 
+/// Takes one allocation and one copy, where a `Vec` would take two of each.
+fn joined(key: &[u8], value: &[u8]) -> Arc<[u8]> {
+    let mut both: Arc<[u8]> = std::iter::repeat_n(0, key.len() + value.len()).collect();
+    let (first, second) = Arc::get_mut(&mut both).expect("it is new").split_at_mut(key.len());
+    first.copy_from_slice(key);
+    second.copy_from_slice(value);
+    both
+}
+
 fn start_after<T>(buffer: &[T]) -> u16 {
     u16::try_from(buffer.len()).expect("a leaf is split or compacted long before")
 }
@@ -94,7 +103,8 @@ impl Leaf {
     /// on each other, so they wait together.
     pub(super) fn touch(&self) -> u32 {
         let end = self.packed.last().map_or(0, |byte| u32::from(*byte));
-        self.slots.iter().step_by(CACHE_LINE_BYTES / size_of::<Slot>()).fold(end, |sum, slot| sum ^ slot.head)
+        let (lines, rest) = self.slots.as_chunks::<{ CACHE_LINE_BYTES / size_of::<Slot>() }>();
+        lines.iter().fold(end, |sum, line| sum ^ line[0].head) ^ rest.first().map_or(0, |slot| slot.head)
     }
 
     /// The index of `key`, or as the error the index that it would get.
@@ -117,7 +127,7 @@ impl Leaf {
         } else {
             let start = start_after(&self.large);
             reserve_one(&mut self.large);
-            self.large.push(Some(Large { key_and_value: [key, value].concat().into(), key_bytes: key.len() }));
+            self.large.push(Some(Large { key_and_value: joined(key, value), key_bytes: key.len() }));
             Slot { head, start, key_bytes: 0, bytes: LARGE }
         };
         reserve_one(&mut self.slots);

@@ -63,8 +63,9 @@ pub(super) fn prefetch(paths: &mut Vec<(&Arc<Node>, &[u8])>) {
         let body = |node: &Node| match node {
             Node::Leaf(leaf) => leaf.touch() as usize,
             Node::Branch(children, separators) => {
-                let lines = children.iter().step_by(CACHE_LINE_BYTES / size_of::<Child>());
-                lines.fold(separators.touch() as usize, |sum, child| sum ^ child.len)
+                let (lines, rest) = children.as_chunks::<{ CACHE_LINE_BYTES / size_of::<Child>() }>();
+                let end = rest.first().map_or(0, |child| child.len) ^ separators.touch() as usize;
+                lines.iter().fold(end, |sum, line| sum ^ line[0].len)
             }
         };
         black_box(paths.iter().fold(0, |sum, (node, _)| sum ^ body(node)));
