@@ -79,6 +79,8 @@ pub struct State {
     notices: Notices,
     /// The chain that the last entry was a part of, unless it was the last part.
     chain: Option<Chain>,
+    /// Whether this node has run the programs of the next entry, which has loaded their elements into the cache.
+    pub(crate) is_prefetched: bool,
 }
 
 impl Default for State {
@@ -111,6 +113,7 @@ impl State {
             clock: LogTime(0),
             notices: Notices::default(),
             chain: None,
+            is_prefetched: false,
             snapshot: None,
         }
     }
@@ -373,7 +376,9 @@ impl State {
             self.clients.prefetch(commands);
         }
         self.store.prefetch(commands);
-        self.store.prefetch_insertions(commands);
+        if !self.is_prefetched {
+            self.store.prefetch_insertions(commands);
+        }
     }
 
     /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.

@@ -104,6 +104,7 @@ impl Machine {
     ) -> Result<Option<Vec<Applied>>, String> {
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         self.state.share(&entry.body);
+        self.state.is_prefetched = self.clients.writes.has_proposed(slot);
         let is_void = self.state.is_void(stamp) || entry.kind == EntryKind::Part;
         let (time, revision) = (self.state.log_time(), self.state.revision());
         apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, content, &mut applied))?;

@@ -122,6 +122,7 @@ impl State {
             clock: LogTime::default(),
             notices: Notices::beginning_after(summary.slot),
             chain: None,
+            is_prefetched: false,
             snapshot: None,
         }
     }

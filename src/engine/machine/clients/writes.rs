@@ -310,6 +310,10 @@ impl Writes {
         assert!(before.is_none(), "done-after-apply: clients of two batches wait for slot {slot}");
     }
 
+    pub(in crate::machine) fn has_proposed(&self, slot: Slot) -> bool {
+        self.proposed.contains_key(&slot)
+    }
+
     /// Takes the batch that this node proposed in `slot`, once the slot is applied.
     pub(super) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
         self.programs.on_applied(slot);
