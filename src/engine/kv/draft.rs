@@ -8,8 +8,8 @@
 use super::collection::Collection;
 use super::effect::{Deadline, Effect};
 use super::expiry::Lifetime;
-use super::key::Key;
 use super::leases::Leases;
+use super::map::Place;
 use super::stored::Stored;
 use super::tree::Garbage;
 use crate::program::{Found, Value};
@@ -32,31 +32,40 @@ pub(super) enum Content {
 /// A key while the effects of one program are applied to the store.
 #[derive(Clone, Debug)]
 pub(super) struct Staging {
-    pub(super) key: Key,
     pub(super) draft: Option<Draft>,
     /// An effect removed the key, so it counts as created now, also if the store has it.
     pub(super) was_removed: bool,
 }
 
+/// A key that has been searched for among the drafts. It is valid until the next change.
+#[derive(Clone, Copy)]
+pub(super) struct Located<'k> {
+    pub(super) key: &'k [u8],
+    /// `None`: it has no draft, so the store decides.
+    pub(super) place: Option<Place>,
+}
+
 /// Keys that effects can change.
 pub(super) trait Drafts {
+    fn locate<'k>(&mut self, key: &'k [u8]) -> Located<'k>;
+
     /// The key, unless it is absent or due.
-    fn find(&self, key: &[u8]) -> Option<Found<'_>>;
+    fn find(&self, at: Located<'_>) -> Option<Found<'_>>;
 
     /// A copy of a key that [`Drafts::find`] finds.
-    fn copy(&self, key: &[u8]) -> Option<Draft>;
+    fn copy(&self, at: Located<'_>) -> Option<Draft>;
 
     /// A key that [`Drafts::find`] finds, to change it in place.
-    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft>;
+    fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft>;
 
     /// Replaces or removes a key.
-    fn set(&mut self, key: &[u8], draft: Option<Draft>);
+    fn set(&mut self, at: Located<'_>, draft: Option<Draft>);
 
     /// Sets an element of a collection that [`Drafts::find`] finds.
-    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]);
+    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]);
 
     /// Removes elements that exist in such a collection.
-    fn cut(&mut self, key: &[u8], rank: usize, count: usize);
+    fn cut(&mut self, at: Located<'_>, rank: usize, count: usize);
 }
 
 /// Drops a draft, or leaves that to `garbage` if it is a large collection.
@@ -66,9 +75,9 @@ pub(super) fn retire(draft: Option<Draft>, garbage: &mut Garbage) {
     }
 }
 
-/// Applies `effect`, which has passed [`Effect::check`].
-pub(super) fn apply(effect: Effect<'_>, keys: &mut impl Drafts) {
-    let Some(key) = effect.changed_key() else { return };
+/// Applies `effect`, which has passed [`Effect::check`], to its [changed key](Effect::changed_key).
+#[inline]
+pub(super) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl Drafts) {
     let found = keys.find(key);
     let kept = found.and_then(|found| found.lifetime());
     let resolve = |deadline| match deadline {
@@ -97,6 +106,7 @@ pub(super) fn apply(effect: Effect<'_>, keys: &mut impl Drafts) {
         }
         (Effect::Remove { .. }, Some(_)) => keys.set(key, None),
         (Effect::Copy { from, .. }, _) => {
+            let from = keys.locate(from);
             // The copy gets the present deadline of a lease, but does not join it: that takes a right to the lease.
             if let Some(deadline) = keys.find(from).map(|found| found.deadline)
                 && let Some(copy) = keys.copy(from)
@@ -161,6 +171,7 @@ impl Draft {
         }
     }
 
+    #[inline]
     pub(super) fn found(&self, leases: &Leases) -> Found<'_> {
         Found::new(self.value(), self.lifetime, leases)
     }
@@ -173,6 +184,7 @@ impl<'a> From<&'a Collection> for Value<'a> {
 }
 
 impl<'a> Found<'a> {
+    #[inline]
     pub(super) fn new(value: Value<'a>, lifetime: Option<Lifetime>, leases: &Leases) -> Found<'a> {
         Found {
             value,

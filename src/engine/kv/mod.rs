@@ -14,7 +14,7 @@
 //!   `collection`: a value with elements.
 //! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `room`: its limits.
 //!   `unit_keys`: its changes. `footprint`: their memory.
-//!   `journal`: what they have replaced.
+//!   `journal`: what they have replaced. `key_table`: the changed keys, there and while effects are applied.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * `users`: the numbers of the users who have written. `holdings`: the kept replies of each.
@@ -44,6 +44,7 @@ mod holdings;
 pub mod item;
 mod journal;
 mod key;
+mod key_table;
 mod large_values;
 mod lease_actions;
 mod leases;
@@ -105,8 +106,8 @@ pub use overlay::Overlay;
 pub(crate) use pages::Filled;
 pub(crate) use replies::CLIENT_REPLY_BYTES_MAX;
 pub(crate) use room::{COMMAND_HEAD_BYTES, EntryRoom, UNIT_BYTES_MAX, UnitLimits, UnitMemory};
-pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};
+pub(crate) use run::{Ended, UnitTimes};
 pub use state::State;
 pub use stored::Stored;
 pub use synod_proto::kv::*;

@@ -15,21 +15,23 @@ use super::command::Op;
 use super::draft::{self, Draft};
 use super::journal::Journal;
 use super::key::Key;
-use super::map::{OrderedMap, Place};
+use super::key_table::KeyTable;
+use super::map::Place;
 use super::tree::{Garbage, LAYER_BYTES};
 use super::txn::{Action, Operation};
 use crate::limits::OVERLAY_BYTES;
-use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use synod_paxos::Slot;
+use synod_proto::wire::effect::EffectWriter;
+
+/// Keys for which an overlay keeps memory when they have left.
+const KEPT_KEYS: usize = 2048;
 
 /// The expected changes of the entries after the applied state.
 #[derive(Debug, Default)]
 pub struct Overlay {
-    pub(super) keys: OrderedMap<Key, Pending, 1>,
-    /// A guess for [`Overlay::place`]. Each effect asks for its key several times.
-    last_place: Cell<Place>,
+    pub(super) keys: KeyTable<Pending>,
     /// Keys that an open native write may change, each with the last slot that has one.
     marks: BTreeMap<Key, Slot>,
     /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
@@ -39,9 +41,11 @@ pub struct Overlay {
     marked: VecDeque<(Slot, Key)>,
     /// `None`: [`OVERLAY_BYTES`].
     layer_bytes_max: Option<usize>,
+    /// Those of the running program. All programs share its memory.
+    pub(super) effects: EffectWriter,
     pub(super) journal: Journal,
-    /// The keys whose collections rest on the stored ones while this program runs.
-    pub(super) resting: Vec<Key>,
+    /// The places of the keys whose collections rest on the stored ones while this program runs.
+    pub(super) resting: Vec<Place>,
     pub(super) garbage: Garbage,
 }
 
@@ -72,21 +76,7 @@ pub(super) enum Undo {
 impl Overlay {
     /// An empty overlay that hashes keys with `seed`. `layer_bytes_max`: see [`OVERLAY_BYTES`].
     pub(crate) fn new(seed: u64, layer_bytes_max: usize) -> Overlay {
-        Overlay { keys: OrderedMap::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
-    }
-
-    /// The place of `key` in [`Overlay::keys`].
-    #[inline]
-    pub(super) fn place(&self, key: &[u8]) -> Option<Place> {
-        let last = self.last_place.get();
-        if (last as usize) < self.keys.len() && **self.keys.at(last).0 == *key {
-            return Some(last);
-        }
-        self.keys.find(key).inspect(|place| self.last_place.set(*place))
-    }
-
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Pending> {
-        self.place(key).map(|place| self.keys.at(place).1)
+        Overlay { keys: KeyTable::seeded(seed), layer_bytes_max: Some(layer_bytes_max), ..Overlay::default() }
     }
 
     /// The most layers of a collection.
@@ -107,8 +97,7 @@ impl Overlay {
     /// An empty overlay that frees the collections of this one in later turns.
     pub(crate) fn into_empty(mut self, seed: u64) -> Overlay {
         let mut garbage = self.garbage;
-        let mut retire = |pending: Pending| draft::retire(pending.draft, &mut garbage);
-        self.keys.discard(usize::MAX, &mut retire);
+        self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut garbage));
         Overlay { garbage, layer_bytes_max: self.layer_bytes_max, ..Overlay::new(seed, 0) }
     }
 
@@ -138,6 +127,7 @@ impl Overlay {
     }
 
     /// The last open slot with a native write that may change `key`.
+    #[inline]
     pub(super) fn mark_of(&self, key: &[u8]) -> Option<Slot> {
         self.marks.get(key).copied()
     }
@@ -168,13 +158,16 @@ impl Overlay {
     /// Forgets what the state shows by itself, now that it has applied `applied`.
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
+        if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {
+            self.changed.clear();
+            self.keys.drain().for_each(|(_, pending)| draft::retire(pending.draft, &mut self.garbage));
+        }
         while let Some(key) = pop_applied(&mut self.changed, applied) {
-            if self.keys.get(&key).is_some_and(|pending| pending.slot <= Some(applied))
-                && let Some((pending, _)) = self.keys.remove(&key)
-            {
-                draft::retire(pending.draft, &mut self.garbage);
+            if let Some(place) = self.keys.find(&key).filter(|place| self.keys.at(*place).1.slot <= Some(applied)) {
+                draft::retire(self.keys.remove(place).draft, &mut self.garbage);
             }
         }
+        self.keys.shrink(KEPT_KEYS);
         while let Some(key) = pop_applied(&mut self.marked, applied) {
             if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {
                 self.marks.remove(&key);

@@ -1,5 +1,6 @@
 //! Effects on the state, and the view that produces them.
 
+use super::draft::Drafts;
 use super::item::Item;
 use super::snapshot::{Checker, Loader};
 use super::testing::{ClientLog, Programs, cas, del, put, put_if_absent, with_previous};
@@ -222,7 +223,7 @@ fn a_unit_with_more_changes_than_its_layers_hold_goes_on_with_a_copy() {
     fill(&mut run, b"k", 200..1_000);
     run.end_unit().unwrap();
     let (predicted, ran) = (dump(&mut run), run.finish());
-    assert_eq!(ran.overlay.keys.get(&b"k"[..]).unwrap().base_slot, log.state.applied().next());
+    assert_eq!(ran.overlay.keys.at(0).1.base_slot, log.state.applied().next());
     let effects = ran.effects(log.state.applied(), None);
     log.write(Op::Effects(effects));
     assert_eq!(log.run(dump), predicted);
@@ -494,15 +495,37 @@ fn a_program_sees_the_stored_collection_after_refused_effects_and_after_a_load()
 fn a_long_unit_is_undone_without_restoring_each_element() {
     let mut log = Programs::new();
     log.run(|view| fill(view, b"k", 0..5_000));
-    let mut keys = unit_keys::UnitKeys::new(&log.state, Overlay::default(), log.state.applied().next(), log.now);
+    let mut keys = unit_keys::UnitKeys::new(&log.state, Box::default(), log.state.applied().next(), log.now);
     let pop = Effect::Cut { key: b"k", rank: 0, count: 1 };
-    draft::apply(pop, &mut keys);
+    draft::apply(pop, keys.locate(b"k"), &mut keys);
     keys.commit();
-    let before = format!("{:?}", keys.stored(b"k"));
-    (0..4_000).for_each(|_| draft::apply(pop, &mut keys));
+    let at = keys.locate(b"k");
+    let before = format!("{:?}", keys.stored(at));
+    (0..4_000).for_each(|_| draft::apply(pop, keys.locate(b"k"), &mut keys));
     assert!(keys.overlay.journal.change_count() < 1_000);
     keys.undo();
-    assert_eq!(format!("{:?}", keys.stored(b"k")), before);
+    assert_eq!(format!("{:?}", keys.stored(at)), before);
+}
+
+#[test]
+fn a_short_attempt_does_not_sort_a_large_overlay_and_later_scans_need_not() {
+    let (log, mut overlay) = (Programs::new(), Overlay::default());
+    for (steps, added, can_scan) in [
+        (u64::MAX, 0..2_000, None),
+        (5_000, 0..0, Some(false)),
+        (u64::MAX, 0..0, Some(true)),
+        (5_000, 2_000..2_002, Some(true)),
+    ] {
+        let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
+        run.limit_attempt(steps);
+        run.begin_unit().unwrap();
+        added.for_each(|key: u32| set(&mut run, &key.to_be_bytes(), b"").unwrap());
+        if let Some(can_scan) = can_scan {
+            assert_eq!(run.scan(ALL, &mut |_, _| ControlFlow::Break(())).is_ok(), can_scan);
+        }
+        assert_eq!(run.end_unit().is_ok(), can_scan != Some(false));
+        overlay = run.finish().overlay;
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //!   such a bound, every later call fails too, so no script can catch the error and go on.
 
 use super::command::Command;
-use super::draft::{self, Draft, Drafts};
+use super::draft::{self, Draft, Drafts, Located};
 use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
 use super::footprint::Footprint;
 use super::key::Key;
@@ -21,12 +21,13 @@ use std::ops::Bound;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::EffectError;
 use synod_proto::versions::Capability;
-use synod_proto::wire::effect::EffectWriter;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
 const UNIT_COST: u64 = 50;
 const LOOKUP_COST: u64 = 15;
 const SCANNED_KEY_COST: u64 = 10;
+/// [`CHANGED_KEY_COST`] has paid for this, but perhaps in an earlier turn.
+const SORTED_KEY_COST: u64 = 20;
 const EFFECT_COST: u64 = 50;
 const CHANGED_KEY_COST: u64 = 100;
 const CUT_ELEMENT_COST: u64 = 4;
@@ -83,7 +84,6 @@ pub struct Run<'a> {
     times: Option<&'a UnitTimes>,
     /// The time that this unit has taken from them.
     unit_us: Option<u64>,
-    effects: EffectWriter,
     /// Bytes of the effects before this unit.
     unit_start: usize,
     is_conditional: bool,
@@ -114,6 +114,14 @@ pub struct Ran {
     pub steps: u64,
     /// If it stopped with [`Stop::Later`]: it need not run again before this slot is applied.
     pub waits_for: Slot,
+}
+
+/// [`Ran`] without the overlay.
+pub(crate) struct Ended {
+    pub(crate) encoded: Bytes,
+    pub(crate) is_conditional: bool,
+    pub(crate) steps: u64,
+    pub(crate) waits_for: Slot,
 }
 
 /// Counts steps, and remembers why a unit must end.
@@ -167,6 +175,12 @@ impl Terms<'_> {
 impl<'a> Run<'a> {
     /// Begins a program on `state` and `overlay`.
     pub fn new(state: &'a State, overlay: Overlay, terms: Terms<'a>) -> Run<'a> {
+        Run::over(state, Box::new(overlay), terms)
+    }
+
+    /// The same for a caller that runs many programs: moving an overlay costs as much as a small command.
+    #[inline]
+    pub(crate) fn over(state: &'a State, overlay: Box<Overlay>, terms: Terms<'a>) -> Run<'a> {
         let (absent_by, clock) = match terms.access {
             Access::Write(_) => (terms.now, None),
             Access::Read { clock } if state.has(Capability::Timeline) => (state.log_time(), clock),
@@ -192,7 +206,6 @@ impl<'a> Run<'a> {
             random: fastrand::Rng::with_seed(terms.seed),
             times: None,
             unit_us: None,
-            effects: EffectWriter::default(),
             unit_start: 0,
             is_conditional: false,
             growth: 0,
@@ -242,50 +255,86 @@ impl<'a> Run<'a> {
         self.limits = limits;
     }
 
+    fn effect_bytes(&self) -> usize {
+        self.keys.overlay.effects.as_bytes().len()
+    }
+
     /// Whether the memory suffices for this unit, if the log holds `reply_bytes` beside its effects.
     fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
-        let logged_bytes = self.effects.as_bytes().len() - self.unit_start + reply_bytes;
+        let logged_bytes = self.effect_bytes() - self.unit_start + reply_bytes;
         self.limits.check_memory(self.footprint.total(logged_bytes, self.keys.usage_before()))
     }
 
     /// Ends the program. A unit that has not ended is undone.
     pub fn finish(mut self) -> Ran {
+        let Ended { encoded, is_conditional, steps, waits_for } = self.end();
+        Ran { overlay: *self.keys.overlay, encoded, is_conditional, growth: self.growth, steps, waits_for }
+    }
+
+    /// The same, if [`Run::into_overlay`] follows.
+    pub(crate) fn end(&mut self) -> Ended {
         self.undo_unit();
-        Ran {
-            overlay: self.keys.finish(),
-            encoded: self.effects.finish(),
+        self.keys.finish();
+        Ended {
+            encoded: self.keys.overlay.effects.take(),
             is_conditional: self.is_conditional,
-            growth: self.growth,
             steps: self.meter.timer.map_or(0, |timer| steps_in(timer.elapsed())).max(self.meter.spent),
             waits_for: self.meter.waits_for,
         }
     }
 
-    /// Charges for an access to `key`, and checks that no open native write may change it.
-    fn touch(&mut self, key: &[u8], steps: u64) -> Result<(), Stop> {
-        self.meter.spend(steps + steps_for(key.len()))?;
-        let is_leased = |_: &Slot| self.keys.stored(key).is_some_and(|found| found.lease.is_some());
+    #[inline]
+    pub(crate) fn into_overlay(self) -> Box<Overlay> {
+        self.keys.overlay
+    }
+
+    /// Charges for an access to a key, and checks that no open native write may change it.
+    #[inline]
+    fn touch(&mut self, at: Located<'_>, steps: u64) -> Result<(), Stop> {
+        self.meter.spend(steps + steps_for(at.key.len()))?;
+        let is_leased = |_: &Slot| self.keys.stored(at).is_some_and(|found| found.lease.is_some());
         let overlay = &self.keys.overlay;
-        if let Some(slot) = overlay.mark_of(key).max(overlay.lease_mark().filter(is_leased)) {
+        if let Some(slot) = overlay.mark_of(at.key).max(overlay.lease_mark().filter(is_leased)) {
             return Err(self.meter.wait_for(slot));
         }
-        self.keys.rest(key);
+        self.keys.rest(at);
         Ok(())
     }
 
+    /// Finds a key in order to read it.
+    #[inline]
+    fn open<'k>(&mut self, key: &'k [u8], steps: u64) -> Result<Located<'k>, Stop> {
+        let at = self.keys.locate(key);
+        self.touch(at, steps).map(|()| at)
+    }
+
     /// Precedes each change of an element.
-    fn bound_layers(&mut self, key: &[u8]) -> Result<(), Stop> {
-        match self.keys.relief(key) {
+    fn bound_layers(&mut self, at: Located<'_>) -> Result<(), Stop> {
+        match self.keys.relief(at) {
             None => Ok(()),
             Some(Relief::Wait(slot)) => Err(self.meter.wait_for(slot)),
             Some(Relief::Flatten(changes)) => {
-                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64).map(|()| self.keys.flatten(key))
+                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64).map(|()| self.keys.flatten(at))
             }
         }
     }
 
-    /// The steps of `effect` that depend on the present values.
-    fn cost(&self, effect: Effect<'_>, key: &[u8], is_first: bool) -> u64 {
+    /// Adds `effect` to those of the program, within the unit's limits. `work`: see [`Run::cost`].
+    fn log(&mut self, effect: Effect<'_>, work: u64) -> Result<(), Stop> {
+        self.footprint.add(effect, work * BYTES_PER_STEP as u64);
+        let before = self.effect_bytes();
+        self.keys.overlay.effects.push(effect).map_err(Stop::Invalid)?;
+        let after = self.effect_bytes();
+        if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
+            return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
+        }
+        let checked = self.limits.check_effects(after).and_then(|()| self.check_memory(0));
+        checked.map_err(|stop| self.meter.stop(stop))?;
+        self.meter.spend(4 * steps_for(after - before))
+    }
+
+    /// The steps of `effect` that depend on the present value of `key`, which for a copy is its source.
+    fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
         // The state copies and hashes a whole string, whichever part of it changes.
         let string_steps = |key| match value_of(key) {
@@ -293,7 +342,7 @@ impl<'a> Run<'a> {
             _ => 0,
         };
         match effect {
-            Effect::Copy { from, .. } => string_steps(from),
+            Effect::Copy { .. } => string_steps(key),
             Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
             Effect::Write { offset, .. } => (2 * steps_for(offset as usize)).saturating_sub(string_steps(key)),
             Effect::SetDeadline { .. } if is_first => string_steps(key),
@@ -345,8 +394,8 @@ impl View for Run<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
-        self.touch(key, LOOKUP_COST)?;
-        let found = self.keys.find(key);
+        let at = self.open(key, LOOKUP_COST)?;
+        let found = self.keys.find(at);
         found.map_or(Ok(()), |found| self.meter.check_deadline(found))?;
         Ok(found)
     }
@@ -360,11 +409,13 @@ impl View for Run<'_> {
         if is_empty(bounds) {
             return Ok(());
         }
+        self.meter.expect(SORTED_KEY_COST * self.keys.overlay.keys.unsorted() as u64)?;
+        self.keys.overlay.keys.sort();
         let (keys, meter) = (&self.keys, &mut self.meter);
         let mark = keys.overlay.first_mark(bounds);
         let store = keys.state.store();
         let mut stored = store.range(bounds).peekable();
-        let mut pending = keys.overlay.keys.range::<[u8]>(bounds).peekable();
+        let mut pending = keys.overlay.keys.range(bounds).peekable();
         loop {
             let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
             let (key, found, open) = if let Some((key, pending)) = pending.next_if(is_first) {
@@ -402,13 +453,13 @@ impl View for Run<'_> {
         let state = self.keys.state;
         let mut absent = BTreeMap::new();
         for (key, revision) in keys {
-            self.touch(key, LOOKUP_COST)?;
+            let at = self.open(key, LOOKUP_COST)?;
             // The client's node is ahead of this one. Without open entries, this node cannot be the leader any more.
             let is_ahead = *revision > state.revision();
             if is_ahead && state.applied().next() < self.terms.slot {
                 return Err(self.meter.wait_for(state.applied().next()));
             }
-            if is_ahead || self.keys.overlay.keys.find(&**key).is_some() {
+            if is_ahead || at.place.is_some() {
                 return Ok(true);
             }
             match state.store().get(key) {
@@ -437,33 +488,24 @@ impl View for Run<'_> {
         if matches!(effect, Effect::ShardPublish { .. }) && !self.keys.state.has(Capability::Redis72) {
             return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
         }
-        if let Effect::Copy { from, .. } = effect {
-            self.touch(from, 0)?;
+        let Some(key) = effect.changed_key() else { return self.log(effect, 0) };
+        let at = self.keys.locate(key);
+        let source = match effect {
+            Effect::Copy { from, .. } => self.open(from, 0)?,
+            _ => at,
+        };
+        let is_first = !self.keys.has_changed(at);
+        let work = self.cost(effect, source, is_first);
+        self.touch(at, work + if is_first { CHANGED_KEY_COST } else { 0 })?;
+        if is_first {
+            self.footprint.add_key();
         }
-        let mut work = 0;
-        if let Some(key) = effect.changed_key() {
-            let is_first = !self.keys.has_changed(key);
-            work = self.cost(effect, key, is_first);
-            self.touch(key, work + if is_first { CHANGED_KEY_COST } else { 0 })?;
-            if is_first {
-                self.footprint.add_key();
-            }
+        if let Effect::Insert { .. } | Effect::Cut { .. } = effect {
+            self.bound_layers(at)?;
         }
-        if let Effect::Insert { key, .. } | Effect::Cut { key, .. } = effect {
-            self.bound_layers(key)?;
-        }
-        self.footprint.add(effect, work * BYTES_PER_STEP as u64);
-        let before = self.effects.as_bytes().len();
-        self.effects.push(effect).map_err(Stop::Invalid)?;
-        let after = self.effects.as_bytes().len();
-        if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
-            return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
-        }
-        let checked = self.limits.check_effects(after).and_then(|()| self.check_memory(0));
-        checked.map_err(|stop| self.meter.stop(stop))?;
-        self.meter.spend(4 * steps_for(after - before))?;
+        self.log(effect, work)?;
         self.removes_data |= matches!(effect, Effect::Remove { .. } | Effect::Cut { .. });
-        draft::apply(effect, &mut self.keys);
+        draft::apply(effect, at, &mut self.keys);
         Ok(())
     }
 
@@ -528,7 +570,7 @@ impl View for Run<'_> {
         // A unit that has met a bound fails for that reason.
         let growth = if self.meter.stopped.is_none() { self.keys.growth() } else { 0 };
         let progress = Progress {
-            effect_bytes: self.effects.as_bytes().len(),
+            effect_bytes: self.effect_bytes(),
             reply_bytes: bytes,
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
             allowance: self.allowance,
@@ -554,7 +596,7 @@ impl View for Run<'_> {
         };
         if checked.is_ok() {
             self.growth += growth;
-            self.unit_start = self.effects.as_bytes().len();
+            self.unit_start = self.effect_bytes();
             self.keys.commit();
         }
         self.undo_unit();
@@ -562,8 +604,8 @@ impl View for Run<'_> {
     }
 
     fn undo_unit(&mut self) {
-        if self.effects.as_bytes().len() > self.unit_start {
-            self.effects.truncate(self.unit_start);
+        if self.effect_bytes() > self.unit_start {
+            self.keys.overlay.effects.truncate(self.unit_start);
         }
         self.keys.undo();
         (self.allowance, self.removes_data, self.footprint) = (Allowance::Quota, false, Footprint::default());
@@ -587,7 +629,17 @@ impl Meter {
         Ok(())
     }
 
+    #[inline]
     fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        if self.stopped.is_some() || self.timer.is_some() || steps > self.left() {
+            self.check(steps)?;
+        }
+        self.spent += steps;
+        Ok(())
+    }
+
+    #[cold]
+    fn check(&mut self, steps: u64) -> Result<(), Stop> {
         self.expect(steps)?;
         // Work is charged before it is done, so work that exceeds the budget takes no time from the turn.
         if let Some(timer) = self.timer.as_ref().filter(|_| self.spent.saturating_add(steps) >= self.check_at) {
@@ -600,7 +652,6 @@ impl Meter {
                 None => self.stop(Stop::Steps(self.unit_steps)),
             });
         }
-        self.spent += steps;
         Ok(())
     }
 

@@ -10,17 +10,15 @@ use super::actions::Clock;
 use super::collection::Collection;
 use super::command::SMALL_VALUE_BYTES_MAX;
 use super::command::{Answer, Command, Op, Previous, Versioned};
-use super::draft::{self, Content, Draft, Drafts, Staging};
+use super::draft::{self, Content, Draft, Drafts, Located, Staging};
 use super::effect::Effect;
 use super::elements::Load;
 use super::expiry::{Expiry, Lifetime};
-use super::key::Key;
 use super::store::Store;
 use super::stored::Stored;
 use super::tree::Tree;
 use super::txn::ACTIONS_MAX;
 use crate::program::Found;
-use std::collections::BTreeMap;
 use synod_paxos::LogTime;
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
@@ -29,16 +27,13 @@ const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
 /// Effects that are prefetched at once. The leaves for more would displace each other from the cache.
 const PREFETCHED_EFFECTS: usize = 2048;
 
-/// Up to this many keys are searched one by one.
-const UNINDEXED_KEYS_MAX: usize = 16;
+/// Keys for which the staging table keeps memory between programs.
+const KEPT_KEYS: usize = 64;
 
+/// The store, seen through its staging table.
 struct Staged<'s> {
     store: &'s mut Store,
     now: LogTime,
-    /// In the order of their first changes.
-    keys: Vec<Staging>,
-    /// The indexes of those after the first [`UNINDEXED_KEYS_MAX`].
-    index: BTreeMap<Key, usize>,
 }
 
 impl Store {
@@ -48,12 +43,15 @@ impl Store {
         effects: impl Iterator<Item = Effect<'e>>,
         now: LogTime,
     ) -> Option<LogTime> {
-        let mut staged = Staged { keys: std::mem::take(&mut self.staging), store: self, now, index: BTreeMap::new() };
-        effects.for_each(|effect| draft::apply(effect, &mut staged));
+        let mut staged = Staged { store: self, now };
+        for effect in effects {
+            if let Some(key) = effect.changed_key() {
+                draft::apply(effect, staged.locate(key), &mut staged);
+            }
+        }
         let (mut index, mut bytes, mut latest) = (0, 0, None);
-        let mut keys = staged.keys;
-        keys.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        for Staging { key, draft, was_removed } in keys.drain(..) {
+        let mut keys = std::mem::take(&mut self.staging);
+        for (key, Staging { draft, was_removed }) in keys.drain_sorted() {
             let size = key.len()
                 + match draft.as_ref().map(|draft| &draft.content) {
                     Some(Content::String(value)) => value.len(),
@@ -70,7 +68,7 @@ impl Store {
             self.note_program();
             (index, bytes) = (index + 1, bytes + size);
         }
-        keys.shrink_to(UNINDEXED_KEYS_MAX);
+        keys.shrink(KEPT_KEYS);
         self.staging = keys;
         latest
     }
@@ -89,7 +87,13 @@ impl Store {
 
     /// Prefetches the places of these subkeys in the collections at their keys ([`Tree::prefetch`]).
     pub(super) fn prefetch_elements<'q>(&'q self, elements: impl Iterator<Item = (&'q [u8], &'q [u8])>) {
-        Tree::prefetch(elements.filter_map(|(key, subkey)| Some((self.get(key)?.collection()?.elements(), subkey))));
+        let mut last: (&[u8], Option<&Collection>) = (b"", None);
+        Tree::prefetch(elements.filter_map(|(key, subkey)| {
+            if key != last.0 {
+                last = (key, self.get(key).and_then(Stored::collection));
+            }
+            Some((last.1?.elements(), subkey))
+        }));
     }
 
     /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.
@@ -130,52 +134,44 @@ impl Store {
 }
 
 impl Staged<'_> {
-    fn position(&self, key: &[u8]) -> Option<usize> {
-        let mut unindexed = self.keys.iter().take(UNINDEXED_KEYS_MAX);
-        let position = unindexed.position(|staging| *staging.key == *key);
-        position.or_else(|| self.index.get(key).copied())
-    }
-
-    fn get(&self, key: &[u8]) -> Option<&Staging> {
-        self.position(key).map(|position| &self.keys[position])
-    }
-
     /// The staged key. If it is new, `first` makes its draft.
-    fn stage(&mut self, key: &[u8], first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
-        let position = self.position(key).unwrap_or(self.keys.len());
-        if position == self.keys.len() {
-            let (key, draft, was_removed) = (Key::from(key), first(self.store), false);
-            if position >= UNINDEXED_KEYS_MAX {
-                self.index.insert(key.clone(), position);
-            }
-            self.keys.push(Staging { key, draft, was_removed });
-        }
-        &mut self.keys[position]
+    fn stage(&mut self, at: Located<'_>, first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
+        let place = at.place.unwrap_or_else(|| {
+            let draft = first(self.store);
+            self.store.staging.insert(at.key, Staging { draft, was_removed: false })
+        });
+        self.store.staging.at_mut(place)
     }
 }
 
 impl Drafts for Staged<'_> {
-    fn find(&self, key: &[u8]) -> Option<Found<'_>> {
-        let found = match self.get(key) {
-            Some(staging) => staging.draft.as_ref().map(|draft| draft.found(self.store.leases())),
-            None => self.store.get(key).map(|stored| self.store.found(stored)),
-        };
-        found.filter(|found| !found.is_due(self.now))
+    #[inline]
+    fn locate<'k>(&mut self, key: &'k [u8]) -> Located<'k> {
+        Located { key, place: self.store.staging.find(key) }
     }
 
-    fn copy(&self, key: &[u8]) -> Option<Draft> {
-        match self.get(key) {
-            Some(staging) => staging.draft.clone(),
-            None => self.store.get(key).map(Draft::of),
+    #[inline]
+    fn find(&self, at: Located<'_>) -> Option<Found<'_>> {
+        let found = match at.place {
+            Some(place) => self.store.staging.at(place).1.draft.as_ref()?.found(self.store.leases()),
+            None => self.store.found(self.store.get(at.key)?),
+        };
+        (!found.is_due(self.now)).then_some(found)
+    }
+
+    fn copy(&self, at: Located<'_>) -> Option<Draft> {
+        match at.place {
+            Some(place) => self.store.staging.at(place).1.draft.clone(),
+            None => self.store.get(at.key).map(Draft::of),
         }
     }
 
-    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
-        self.stage(key, |store| store.lend(key)).draft.as_mut()
+    fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft> {
+        self.stage(at, |store| store.lend(at.key)).draft.as_mut()
     }
 
-    fn set(&mut self, key: &[u8], draft: Option<Draft>) {
-        let staging = self.stage(key, |_| None);
+    fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
+        let staging = self.stage(at, |_| None);
         staging.was_removed |= draft.is_none();
         let old = std::mem::replace(&mut staging.draft, draft);
         if let Some(Draft { content: Content::String(value), .. }) = &old {
@@ -184,15 +180,15 @@ impl Drafts for Staged<'_> {
         draft::retire(old, &mut self.store.garbage);
     }
 
-    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
-        if let Some(collection) = self.edit(key).and_then(Draft::collection) {
+    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]) {
+        if let Some(collection) = self.edit(at).and_then(Draft::collection) {
             collection.insert(subkey, value);
         }
         self.store.garbage.note_element(subkey, value);
     }
 
-    fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
-        if let Some(collection) = self.edit(key).and_then(Draft::collection) {
+    fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {
+        if let Some(collection) = self.edit(at).and_then(Draft::collection) {
             collection.cut(rank, count);
         }
     }

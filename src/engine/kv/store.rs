@@ -24,6 +24,7 @@ use super::draft::{Content, Draft, Staging};
 use super::expiry::{Expiries, Expiry, LeaseNumber};
 use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
+use super::key_table::KeyTable;
 use super::leases::Leases;
 use super::map::{OrderedMap, Place};
 use super::old_values::History;
@@ -53,7 +54,7 @@ pub(super) struct Store {
     /// Since it was last taken.
     pub(super) work: Work,
     /// Always empty. Each program reuses its allocation.
-    pub(super) staging: Vec<Staging>,
+    pub(super) staging: KeyTable<Staging>,
 }
 
 /// Sums over all keys.
@@ -105,7 +106,7 @@ impl<'a> Change<'a> {
 impl Store {
     /// An empty store that hashes its keys with `seed`.
     pub(super) fn seeded(seed: u64) -> Store {
-        Store { map: OrderedMap::seeded(seed), ..Store::default() }
+        Store { map: OrderedMap::seeded(seed), staging: KeyTable::seeded(seed), ..Store::default() }
     }
 
     /// The value of `key`.

@@ -5,7 +5,7 @@
 //!
 //! Not here: budgets, and keys that a unit must wait for ([`super::run`]).
 
-use super::draft::{self, Draft, Drafts};
+use super::draft::{self, Draft, Drafts, Located};
 use super::journal::{Changed, Replaced};
 use super::map::Place;
 use super::overlay::{Overlay, Pending, Undo};
@@ -36,7 +36,7 @@ pub(super) enum Relief {
 
 pub(super) struct UnitKeys<'a> {
     pub(super) state: &'a State,
-    pub(super) overlay: Overlay,
+    pub(super) overlay: Box<Overlay>,
     /// Keys that are due at this time are absent.
     pub(super) absent_by: LogTime,
     slot: Slot,
@@ -46,51 +46,58 @@ pub(super) struct UnitKeys<'a> {
 
 impl<'a> UnitKeys<'a> {
     /// For units whose effects go into the entry of `slot`.
-    pub(super) fn new(state: &'a State, overlay: Overlay, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
+    pub(super) fn new(state: &'a State, overlay: Box<Overlay>, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
         UnitKeys { state, overlay, absent_by, slot, usage_before: 0 }
     }
 
+    #[inline]
+    fn pending(&self, at: Located<'_>) -> Option<&Pending> {
+        at.place.map(|place| self.overlay.keys.at(place).1)
+    }
+
     /// The key, even if it is due.
-    pub(super) fn stored(&self, key: &[u8]) -> Option<Found<'_>> {
+    #[inline]
+    pub(super) fn stored(&self, at: Located<'_>) -> Option<Found<'_>> {
         let store = self.state.store();
-        match self.overlay.get(key) {
+        match self.pending(at) {
             Some(pending) => pending.draft.as_ref().map(|draft| draft.found(store.leases())),
-            None => store.get(key).map(|stored| store.found(stored)),
+            None => store.get(at.key).map(|stored| store.found(stored)),
         }
     }
 
-    /// Makes the elements at `key` readable until [`UnitKeys::finish`]. No open native write may change the key.
-    pub(super) fn rest(&mut self, key: &[u8]) {
-        let pending = self.overlay.place(key).map(|place| self.overlay.keys.at_mut(place));
-        if let Some(pending) = pending.filter(|pending| !pending.is_resting)
+    /// Makes the key's elements readable until [`UnitKeys::finish`]. No open native write may change the key.
+    #[inline]
+    pub(super) fn rest(&mut self, at: Located<'_>) {
+        let Some(place) = at.place else { return };
+        let pending = self.overlay.keys.at_mut(place);
+        if !pending.is_resting
             && let Some(elements) = pending.elements_over(self.state)
         {
             // It still has its own nodes if their entry was applied after the last program.
             elements.lift(&mut self.overlay.garbage);
-            pending.rest(key, self.state);
+            pending.rest(at.key, self.state);
             pending.is_resting = true;
-            self.overlay.resting.push(key.into());
+            self.overlay.resting.push(place);
         }
     }
 
     /// Ends the program, whose last unit has ended.
-    pub(super) fn finish(self) -> Overlay {
-        let mut overlay = self.overlay;
-        for key in overlay.resting.drain(..) {
-            if let Some(pending) = overlay.keys.get_mut(&key) {
-                pending.is_resting = false;
-                if let Some(elements) = pending.elements_over(self.state) {
-                    elements.lift(&mut overlay.garbage);
-                }
+    pub(super) fn finish(&mut self) {
+        let Overlay { keys, resting, garbage, .. } = &mut *self.overlay;
+        while let Some(place) = resting.pop() {
+            let pending = keys.at_mut(place);
+            pending.is_resting = false;
+            if let Some(elements) = pending.elements_over(self.state) {
+                elements.lift(garbage);
             }
         }
-        overlay.resting.shrink_to(KEPT_KEYS);
-        overlay
+        resting.shrink_to(KEPT_KEYS);
     }
 
-    /// `overlay-is-bounded`: what must happen before the next change of an element at `key`.
-    pub(super) fn relief(&self, key: &[u8]) -> Option<Relief> {
-        let pending = self.overlay.get(key)?;
+    /// `overlay-is-bounded`: what must happen before the next change of one of the key's elements.
+    #[inline]
+    pub(super) fn relief(&self, at: Located<'_>) -> Option<Relief> {
+        let pending = self.pending(at)?;
         let Value::Collection { elements, .. } = pending.draft.as_ref()?.value() else { return None };
         let layers_max = self.overlay.layers_max().min(pending.slot.map_or(UNIT_LAYERS_MAX, |_| usize::MAX));
         let is_full = elements.layer_count() >= layers_max && elements.needs_layer(self.slot);
@@ -98,8 +105,8 @@ impl<'a> UnitKeys<'a> {
     }
 
     /// See [`Relief::Flatten`].
-    pub(super) fn flatten(&mut self, key: &[u8]) {
-        let pending = self.overlay.keys.get_mut(key).expect("it has layers");
+    pub(super) fn flatten(&mut self, at: Located<'_>) {
+        let pending = self.overlay.keys.at_mut(at.place.expect("it has layers"));
         pending.base_slot = self.slot;
         if let Some(elements) = pending.elements() {
             self.overlay.garbage.note_growth(PATH_BYTES * elements.layered_changes());
@@ -107,9 +114,10 @@ impl<'a> UnitKeys<'a> {
         }
     }
 
-    /// Whether this unit has changed `key`.
-    pub(super) fn has_changed(&self, key: &[u8]) -> bool {
-        self.overlay.get(key).is_some_and(|pending| pending.undo.is_some())
+    /// Whether this unit has changed the key.
+    #[inline]
+    pub(super) fn has_changed(&self, at: Located<'_>) -> bool {
+        self.pending(at).is_some_and(|pending| pending.undo.is_some())
     }
 
     /// By how many bytes this unit has raised the usage.
@@ -130,11 +138,16 @@ impl<'a> UnitKeys<'a> {
     }
 
     /// Ends the unit, and takes its changes back.
+    #[inline]
     pub(super) fn undo(&mut self) {
-        let Overlay { keys, journal, garbage, .. } = &mut self.overlay;
-        if journal.keys.is_empty() {
-            return;
+        if !self.overlay.journal.keys.is_empty() {
+            self.take_back();
         }
+    }
+
+    #[cold]
+    fn take_back(&mut self) {
+        let Overlay { keys, journal, resting, garbage, .. } = &mut *self.overlay;
         journal.replay(|place, replaced| match replaced {
             Replaced::Draft(draft) => draft::retire(std::mem::replace(&mut keys.at_mut(place).draft, draft), garbage),
             Replaced::Element(subkey, value) => {
@@ -147,18 +160,21 @@ impl<'a> UnitKeys<'a> {
             }
         });
         // The key that was added last has the last place, so removing it moves no other.
+        let mut removed_from = Place::MAX;
         while let Some(Changed { place, base_slot_before }) = journal.keys.pop() {
             let pending = keys.at_mut(place);
             (pending.base_slot, pending.undo) = (base_slot_before, None);
             if pending.slot.is_none() {
-                draft::retire(pending.draft.take(), garbage);
-                keys.remove(&keys.at(place).0.clone());
+                draft::retire(keys.remove(place).draft, garbage);
+                removed_from = place;
             }
         }
+        resting.retain(|place| *place < removed_from);
         journal.clear(garbage);
         self.usage_before = 0;
     }
 
+    #[inline]
     fn usage(&self, key: &[u8], found: Option<Found<'_>>) -> u64 {
         let found = found.filter(|found| !found.is_due(self.absent_by));
         found.map_or(0, |found| key_usage(key, found.value))
@@ -169,9 +185,9 @@ impl<'a> UnitKeys<'a> {
         self.usage(key, pending.draft.as_ref().map(|draft| draft.found(leases)))
     }
 
-    /// Must precede every change of `key`. `is_replaced`: the change does not need the stored value.
-    fn note_change(&mut self, key: &[u8], is_replaced: bool) -> Place {
-        if let Some(place) = self.overlay.place(key) {
+    /// Must precede every change of a key. `is_replaced`: the change does not need the stored value.
+    fn note_change(&mut self, Located { key, place }: Located<'_>, is_replaced: bool) -> Place {
+        if let Some(place) = place {
             let pending = self.overlay.keys.at_mut(place);
             if pending.undo.is_none() {
                 pending.undo = Some(Undo::ByElement);
@@ -186,18 +202,32 @@ impl<'a> UnitKeys<'a> {
         let mut draft = stored.filter(|_| !is_replaced).map(Draft::of);
         let is_resting = draft.as_mut().and_then(Draft::collection).is_some();
         let pending = Pending { draft, slot: None, base_slot: Slot::ZERO, is_resting, undo: Some(Undo::Whole) };
-        let place = self.overlay.keys.insert(key.into(), pending);
-        self.overlay.resting.extend(is_resting.then(|| key.into()));
+        let place = self.overlay.keys.insert(key, pending);
+        self.overlay.resting.extend(is_resting.then_some(place));
         self.overlay.journal.keys.push(Changed { place, base_slot_before: Slot::ZERO });
         place
     }
 
-    /// Changes the collection at `key`. `change` shows each subkey that it touches, with its old value.
-    fn change_elements(&mut self, key: &[u8], change: impl FnOnce(&mut Tree, &mut dyn FnMut(&[u8], Option<&[u8]>))) {
-        if self.overlay.journal.change_count() >= JOURNALED_MAX {
-            self.edit(key);
+    /// Lets the unit restore the whole key at `place`, so that its later changes need no record.
+    fn keep_whole(&mut self, place: Place) -> &mut Pending {
+        let pending = self.overlay.keys.at_mut(place);
+        if pending.undo.replace(Undo::Whole) == Some(Undo::ByElement) {
+            self.overlay.journal.push(place, Replaced::Draft(pending.draft.clone()));
         }
-        let place = self.note_change(key, false);
+        pending
+    }
+
+    /// Changes up to `count` elements of a collection. `change` shows each subkey that it touches, with its old value.
+    fn change_elements(
+        &mut self,
+        at: Located<'_>,
+        count: usize,
+        change: impl FnOnce(&mut Tree, &mut dyn FnMut(&[u8], Option<&[u8]>)),
+    ) {
+        let place = self.note_change(at, false);
+        if count > CUT_IN_PLACE_MAX || self.overlay.journal.change_count() >= JOURNALED_MAX {
+            self.keep_whole(place);
+        }
         let pending = self.overlay.keys.at_mut(place);
         let (needs_journal, is_own) = (pending.undo == Some(Undo::ByElement), pending.base_slot == self.slot);
         let Some(elements) = pending.elements() else { return };
@@ -214,14 +244,20 @@ impl<'a> UnitKeys<'a> {
 }
 
 impl Drafts for UnitKeys<'_> {
-    fn find(&self, key: &[u8]) -> Option<Found<'_>> {
-        self.stored(key).filter(|found| !found.is_due(self.absent_by))
+    #[inline]
+    fn locate<'k>(&mut self, key: &'k [u8]) -> Located<'k> {
+        Located { key, place: self.overlay.keys.find(key) }
     }
 
-    fn copy(&self, key: &[u8]) -> Option<Draft> {
-        let mut copy = match self.overlay.get(key) {
+    #[inline]
+    fn find(&self, at: Located<'_>) -> Option<Found<'_>> {
+        self.stored(at).filter(|found| !found.is_due(self.absent_by))
+    }
+
+    fn copy(&self, at: Located<'_>) -> Option<Draft> {
+        let mut copy = match self.pending(at) {
             Some(pending) => pending.draft.clone()?,
-            None => Draft::of(self.state.store().get(key)?),
+            None => Draft::of(self.state.store().get(at.key)?),
         };
         // Its nodes are shared, so changes must leave them alone.
         if let Some(collection) = copy.collection().filter(|collection| collection.elements().layer_count() == 0) {
@@ -230,17 +266,13 @@ impl Drafts for UnitKeys<'_> {
         Some(copy)
     }
 
-    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
-        let place = self.note_change(key, false);
-        let pending = self.overlay.keys.at_mut(place);
-        if pending.undo.replace(Undo::Whole) == Some(Undo::ByElement) {
-            self.overlay.journal.push(place, Replaced::Draft(pending.draft.clone()));
-        }
-        pending.draft.as_mut()
+    fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft> {
+        let place = self.note_change(at, false);
+        self.keep_whole(place).draft.as_mut()
     }
 
-    fn set(&mut self, key: &[u8], draft: Option<Draft>) {
-        let place = self.note_change(key, true);
+    fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
+        let place = self.note_change(at, true);
         let pending = self.overlay.keys.at_mut(place);
         let old = std::mem::replace(&mut pending.draft, draft);
         pending.base_slot = self.slot;
@@ -250,20 +282,17 @@ impl Drafts for UnitKeys<'_> {
         }
     }
 
-    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
+    fn insert(&mut self, at: Located<'_>, subkey: &[u8], value: &[u8]) {
         self.overlay.garbage.note_element(subkey, value);
-        self.change_elements(key, |elements, touched| {
+        self.change_elements(at, 1, |elements, touched| {
             if elements.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
                 touched(subkey, None);
             }
         });
     }
 
-    fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
-        if count > CUT_IN_PLACE_MAX {
-            self.edit(key);
-        }
-        self.change_elements(key, |elements, touched| {
+    fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {
+        self.change_elements(at, count, |elements, touched| {
             elements.cut(rank, count, |subkey, old| touched(subkey, Some(old)));
         });
     }

@@ -55,7 +55,7 @@ impl Machine {
     /// A view of the applied state whose effects go nowhere, to try whether a program would succeed.
     pub fn scratch(&self, now: Time) -> Run<'_> {
         let terms = self.clients.runner.terms(&self.state, self.log_time(now));
-        Run::new(&self.state, Overlay::default(), terms)
+        Run::new(&self.state, Overlay::new(self.settings.seed, crate::limits::OVERLAY_BYTES), terms)
     }
 
     /// Agreement, to read.

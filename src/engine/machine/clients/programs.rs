@@ -19,7 +19,7 @@
 use super::attempt::Attempt;
 use super::reply::{no_place_for_client, refuse};
 use super::runner::{Call, End, Runner};
-use crate::kv::effect::EFFECTS_BYTES_MAX;
+use crate::kv::effect::{EFFECTS_BYTES_MAX, Effects};
 use crate::kv::{
     COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitTimes, WriteCost, Writer,
 };
@@ -43,7 +43,7 @@ pub(super) struct Programs {
     /// For hashing.
     seed: u64,
     ballot: Ballot,
-    overlay: Overlay,
+    overlay: Box<Overlay>,
     /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
     unmarked: VecDeque<(Slot, Entry)>,
     /// The same for the batch that is being formed: its size before the first such write.
@@ -99,7 +99,7 @@ impl Programs {
     pub(super) fn new(seed: u64, overlay_bytes: usize) -> Programs {
         Programs {
             seed,
-            overlay: Overlay::new(seed, overlay_bytes),
+            overlay: Box::new(Overlay::new(seed, overlay_bytes)),
             slots: HashMap::with_hasher(FixedState::with_seed(seed)),
             ..Programs::default()
         }
@@ -108,7 +108,7 @@ impl Programs {
     /// Forgets the open entries: this node has lost its ballot.
     pub(super) fn reset(&mut self) {
         let old = std::mem::replace(self, Programs::new(self.seed, 0));
-        self.overlay = old.overlay.into_empty(self.seed);
+        *self.overlay = old.overlay.into_empty(self.seed);
     }
 
     /// See [`Overlay::free_garbage`].
@@ -221,9 +221,9 @@ impl Programs {
             ..runner.terms(state, stamp.time)
         };
         let call = Call { room: Some(room), ..call };
-        let (end, ran) = runner.run(call, state, std::mem::take(&mut self.overlay), terms);
-        let mut effects = ran.effects(state.applied(), None);
-        self.overlay = ran.overlay;
+        let (end, ran) = runner.write(call, state, &mut self.overlay, terms);
+        let mut effects =
+            Effects { base: state.applied(), is_conditional: ran.is_conditional, encoded: ran.encoded, reply: None };
         let mut large_reply = None;
         match end {
             End::Reply(reply) => match room.logs_reply(effects.encoded.len(), reply.len(), &runner.limits) {

@@ -15,7 +15,7 @@ use super::runner::{Call, End, Runner};
 use super::slow_queue::{Job, Kind};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
-use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms};
+use crate::kv::{Access, Answer, Done, Filled, Page, Query, State, Terms};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use bytes::Bytes;
@@ -309,7 +309,7 @@ impl Reads {
             times: None,
             room: None,
         };
-        match runner.run(call, state, Overlay::default(), terms).0 {
+        match runner.read(call, state, terms) {
             End::Reply(reply) if reply.len() > BODY_BYTES_MAX && matches!(requester, Requester::Peer { .. }) => {
                 let words = "the reply is too large for a node that is behind to get it from the leader";
                 Some(refuse(Code::Busy, words.into()))

@@ -8,7 +8,7 @@ use super::reply::{not_supported, refuse};
 use super::slow_queue::{FAST_STEPS, Job, Kind, SlowQueue};
 use super::time_limits::TimeLimits;
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Access, Author, EntryRoom, Overlay, Ran, Run, State, Terms, UnitLimits, UnitTimes};
+use crate::kv::{Access, Author, Ended, EntryRoom, Overlay, Run, State, Terms, UnitLimits, UnitTimes};
 use crate::machine::io::Settings;
 use crate::machine::pauses::Pauses;
 use crate::program::{Executor, Origin};
@@ -25,6 +25,8 @@ const PROGRAM_BYTES_PER_STEP: usize = 8;
 #[derive(Debug)]
 pub(in crate::machine) struct Runner {
     executor: Option<Box<dyn Executor>>,
+    /// An empty overlay, for reads. It takes the place of a leader's while a program has that.
+    empty: Option<Box<Overlay>>,
     unit_steps: u64,
     pub(in crate::machine) limits: UnitLimits,
     time_limits: TimeLimits,
@@ -71,6 +73,7 @@ impl Runner {
         let time_limits = TimeLimits::new(settings.unit_steps);
         Runner {
             executor: None,
+            empty: None,
             unit_steps: settings.unit_steps,
             limits: UnitLimits::DEFAULT,
             unix_ms: 0,
@@ -142,7 +145,35 @@ impl Runner {
         self.random.u64(..)
     }
 
-    pub(super) fn run(&mut self, call: Call<'_>, state: &State, overlay: Overlay, terms: Terms<'_>) -> (End, Ran) {
+    /// Runs a program that only reads.
+    pub(super) fn read(&mut self, call: Call<'_>, state: &State, terms: Terms<'_>) -> End {
+        let empty = self.empty.take().unwrap_or_default();
+        let (end, _, empty) = self.run(call, state, empty, terms);
+        self.empty = Some(empty);
+        end
+    }
+
+    /// Runs a program whose effects go into `overlay`.
+    pub(super) fn write(
+        &mut self,
+        call: Call<'_>,
+        state: &State,
+        overlay: &mut Box<Overlay>,
+        terms: Terms<'_>,
+    ) -> (End, Ended) {
+        let lent = std::mem::replace(overlay, self.empty.take().unwrap_or_default());
+        let (end, ran, lent) = self.run(call, state, lent, terms);
+        self.empty = Some(std::mem::replace(overlay, lent));
+        (end, ran)
+    }
+
+    fn run(
+        &mut self,
+        call: Call<'_>,
+        state: &State,
+        overlay: Box<Overlay>,
+        terms: Terms<'_>,
+    ) -> (End, Ended, Box<Overlay>) {
         let kind = match terms.access {
             Access::Write(_) => Kind::Write,
             Access::Read { .. } => Kind::Read,
@@ -153,7 +184,7 @@ impl Runner {
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
             Attempt::Full | Attempt::Chain => (self.unit_steps, 1), // only the first unit
         };
-        let mut run = Run::new(state, overlay, Terms { turn_steps, ..terms });
+        let mut run = Run::over(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
         let is_timed = call.attempt.is_full() && self.pauses.is_understood();
         let timed_call = is_timed.then(|| self.origin(call.program).call);
@@ -173,7 +204,7 @@ impl Runner {
             self.time_limits.on_reached(timed_call, limit, self.now);
         }
         let is_stopped = !matches!(end, End::Reply(_)) || run.is_cut_short() || run.reached_limit().is_some();
-        let ran = run.finish();
+        let ran = run.end();
         // Without a time limit, a full attempt ends at its steps.
         let is_undone = is_stopped || (!is_timed && ran.steps >= self.unit_steps);
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
@@ -183,7 +214,7 @@ impl Runner {
             self.turn_steps[kind as usize] += steps;
         }
         self.slow.on_run(kind, call.attempt, steps, is_undone);
-        (end, ran)
+        (end, ran, run.into_overlay())
     }
 
     fn execute(&mut self, program: &Bytes, run: &mut Run<'_>) -> End {
