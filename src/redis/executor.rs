@@ -4,55 +4,48 @@ use crate::context::{Caches, Context, Halt};
 use crate::error::{self, Error};
 use crate::options::Options;
 use crate::prefetch;
-use crate::program::{Body, Outcome, Program, RedisUnit};
+use crate::program::{Body, Outcome, OutcomeWriter, Program, RedisUnit, Units};
 use crate::reply::{Protocol, Reply};
 use crate::slow_log::{self, SlowEntry};
 use crate::table;
 use bytes::Bytes;
-use std::borrow::Borrow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_engine::program::{self, BYTES_PER_STEP, Clocks, Origin, View};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
+use synod_proto::wire::DecodeError;
 
 /// The longest reply of a unit. The rest is for the program's framing.
 const UNIT_REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX - 16;
 /// A reply is copied into RESP, into the program's reply, and into the output of a connection.
 const REPLY_COPIES: usize = 3;
 
-/// The reply of a program before its first unit.
-const EMPTY_REPLY_BYTES: usize = 1;
-
 /// Runs Redis commands and scripts for a node.
 #[derive(Debug, Default)]
 pub struct Executor {
     caches: Caches,
     options: Options,
+    /// Memory that all programs share: empty units to decode into, and the reply.
+    units: Vec<RedisUnit>,
+    reply: OutcomeWriter,
 }
 
 impl program::Executor for Executor {
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
-        let decoded = Program::decode_head(program).and_then(|(head, mut units)| {
-            // A later unit that cannot be read ends the program, and is the first of the next one.
-            let first = units.next().transpose()?;
-            Ok((head, first.into_iter().chain(units.map_while(Result::ok))))
-        });
-        // Each outcome is encoded and freed at once, so the next one gets the same memory.
-        let mut reply = Vec::new();
-        match decoded {
-            Ok((head, units)) => self.run_units(&head, units, view, |outcome| outcome.append_to(&mut reply)),
-            Err(error) => {
-                failed(Error::new(format!("ERR the leader cannot read this request: {error}"))).append_to(&mut reply);
-            }
+        self.reply.begin();
+        let decoded = Program::decode_head(program).and_then(|(head, units)| self.decode_and_run(&head, units, view));
+        if let Err(error) = decoded {
+            fail(Error::new(format!("ERR the leader cannot read this request: {error}")), &mut self.reply);
         }
-        (!reply.is_empty()).then_some(reply)
+        self.reply.finish()
     }
 
     fn origin(&self, program: &Bytes) -> Origin {
         let Ok((program, mut units)) = Program::decode_head(program) else {
             return Origin::default();
         };
-        let first = units.next().and_then(Result::ok);
+        let mut first = RedisUnit::EMPTY;
+        let first = (!units.is_empty() && units.take_into(&mut first).is_ok()).then_some(first);
         let commands = match first.as_ref().map(|unit| &unit.body) {
             Some(Body::Command(words)) => std::slice::from_ref(words),
             Some(Body::Transaction { commands, .. }) => commands,
@@ -83,72 +76,76 @@ impl Executor {
     pub fn new(options: Options) -> Executor {
         let mut caches = Caches::default();
         caches.scripts.clocks = options.clocks;
-        Executor { caches, options }
+        Executor { caches, options, ..Executor::default() }
     }
 
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
     pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
-        let mut outcomes = Vec::new();
-        self.run_units(program, program.units.iter(), view, |outcome| outcomes.push(outcome));
-        outcomes
+        self.reply.begin();
+        _ = program.units.chunks(prefetch::UNITS).all(|units| self.run_units(program, units, view));
+        let decode = |reply: Vec<u8>| Outcome::decode_all(&reply.into()).expect("this node has encoded them");
+        self.reply.finish().map(decode).unwrap_or_default()
     }
 
-    fn run_units(
+    /// Fails if the first unit cannot be read. A later one ends the program, and is the first of the next one.
+    fn decode_and_run(
         &mut self,
-        program: &Program,
-        units: impl Iterator<Item = impl Borrow<RedisUnit>>,
+        head: &Program,
+        mut encoded: Units<'_>,
         view: &mut dyn View,
-        mut ended: impl FnMut(Outcome),
-    ) {
-        let (mut units, mut reply_bytes) = (units.fuse(), EMPTY_REPLY_BYTES);
-        loop {
-            let next: [_; prefetch::UNITS] = std::array::from_fn(|_| units.next());
-            if next[1].is_some() {
-                prefetch::announce(next.iter().flatten().map(Borrow::borrow), view);
-            }
-            for unit in next {
-                let Some(outcome) = unit.and_then(|unit| self.run_unit(program, unit.borrow(), reply_bytes, view))
-                else {
-                    return;
-                };
-                reply_bytes += outcome.encoded_bytes();
-                let is_last = outcome.ends_program() || reply_bytes > ANSWER_BYTES_MAX / 2;
-                ended(outcome);
-                if is_last {
-                    return;
+    ) -> Result<(), DecodeError> {
+        let mut units = std::mem::take(&mut self.units);
+        units.resize(prefetch::UNITS, RedisUnit::EMPTY);
+        let mut goes_on = true;
+        while goes_on && !encoded.is_empty() {
+            let mut count = 0;
+            while count < units.len() && !encoded.is_empty() {
+                match encoded.take_into(&mut units[count]) {
+                    Ok(()) => count += 1,
+                    Err(error) if count == 0 && self.reply.len() == OutcomeWriter::EMPTY_BYTES => return Err(error),
+                    Err(_) => units[count].clear(),
                 }
             }
+            goes_on = self.run_units(head, &units[..count], view);
+            units[..count].iter_mut().for_each(RedisUnit::clear);
         }
+        self.units = units;
+        Ok(())
     }
 
-    /// `None`: the unit must run later, or in a program of its own. `reply_bytes`: the reply of the units before it.
-    fn run_unit(
-        &mut self,
-        program: &Program,
-        unit: &RedisUnit,
-        reply_bytes: usize,
-        view: &mut dyn View,
-    ) -> Option<Outcome> {
+    /// Returns whether further units may run.
+    fn run_units(&mut self, program: &Program, units: &[RedisUnit], view: &mut dyn View) -> bool {
+        if units.len() > 1 {
+            prefetch::announce(units, view);
+        }
+        units.iter().all(|unit| self.run_unit(program, unit, view) && self.reply.len() <= ANSWER_BYTES_MAX / 2)
+    }
+
+    /// Adds the unit's outcome to the reply, unless it must run later or in a program of its own. Returns whether further
+    /// units may run.
+    fn run_unit(&mut self, program: &Program, unit: &RedisUnit, view: &mut dyn View) -> bool {
         let reserved_bytes = program.reply_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
-        let mut needed_bytes = None;
+        let (before, mut needed_bytes) = (self.reply.len(), None);
+        let is_first = before == OutcomeWriter::EMPTY_BYTES;
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
-                *self = Executor::new(self.options.clone());
+                self.caches = Executor::new(self.options.clone()).caches;
                 Err(Halt::Failed(Error::new("ERR nothing was done: internal error, see the log of the node")))
             });
-            let bytes = ran.as_ref().map_or(0, Outcome::encoded_bytes);
-            view.charge((REPLY_COPIES * bytes / BYTES_PER_STEP) as u64);
-            let ran = ran.and_then(|outcome| match bytes {
-                bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
-                // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
-                bytes if reply_bytes > EMPTY_REPLY_BYTES && reply_bytes + bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
-                // `write-that-ran-is-answered`
-                bytes if reply_bytes + bytes > reserved_bytes => {
-                    needed_bytes = (reply_bytes == EMPTY_REPLY_BYTES).then_some((reply_bytes + bytes) as u32);
-                    Err(Halt::Later)
+            let ran = ran.and_then(|goes_on| {
+                view.charge((REPLY_COPIES * (self.reply.len() - before) / BYTES_PER_STEP) as u64);
+                match self.reply.len() {
+                    bytes if bytes - before > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
+                    // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
+                    bytes if !is_first && bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
+                    // `write-that-ran-is-answered`
+                    bytes if bytes > reserved_bytes => {
+                        needed_bytes = is_first.then_some(bytes as u32);
+                        Err(Halt::Later)
+                    }
+                    bytes => view.reserve_reply(bytes).map(|()| goes_on).map_err(Halt::from),
                 }
-                bytes => view.reserve_reply(reply_bytes + bytes).map(|()| outcome).map_err(Halt::from),
             });
             match ran {
                 Ok(_) => view.end_unit()?,
@@ -165,89 +162,78 @@ impl Executor {
                 words: slow_log::words_of(&unit.body),
             });
         }
-        let outcome = match ended {
-            Ok(outcome) => return Some(outcome),
-            Err(Halt::Later) => Outcome::NeedsSpace(needed_bytes?),
-            Err(Halt::NeedsScript(hash)) => Outcome::NeedsScript(hash),
-            Err(Halt::Failed(error)) => failed(error),
+        let halt = match ended {
+            Ok(goes_on) => return goes_on,
+            Err(halt) => halt,
         };
-        let reserved = view.reserve_reply(reply_bytes + outcome.encoded_bytes());
-        reserved.ok().map(|()| outcome)
+        self.reply.truncate(before);
+        let goes_on = matches!(halt, Halt::Failed(_));
+        match (halt, needed_bytes) {
+            (Halt::Later, None) => return false,
+            (Halt::Later, Some(bytes)) => self.reply.push(&Outcome::NeedsSpace(bytes)),
+            (Halt::NeedsScript(hash), _) => self.reply.push(&Outcome::NeedsScript(hash)),
+            (Halt::Failed(error), _) => fail(error, &mut self.reply),
+        }
+        if view.reserve_reply(self.reply.len()).is_err() {
+            self.reply.truncate(before);
+            return false;
+        }
+        goes_on
     }
 }
 
-fn run_body(
-    program: &Program,
-    unit: &RedisUnit,
-    executor: &mut Executor,
-    view: &mut dyn View,
-) -> Result<Outcome, Halt> {
+/// Returns whether further units may run. After a halt, the reply may end in a part of an outcome.
+fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: &mut dyn View) -> Result<bool, Halt> {
+    let out = &mut executor.reply;
     if let Body::Transaction { watched, .. } = &unit.body
         && !watched.is_empty()
     {
         if view.any_changed(watched)? {
-            return Ok(Outcome::Aborted);
+            out.push(&Outcome::Aborted);
+            return Ok(true);
         }
         view.mark_conditional();
     }
     let cx = &mut Context::new(view, program, &mut executor.caches, &executor.options, unit.db);
-    let outcome = match &unit.body {
-        Body::Command(words) => run_command(cx, words),
-        Body::Transaction { commands, .. } => run_transaction(cx, commands),
-    };
-    let (halt, allowance) = (cx.halted().cloned(), cx.allowance);
+    match &unit.body {
+        Body::Command(words) => run_command(cx, words, out),
+        Body::Transaction { commands, .. } => run_transaction(cx, commands, out),
+    }
+    let (halt, allowance, is_blocked) = (cx.halted().cloned(), cx.allowance, cx.blocked.is_some());
     view.allow(allowance);
-    halt.map_or(Ok(outcome), Err)
+    halt.map_or(Ok(!is_blocked), Err)
 }
 
-fn run_command(cx: &mut Context<'_>, words: &[Bytes]) -> Outcome {
+fn run_command(cx: &mut Context<'_>, words: &[Bytes], out: &mut OutcomeWriter) {
     let spec = match table::find(words) {
         Ok(spec) => spec,
-        Err(error) => return failed(error),
+        Err(error) => return fail(error, out),
     };
-    let reply = cx.run(spec, words);
-    match cx.blocked.take() {
-        Some(arguments) if spec.is_blocking() => Outcome::Blocked([&words[..1], &arguments].concat()),
-        _ => Outcome::Reply(encode(reply, cx.program().protocol)),
+    let reply = cx.run(spec, words).unwrap_or_else(Reply::Error);
+    cx.blocked.take_if(|_| !spec.is_blocking());
+    match &cx.blocked {
+        Some(arguments) => out.push(&Outcome::Blocked([&words[..1], arguments].concat())),
+        None => out.push_reply(&reply, cx.program().protocol),
     }
 }
 
-fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
-    let mut replies = Vec::with_capacity(commands.len());
-    let mut bytes = 0;
+fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>], out: &mut OutcomeWriter) {
+    let before = out.len();
+    out.begin_committed(commands.len());
     for words in commands {
-        let reply = encode(run_queued(cx, words), cx.protocol); // HELLO may have changed it
-        bytes += reply.len();
+        let reply = table::find(words).and_then(|spec| cx.run(spec, words)).unwrap_or_else(Reply::Error);
+        cx.blocked = None; // a blocking command does not wait here
+        out.push_item(&reply, cx.protocol); // HELLO may have changed it
+        let bytes = out.len() - before;
         if bytes > UNIT_REPLY_BYTES_MAX {
             cx.halt(Halt::Failed(error::REPLY_TOO_LONG));
         }
         if cx.halted().is_some() {
             break;
         }
-        replies.push(reply);
     }
-    Outcome::Committed(replies)
 }
 
-/// Runs one command of a transaction. A blocking command does not wait there.
-fn run_queued(cx: &mut Context<'_>, words: &[Bytes]) -> Result<Reply, Error> {
-    let reply = cx.run(table::find(words)?, words);
-    cx.blocked = None;
-    reply
-}
-
-fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {
-    let reply = match reply {
-        Ok(Reply::Number(0)) => return Bytes::from_static(b":0\r\n"),
-        Ok(Reply::Number(1)) => return Bytes::from_static(b":1\r\n"),
-        Ok(Reply::Status("OK")) => return Bytes::from_static(b"+OK\r\n"),
-        reply => reply.unwrap_or_else(Reply::Error),
-    };
-    let mut bytes = Vec::with_capacity(32 + reply.bytes());
-    reply.write(protocol, &mut bytes);
-    bytes.into()
-}
-
-fn failed(error: Error) -> Outcome {
-    Outcome::Reply(encode(Err(error), Protocol::default()))
+fn fail(error: Error, out: &mut OutcomeWriter) {
+    out.push_reply(&Reply::Error(error), Protocol::default());
 }

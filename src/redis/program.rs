@@ -14,7 +14,7 @@
 //! Lists and byte strings begin with their length as a `u32`.
 
 use crate::database;
-use crate::reply::Protocol;
+use crate::reply::{Protocol, Reply};
 use crate::rights::User;
 use bytes::Bytes;
 use synod_proto::wire::bytes::{DecodeError, Reader, Writer};
@@ -31,6 +31,10 @@ const OUTCOME_ABORTED: u8 = 3;
 const OUTCOME_BLOCKED: u8 = 4;
 const OUTCOME_NEEDS_SCRIPT: u8 = 5;
 const OUTCOME_NEEDS_SPACE: u8 = 6;
+
+/// The memory that is kept for the next program: words of each unit, and bytes of the reply.
+const KEPT_WORDS: usize = 64;
+const KEPT_REPLY_BYTES: usize = 16 << 10;
 
 /// Consecutive requests of one connection, with all that is needed to run them at another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,7 +93,28 @@ pub enum Outcome {
     NeedsSpace(u32),
 }
 
+/// The units of an encoded program, which are decoded on demand: often only the first of a thousand runs.
+pub(crate) struct Units<'a> {
+    from: Reader<'a>,
+    left: u32,
+}
+
+/// The reply of a program while it is written. Replies are encoded in place.
+#[derive(Debug, Default)]
+pub(crate) struct OutcomeWriter(Vec<u8>);
+
 impl RedisUnit {
+    /// A unit without words, to decode into.
+    pub(crate) const EMPTY: RedisUnit = RedisUnit { db: 0, body: Body::Command(Vec::new()) };
+
+    /// Lets go of the program's bytes, and keeps the memory for the words of a short command.
+    pub(crate) fn clear(&mut self) {
+        match &mut self.body {
+            Body::Command(words) if words.capacity() <= KEPT_WORDS => words.clear(),
+            _ => *self = RedisUnit::EMPTY,
+        }
+    }
+
     /// An upper bound of the bytes that the unit adds to a program.
     pub fn encoded_bytes(&self) -> usize {
         let of_words = |words: &Vec<Bytes>| 4 + words.iter().map(|word| 4 + word.len()).sum::<usize>();
@@ -134,16 +159,17 @@ impl Program {
 
     /// Reads what [`Program::encode`] wrote. The words share `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Program, DecodeError> {
-        let (head, units) = Program::decode_head(bytes)?;
-        let units = units.collect::<Result<_, _>>()?;
-        Ok(Program { units, ..head })
+        let (mut program, mut units) = Program::decode_head(bytes)?;
+        while !units.is_empty() {
+            let mut unit = RedisUnit::EMPTY;
+            units.take_into(&mut unit)?;
+            program.units.push(unit);
+        }
+        Ok(program)
     }
 
-    /// The program without units, and the units, which are decoded on demand: often only the first of a thousand runs.
-    /// The caller stops at the first error.
-    pub(crate) fn decode_head(
-        bytes: &Bytes,
-    ) -> Result<(Program, impl Iterator<Item = Result<RedisUnit, DecodeError>>), DecodeError> {
+    /// The program without its units, and the units.
+    pub(crate) fn decode_head(bytes: &Bytes) -> Result<(Program, Units<'_>), DecodeError> {
         let mut reader = Reader::new(bytes);
         let from = &mut reader;
         let reply_bytes_max = match from.u8("format")? {
@@ -161,27 +187,88 @@ impl Program {
             false => None,
         };
         let scripts = take_list(from, |from| Ok((take_string(from)?, take_string(from)?)))?;
-        let count = from.u32("units")?;
-        let mut reader = Some(reader);
-        if count == 0 {
-            reader.take().map_or(Ok(()), Reader::finish)?;
+        let units = Units { left: from.u32("units")?, from: reader };
+        units.check_end()?;
+        Ok((Program { protocol, user, scripts, reply_bytes_max, units: Vec::new() }, units))
+    }
+}
+
+impl Units<'_> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Decodes the next unit into an empty one. No unit follows an error.
+    pub(crate) fn take_into(&mut self, unit: &mut RedisUnit) -> Result<(), DecodeError> {
+        let left = std::mem::take(&mut self.left);
+        take_unit(&mut self.from, unit)?;
+        self.left = left - 1;
+        self.check_end()
+    }
+
+    fn check_end(&self) -> Result<(), DecodeError> {
+        match self.from.left() {
+            count @ 1.. if self.is_empty() => Err(DecodeError::TrailingBytes { count }),
+            _ => Ok(()),
         }
-        let units = (1..=count).map_while(move |number| {
-            let unit = take_unit(reader.as_mut()?);
-            let end = reader.take_if(|_| number == count).map_or(Ok(()), Reader::finish);
-            Some(unit.and_then(|unit| end.map(|()| unit)))
-        });
-        let head = Program { protocol, user, scripts, reply_bytes_max, units: Vec::new() };
-        Ok((head, units))
+    }
+}
+
+impl OutcomeWriter {
+    /// The length before the first outcome.
+    pub(crate) const EMPTY_BYTES: usize = 1;
+
+    /// Begins the reply of a program.
+    pub(crate) fn begin(&mut self) {
+        self.0.clear();
+        self.0.push(FORMAT);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Drops what was written after the first `length` bytes.
+    pub(crate) fn truncate(&mut self, length: usize) {
+        self.0.truncate(length);
+    }
+
+    pub(crate) fn push(&mut self, outcome: &Outcome) {
+        outcome.append_to(&mut self.0);
+    }
+
+    /// Adds an [`Outcome::Reply`].
+    pub(crate) fn push_reply(&mut self, reply: &Reply, protocol: Protocol) {
+        self.0.push(OUTCOME_REPLY);
+        self.push_item(reply, protocol);
+    }
+
+    /// Begins an [`Outcome::Committed`]. `count` calls of [`OutcomeWriter::push_item`] must follow.
+    pub(crate) fn begin_committed(&mut self, count: usize) {
+        self.0.push(OUTCOME_COMMITTED);
+        Writer::new(&mut self.0).length32(count);
+    }
+
+    pub(crate) fn push_item(&mut self, reply: &Reply, protocol: Protocol) {
+        // At once, or the line end after a large string would double the buffer.
+        self.0.reserve(32 + reply.bytes());
+        self.0.extend_from_slice(&[0; 4]);
+        let start = self.0.len();
+        reply.write(protocol, &mut self.0);
+        // The caller undoes a unit with a much shorter reply than that.
+        let length = u32::try_from(self.0.len() - start).unwrap_or(u32::MAX);
+        self.0[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    }
+
+    /// The reply, without spare capacity; `None`: it has no outcome.
+    pub(crate) fn finish(&mut self) -> Option<Vec<u8>> {
+        let mut reply = if self.0.capacity() > KEPT_REPLY_BYTES { std::mem::take(&mut self.0) } else { self.0.clone() };
+        reply.shrink_to_fit();
+        (reply.len() > OutcomeWriter::EMPTY_BYTES).then_some(reply)
     }
 }
 
 impl Outcome {
-    /// Whether no later unit of the program may run.
-    pub fn ends_program(&self) -> bool {
-        matches!(self, Outcome::Blocked(_) | Outcome::NeedsScript(_) | Outcome::NeedsSpace(_))
-    }
-
     /// The bytes that the outcome adds to the program's reply.
     pub fn encoded_bytes(&self) -> usize {
         match self {
@@ -261,20 +348,21 @@ fn put_unit(unit: &RedisUnit, out: &mut Writer<'_>) {
     }
 }
 
-fn take_unit(from: &mut Reader<'_>) -> Result<RedisUnit, DecodeError> {
-    let db = from.u8("database")?;
-    if db >= database::COUNT {
-        return Err(DecodeError::Unknown { field: "database", byte: db });
+fn take_unit(from: &mut Reader<'_>, unit: &mut RedisUnit) -> Result<(), DecodeError> {
+    unit.db = from.u8("database")?;
+    if unit.db >= database::COUNT {
+        return Err(DecodeError::Unknown { field: "database", byte: unit.db });
     }
-    let body = match from.u8("unit")? {
-        UNIT_COMMAND => Body::Command(take_strings(from)?),
-        UNIT_TRANSACTION => Body::Transaction {
-            watched: take_list(from, |from| Ok((take_string(from)?, from.u64("revision")?)))?,
-            commands: take_list(from, take_strings)?,
-        },
-        byte => return Err(DecodeError::Unknown { field: "unit", byte }),
-    };
-    Ok(RedisUnit { db, body })
+    match (from.u8("unit")?, &mut unit.body) {
+        (UNIT_COMMAND, Body::Command(words)) => take_items(from, take_string, words)?,
+        (UNIT_COMMAND, body) => *body = Body::Command(take_strings(from)?),
+        (UNIT_TRANSACTION, body) => {
+            let watched = take_list(from, |from| Ok((take_string(from)?, from.u64("revision")?)))?;
+            *body = Body::Transaction { watched, commands: take_list(from, take_strings)? };
+        }
+        (byte, _) => return Err(DecodeError::Unknown { field: "unit", byte }),
+    }
+    Ok(())
 }
 
 fn put_string(bytes: &[u8], out: &mut Writer<'_>) {
@@ -287,6 +375,7 @@ fn put_strings(strings: &[Bytes], out: &mut Writer<'_>) {
     strings.iter().for_each(|bytes| put_string(bytes, out));
 }
 
+#[inline(always)]
 fn take_string(from: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     let length = from.u32("length")?;
     from.bytes(length as usize, "string")
@@ -298,14 +387,24 @@ fn take_strings(from: &mut Reader<'_>) -> Result<Vec<Bytes>, DecodeError> {
 
 fn take_list<T>(
     from: &mut Reader<'_>,
-    take: fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+    take: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
+    let mut items = Vec::new();
+    take_items(from, take, &mut items).map(|()| items)
+}
+
+#[inline]
+fn take_items<T>(
+    from: &mut Reader<'_>,
+    take: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+    items: &mut Vec<T>,
+) -> Result<(), DecodeError> {
     let count = from.u32("count")? as usize;
-    let mut items = Vec::with_capacity(from.items(count, 4, "count")?);
+    items.reserve_exact(from.items(count, 4, "count")?);
     for _ in 0..count {
         items.push(take(from)?);
     }
-    Ok(items)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -333,8 +432,9 @@ mod tests {
         assert_eq!(Program::decode(&bytes), Ok(program));
         assert!((0..bytes.len()).all(|length| Program::decode(&bytes.slice(..length)).is_err()));
         let cut = bytes.slice(..bytes.len() - 1);
-        let (_, units) = Program::decode_head(&cut).expect("units are decoded on demand");
-        assert_eq!(units.map(|unit| unit.is_ok()).collect::<Vec<_>>(), [true, false]);
+        let (_, mut units) = Program::decode_head(&cut).expect("units are decoded on demand");
+        assert_eq!([RedisUnit::EMPTY; 2].map(|mut unit| units.take_into(&mut unit).is_ok()), [true, false]);
+        assert!(units.is_empty());
         assert!(Program::decode(&[&bytes[..], b"x"].concat().into()).is_err());
 
         let outcomes = vec![

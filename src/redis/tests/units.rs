@@ -1,11 +1,12 @@
 //! Units: atomicity, limits, rights, databases and blocking.
 
-use crate::program::{Body, Outcome};
+use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::rights::User;
 use crate::table;
 use crate::testing::{Store, words};
 use bytes::Bytes;
 use std::time::Duration;
+use synod_engine::program::Executor;
 
 fn command(line: &str) -> Body {
     Body::Command(words(line))
@@ -66,6 +67,31 @@ fn a_reply_that_the_log_cannot_keep_gets_a_program_of_its_own() {
     assert_eq!(store.ask("LLEN l"), ":3");
     assert_eq!(store.run(vec![command("LPOP l 3"), command("INCR n")]).len(), 1);
     assert_eq!(store.ask("GET n"), "$\"1\"");
+}
+
+#[test]
+fn an_encoded_program_runs_up_to_an_unreadable_unit_and_leaves_nothing_to_the_next() {
+    let mut store = Store::default();
+    let mut run = |bodies: Vec<Body>, cut_bytes: usize| {
+        let units = bodies.into_iter().map(|body| RedisUnit { db: 0, body }).collect();
+        let mut program = Program { units, ..Program::default() }.encode();
+        program.truncate(program.len() - cut_bytes);
+        let reply = store.log.run(|view| store.executor.run(&program, view)).unwrap();
+        assert!(program.is_unique(), "the executor keeps a part of the request");
+        assert_eq!(reply.capacity(), reply.len());
+        Outcome::decode_all(&reply.into()).unwrap()
+    };
+    for count in [1, 7, 8, 9, 17] {
+        let bodies = [vec![transaction(&["SET n 0"])], vec![command("INCRBY n 1"); count]].concat();
+        assert_eq!(run(bodies, 1).len(), count, "the last unit is cut off");
+        assert_eq!(run(vec![command("INCR n")], 0), [Outcome::Reply(format!(":{count}\r\n").into())]);
+    }
+    assert!(error_of(&run(vec![command("INCR n")], 1)).contains("cannot read this request"));
+    // The replies before a halt are taken back with their unit.
+    let halted = transaction(&["SADD s a", "SETRANGE long 99999 x", "GET long", "SRANDMEMBER s -9000000000000000000"]);
+    let outcomes = run(vec![command("INCR m"), halted, command("INCR m")], 0);
+    assert!(error_of(&outcomes[1..2]).contains("--redis-steps"));
+    assert_eq!([&outcomes[0], &outcomes[2]], [&Outcome::Reply(":1\r\n".into()), &Outcome::Reply(":2\r\n".into())]);
 }
 
 #[test]
