@@ -103,6 +103,7 @@ impl From<Stop> for Halt {
 }
 
 impl Halt {
+    #[cold]
     fn error(&self) -> Error {
         match self {
             Halt::Later => Error::new("TRYAGAIN the command must wait for other writes"),
@@ -113,6 +114,7 @@ impl Halt {
 }
 
 /// Remembers the first halt, and returns the error that unwinds the command.
+#[cold]
 fn remember(first: &mut Option<Halt>, halt: Halt) -> Error {
     first.get_or_insert(halt).error()
 }
@@ -179,6 +181,7 @@ impl<'a> Context<'a> {
     }
 
     /// Takes steps from the unit's budget. A step is worth about 10 ns.
+    #[inline]
     pub fn spend(&mut self, steps: u64) -> Result<(), Error> {
         self.check()?;
         self.view.spend(steps).map_err(|stop| remember(&mut self.halt, stop.into()))
@@ -279,6 +282,7 @@ impl<'a> Context<'a> {
         self.view.mark_conditional();
     }
 
+    #[inline]
     fn check(&self) -> Result<(), Error> {
         self.halt.as_ref().map_or(Ok(()), |halt| Err(halt.error()))
     }

@@ -95,7 +95,7 @@ pub fn in_write_order(kind: Kind, elements: &Tree, skipped: usize) -> impl Exact
         let index = match (kind, subkey) {
             (Kind::SortedSet, _) => {
                 let (member, score) = sorted_set::decode((subkey, value));
-                Some(sorted_set::score_subkey(score, member))
+                Some(sorted_set::score_subkey(score, member).to_vec())
             }
             (Kind::Stream, [stream::PENDING, ..]) => match Element::read(kind, subkey, value) {
                 Some(Element::Pending(group, id, pending)) => {

@@ -41,6 +41,9 @@ pub fn integer(word: &[u8]) -> Result<i64, Error> {
 
 /// An argument that must be a floating-point number. Infinity is one; NaN and numbers beyond a double's range are not.
 pub fn double(word: &[u8]) -> Result<f64, Error> {
+    if let Some(value) = whole(word) {
+        return Ok(value);
+    }
     let value = strtod(word).ok_or(error::NOT_A_FLOAT)?;
     let exponent_marks: &[u8] = if word.iter().any(|byte| b"xX".contains(byte)) { b"pP" } else { b"eE" };
     let mut mantissa = word.iter().take_while(|byte| !exponent_marks.contains(byte));
@@ -51,8 +54,18 @@ pub fn double(word: &[u8]) -> Result<f64, Error> {
 /// A bound of a score range. Redis is more lenient here: the text may be empty, begin with
 /// spaces, or overflow to infinity.
 pub fn lenient_double(word: &[u8]) -> Option<f64> {
+    if let Some(value) = whole(word) {
+        return Some(value);
+    }
     let word = word.split(|byte| *byte == 0).next().unwrap_or_default();
     if word.is_empty() { Some(0.0) } else { strtod(word.trim_ascii_start()) }
+}
+
+/// The usual score: a whole number of up to 15 digits, which a double holds exactly.
+fn whole(word: &[u8]) -> Option<f64> {
+    let (sign, digits) = word.strip_prefix(b"-").map_or((1.0, word), |digits| (-1.0, digits));
+    let add = |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum.wrapping_mul(10) + i64::from(byte & 0xf));
+    (1..=15).contains(&digits.len()).then(|| digits.iter().try_fold(0, add))?.map(|sum| sign * sum as f64)
 }
 
 /// The whole text as C's `strtod` reads it, except NaN.
@@ -160,10 +173,15 @@ mod tests {
             assert_eq!(format_double(value), text);
             assert_eq!(double(text.as_bytes()), Ok(value));
         }
-        for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "0x", "1x"] {
+        for text in ["", "-", "--1", " 1", "1 ", "nan", "1e999", "1e-999", "0x", "1x"] {
             assert_eq!(double(text.as_bytes()), Err(error::NOT_A_FLOAT), "{text:?}");
         }
         assert_eq!(double(b"-0x1.8p1"), Ok(-3.0));
+        for text in ["0", "-0", "007", "-12", "999999999999999", "9007199254740993", "99999999999999999999"] {
+            let bits = text.parse().ok().map(f64::to_bits);
+            assert_eq!(double(text.as_bytes()).ok().map(f64::to_bits), bits, "{text}");
+            assert_eq!(lenient_double(text.as_bytes()).map(f64::to_bits), bits, "{text}");
+        }
     }
 
     #[test]

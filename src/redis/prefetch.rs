@@ -2,11 +2,10 @@
 //!
 //! A search in a large collection mostly waits for memory. The view lets several searches wait together.
 
-use crate::layout::sorted_set::{member_subkey, score_subkey};
+use crate::layout::sorted_set::{Subkey, member_subkey, score_subkey};
 use crate::program::{Body, RedisUnit};
 use crate::spec::is;
 use crate::{database, number};
-use bytes::Bytes;
 use std::borrow::Cow;
 use synod_engine::program::View;
 
@@ -18,25 +17,31 @@ const BY_SUBKEY: [&str; 7] = ["sadd", "srem", "sismember", "hset", "hget", "hdel
 const WORD_BYTES_MAX: usize = 1024;
 
 /// Announces the first element of each command that names one.
-pub(crate) fn announce<'a>(units: impl Iterator<Item = &'a RedisUnit>, view: &dyn View) {
-    let mut elements: Vec<(Bytes, Cow<'_, [u8]>)> = Vec::new();
+pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
+    let mut elements: Vec<(Cow<'_, [u8]>, &[u8])> = Vec::new();
+    let mut members: Vec<(Cow<'_, [u8]>, [Subkey; 2])> = Vec::new();
     for unit in units {
         let Body::Command(words) = &unit.body else { continue };
-        let mut add = |key: &Bytes, subkey| {
-            elements.reserve_exact(2 * UNITS - elements.len());
-            elements.push((database::stored_key(unit.db, key), subkey));
-        };
+        let stored =
+            |key| if unit.db == 0 { Cow::Borrowed(key) } else { [database::prefix(unit.db), key].concat().into() };
         match &words[..] {
             [_, key, ..] if key.len() > WORD_BYTES_MAX => {}
-            [name, key, subkey, ..] if BY_SUBKEY.iter().any(|known| is(name, known)) => add(key, subkey[..].into()),
+            [name, key, subkey, ..] if BY_SUBKEY.iter().any(|known| is(name, known)) => {
+                elements.reserve_exact(units.len() - elements.len());
+                elements.push((stored(key), subkey));
+            }
             [name, key, score, member, ..] if is(name, "zadd") && score.len() + member.len() <= WORD_BYTES_MAX => {
-                add(key, member_subkey(member).into());
-                if let Ok(score) = number::double(score) {
-                    add(key, score_subkey(score, member).into());
-                }
+                let Ok(score) = number::double(score) else { continue };
+                members.reserve_exact(units.len() - members.len());
+                members.push((stored(key), [member_subkey(member), score_subkey(score, member)]));
             }
             _ => {}
         }
     }
-    view.prefetch(&mut elements.iter().map(|(key, subkey)| (&key[..], &subkey[..])));
+    if !elements.is_empty() {
+        view.prefetch(&mut elements.iter().map(|(key, subkey)| (&**key, *subkey)));
+    }
+    if !members.is_empty() {
+        view.prefetch(&mut members.iter().flat_map(|(key, both)| both.iter().map(|subkey| (&**key, &**subkey))));
+    }
 }

@@ -111,7 +111,7 @@ impl Spec {
 
     /// The words after the name and the subcommand.
     pub fn arguments<'a>(&self, words: &'a [Bytes]) -> &'a [Bytes] {
-        &words[if self.name.contains('|') { 2 } else { 1 }..]
+        &words[if words[0].len() < self.name.len() { 2 } else { 1 }..]
     }
 
     /// The keys that a request with this row names. If its arguments are invalid, some may be missing.

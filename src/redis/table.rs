@@ -10,9 +10,12 @@ use crate::spec::{Spec, is};
 use bytes::Bytes;
 use std::sync::LazyLock;
 
+const PREFIX_BYTES: usize = 16;
+
 /// A row with the first bytes of its name as a number, which makes the search cheap.
 struct Indexed {
     prefix: u128,
+    is_subcommand: bool,
     group: &'static str,
     spec: &'static Spec,
 }
@@ -20,7 +23,12 @@ struct Indexed {
 static SORTED: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut rows = Vec::new();
     for (group, specs) in FAMILIES {
-        let indexed = |spec: &'static Spec| Indexed { prefix: prefix(spec.name.as_bytes()), group, spec };
+        let indexed = |spec: &'static Spec| Indexed {
+            prefix: prefix(spec.name.as_bytes()),
+            is_subcommand: spec.name.contains('|'),
+            group,
+            spec,
+        };
         rows.extend(specs.iter().map(indexed));
     }
     rows.sort_by_key(|row| row.spec.name);
@@ -28,7 +36,7 @@ static SORTED: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
 });
 
 fn prefix(name: &[u8]) -> u128 {
-    let mut bytes = [0; 16];
+    let mut bytes = [0; PREFIX_BYTES];
     let length = name.len().min(bytes.len());
     bytes[..length].copy_from_slice(&name[..length]);
     bytes.make_ascii_lowercase();
@@ -46,7 +54,7 @@ fn row(name: &[u8]) -> Option<&'static Indexed> {
     let wanted = prefix(name);
     let rows = &SORTED[*FIRST_ROWS.get(&wanted)?..];
     let mut similar = rows.iter().take_while(|row| row.prefix == wanted);
-    similar.find(|row| row.spec.name.as_bytes().eq_ignore_ascii_case(name))
+    similar.find(|row| row.spec.name.len() == name.len() && (name.len() <= PREFIX_BYTES || is(name, row.spec.name)))
 }
 
 /// All rows, sorted by name.
@@ -61,7 +69,7 @@ pub fn by_name(name: &[u8]) -> Option<&'static Spec> {
 
 /// The name in lower case, if `name` is a command with subcommands.
 pub fn container(name: &[u8]) -> Option<&'static str> {
-    let wanted = prefix(&[name.get(..16).unwrap_or(name), b"|"].concat());
+    let wanted = prefix(&[name.get(..PREFIX_BYTES).unwrap_or(name), b"|"].concat());
     let (container, _) = SORTED.get(SORTED.partition_point(|row| row.prefix < wanted))?.spec.name.split_once('|')?;
     container.as_bytes().eq_ignore_ascii_case(name).then_some(container)
 }
@@ -80,8 +88,8 @@ pub fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
 
 pub(crate) fn look_up(words: &[Bytes]) -> Result<&'static Spec, NoRow> {
     let name = words.first().map_or(&[][..], |name| name);
-    let spec = match by_name(name).filter(|_| !name.contains(&b'|')) {
-        Some(spec) => spec,
+    let spec = match row(name).filter(|row| !row.is_subcommand) {
+        Some(row) => row.spec,
         None => {
             let container = container(name).ok_or_else(|| unknown(words))?;
             let subcommand = words.get(1).ok_or_else(|| NoRow::Arity(Error::arity(container)))?;
@@ -144,6 +152,8 @@ mod tests {
             let mut words: Vec<Bytes> = spec.name.split('|').map(|word| word.to_uppercase().into()).collect();
             words.resize(spec.arity.unsigned_abs().into(), "1".into());
             assert_eq!(find(&words).map(|found| found.name), Ok(spec.name));
+            assert_eq!(spec.arguments(&words).len(), words.len() - spec.name.split('|').count());
+            assert!(by_name(format!("{}\0", spec.name).as_bytes()).is_none());
         }
     }
 }

@@ -289,7 +289,7 @@ fn add(cx: &mut Context<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
     let key = cx.key(name)?;
     let before = cx.string(&key)?.map_or(Ok(0), integer)?;
     let sum = before.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
-    cx.put(&key, sum.to_string().as_bytes(), Deadline::Keep)?;
+    cx.put(&key, itoa::Buffer::new().format(sum).as_bytes(), Deadline::Keep)?;
     cx.notify(&key, Event::Incrby)?;
     Ok(Reply::Number(sum))
 }

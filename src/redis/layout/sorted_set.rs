@@ -3,10 +3,47 @@
 //! A set of n members has 2n elements. Ranks 0 to n − 1 are ordered by member, and ranks n to 2n − 1 by score and member.
 
 use super::u64_at;
+use std::ops::Deref;
 
 const BY_MEMBER: u8 = b'm';
 const BY_SCORE: u8 = b's';
 const SIGN: u64 = 1 << 63;
+
+/// Longest subkey without an allocation. A UUID or a SHA-1 in hexadecimal fits beside its score.
+const SHORT_BYTES_MAX: usize = 62;
+
+/// A subkey of either index.
+pub struct Subkey(Repr);
+
+enum Repr {
+    Short(u8, [u8; SHORT_BYTES_MAX]),
+    Long(Vec<u8>),
+}
+
+impl Subkey {
+    #[inline]
+    fn of<const N: usize>(head: [u8; N], member: &[u8]) -> Subkey {
+        let mut bytes = [0; SHORT_BYTES_MAX];
+        let Some(rest) = bytes.get_mut(N..N + member.len()) else {
+            return Subkey(Repr::Long([&head, member].concat()));
+        };
+        rest.copy_from_slice(member);
+        bytes[..N].copy_from_slice(&head);
+        Subkey(Repr::Short((N + member.len()) as u8, bytes))
+    }
+}
+
+impl Deref for Subkey {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match &self.0 {
+            Repr::Short(length, bytes) => &bytes[..usize::from(*length)],
+            Repr::Long(bytes) => bytes,
+        }
+    }
+}
 
 /// A score as bytes that sort like the numbers. Minus zero becomes zero.
 pub fn encode_score(score: f64) -> [u8; 8] {
@@ -21,13 +58,15 @@ pub fn decode_score(bytes: &[u8]) -> f64 {
 }
 
 /// The subkey whose value is the member's encoded score.
-pub fn member_subkey(member: &[u8]) -> Vec<u8> {
-    [&[BY_MEMBER], member].concat()
+pub fn member_subkey(member: &[u8]) -> Subkey {
+    Subkey::of([BY_MEMBER], member)
 }
 
 /// The subkey that orders the member by its score. Its value is empty.
-pub fn score_subkey(score: f64, member: &[u8]) -> Vec<u8> {
-    [&[BY_SCORE][..], &encode_score(score), member].concat()
+pub fn score_subkey(score: f64, member: &[u8]) -> Subkey {
+    let mut head = [BY_SCORE; 9];
+    head[1..].copy_from_slice(&encode_score(score));
+    Subkey::of(head, member)
 }
 
 /// The member and the score of an element of either index.
@@ -41,6 +80,14 @@ pub fn decode<'a>((subkey, value): (&'a [u8], &[u8])) -> (&'a [u8], f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_of_any_length_comes_back_from_both_subkeys() {
+        for member in (0..2 * SHORT_BYTES_MAX as u8).map(|length| Vec::from_iter(0..length)) {
+            assert_eq!(decode((&member_subkey(&member), &encode_score(1.5))), (&member[..], 1.5));
+            assert_eq!(decode((&score_subkey(1.5, &member), b"")), (&member[..], 1.5));
+        }
+    }
 
     #[test]
     fn encoded_scores_sort_like_numbers() {
