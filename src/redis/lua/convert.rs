@@ -5,39 +5,73 @@ use super::meter::Halt;
 use crate::error::Error;
 use crate::number::format_double;
 use crate::reply::{Protocol, Reply};
-use bytes::Bytes;
-use mlua::{Table, Value};
+use bytes::{Bytes, BytesMut};
+use mlua::{Either, LuaString, Table, Value};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 
 /// Maximum number of nested tables in the result of a script. A table may contain itself.
 const DEPTH_MAX: usize = 200;
 
-/// The words of a command; `None` if a value is neither a string nor a number.
-pub(super) fn words(env: Env<'_>, values: &[Value]) -> Result<Option<Vec<Bytes>>, Failure> {
-    let (mut words, mut bytes) = (Vec::with_capacity(values.len()), 0);
-    for value in values {
-        let word = match (bytes_of(value), number(value)) {
-            (Some(text), _) => Bytes::copy_from_slice(&text),
-            (_, Some(number)) => format_double(number + 0.0).into(), // without the sign of zero
-            _ => return Ok(None),
-        };
-        env.meter.spend_value(word.len())?;
-        bytes += word.len();
-        if bytes > env.meter.memory_bytes.get() {
-            return Err(Halt::Memory.into());
+/// Longest word for which an allocation costs more than its bytes.
+const SHORT_BYTES_MAX: usize = 256;
+/// Bytes that are allocated at once for the short words of several commands.
+const WORD_BUFFER_BYTES: usize = 1000;
+
+/// The words of the command that a script calls. Short ones share their memory.
+#[derive(Debug, Default)]
+pub(super) struct Words {
+    pub(super) list: Vec<Bytes>,
+    buffer: BytesMut,
+}
+
+impl Words {
+    /// Replaces the words. Returns false if a value is neither a string nor a number.
+    pub(super) fn set(&mut self, env: Env<'_>, values: &[Value]) -> Result<bool, Halt> {
+        self.list.clear();
+        self.list.reserve(values.len().max(8));
+        let mut bytes = 0;
+        for value in values {
+            let word = match (value, number(value)) {
+                (Value::String(text), _) => self.copy(&text.as_bytes()),
+                // Also takes the sign from zero.
+                (_, Some(number)) if number.abs() < 1e15 && number as i64 as f64 == number => {
+                    self.copy(itoa::Buffer::new().format(number as i64).as_bytes())
+                }
+                (_, Some(number)) => format_double(number).into(),
+                _ => return Ok(false),
+            };
+            env.meter.count_value(word.len())?;
+            bytes += word.len();
+            if bytes > env.meter.memory_bytes.get() {
+                return Err(Halt::Memory);
+            }
+            self.list.push(word);
         }
-        words.push(word);
+        Ok(true)
     }
-    Ok(Some(words))
+
+    fn copy(&mut self, word: &[u8]) -> Bytes {
+        if word.len() > SHORT_BYTES_MAX {
+            return Bytes::copy_from_slice(word);
+        }
+        if word.len() > self.buffer.capacity() {
+            self.buffer = BytesMut::with_capacity(WORD_BUFFER_BYTES);
+        }
+        self.buffer.extend_from_slice(word);
+        self.buffer.split().freeze()
+    }
 }
 
 /// An array of strings.
 pub(super) fn strings(env: Env<'_>, words: &[Bytes]) -> Result<Table, Failure> {
-    let table = env.table(words.len())?;
-    for (index, word) in words.iter().enumerate() {
-        table.raw_seti(index + 1, env.string(word)?)?;
-    }
-    Ok(table)
+    env.meter.count_value(0)?;
+    words.iter().try_for_each(|word| env.meter.count_value(word.len()))?;
+    // `mlua` pushes text at once, but first makes a reference for other bytes.
+    let strings = words.iter().map(|word| match (word.len() <= SHORT_BYTES_MAX).then(|| str::from_utf8(word)) {
+        Some(Ok(text)) => Either::Left(text),
+        _ => Either::Right(LuaString::wrap(word)),
+    });
+    Ok(env.lua.create_sequence_from(strings)?)
 }
 
 /// What `redis.call` returns for a reply. `protocol` is the script's.

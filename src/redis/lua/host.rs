@@ -1,7 +1,7 @@
 //! What the `redis` library asks of the node: commands, rights and the log.
 
 use super::cache::{AtQuota, LOG_LINES_MAX};
-use super::convert;
+use super::convert::{self, Words};
 use super::library::{Env, Failure, count, text};
 use super::meter::{Halt, Meter};
 use crate::context::Context;
@@ -38,21 +38,30 @@ pub(super) struct Host<'h, 'a> {
 impl Host<'_, '_> {
     /// `request`: 2 or 3 and a command, to run it with that protocol; 0 and a command, to check the rights for it; or 1,
     /// a level and a line for the log.
-    pub(super) fn serve(&mut self, env: Env<'_>, request: &[Value]) -> Result<Vec<Value>, Failure> {
-        env.meter.spend(CALL_STEPS)?;
+    pub(super) fn serve(
+        &mut self,
+        env: Env<'_>,
+        request: &[Value],
+        words: &mut Words,
+    ) -> Result<(Value, bool), Failure> {
+        env.meter.count(CALL_STEPS)?;
         let protocol = match count(request, 0) {
-            0 => return self.may_run(&command(env, &request[1..])?.map_err(raise)?),
-            1 => return self.log(env.meter, count(request, 1), &text(request, 2)),
+            0 => {
+                return Ok((Value::Boolean(self.may_run(command(env, &request[1..], words)?.map_err(raise)?)?), false));
+            }
+            1 => return self.log(env.meter, count(request, 1), &text(request, 2)).map(|()| (Value::Nil, false)),
             2 => Protocol::Resp2,
             _ => Protocol::Resp3,
         };
-        let reply = match command(env, &request[1..])? {
-            Ok(words) => self.call(env.meter, &words, protocol)?,
+        let reply = match command(env, &request[1..], words)? {
+            Ok(words) => self.call(env.meter, words, protocol)?,
             Err(error) => Reply::Error(error),
         };
-        let is_error = matches!(reply, Reply::Error(_));
-        let value = env.build(size(&reply), || convert::to_lua(env, &reply, protocol))?;
-        Ok(vec![value, Value::Boolean(is_error)])
+        words.list.clear();
+        let convert = || convert::to_lua(env, &reply, protocol);
+        // A number takes no memory of the interpreter.
+        let value = if matches!(reply, Reply::Number(_)) { convert() } else { env.build(size(&reply), convert) };
+        Ok((value?, matches!(reply, Reply::Error(_))))
     }
 
     /// The script and its commands draw on one budget.
@@ -65,7 +74,8 @@ impl Host<'_, '_> {
         if self.cx.halted().is_some() {
             return Err(Halt::Unit);
         }
-        meter.spend(steps_left - self.cx.steps_left())?;
+        // The interpreter reads the clock when `redis.call` returns.
+        meter.count(steps_left - self.cx.steps_left())?;
         self.charged = meter.counted();
         Ok(reply.unwrap_or_else(Reply::Error))
     }
@@ -102,7 +112,7 @@ impl Host<'_, '_> {
         Ok(spec)
     }
 
-    fn log(&mut self, meter: &Meter, level: usize, line: &[u8]) -> Result<Vec<Value>, Failure> {
+    fn log(&mut self, meter: &Meter, level: usize, line: &[u8]) -> Result<(), Failure> {
         let level = [log::Level::Trace, log::Level::Debug, log::Level::Info, log::Level::Warn][level];
         if level <= log::Level::Info {
             meter.spend(LOG_STEPS)?;
@@ -116,10 +126,10 @@ impl Host<'_, '_> {
                 log::warn!("scripts have logged {LOG_LINES_MAX} lines: the rest of this minute's lines are dropped");
             }
         }
-        Ok(Vec::new())
+        Ok(())
     }
 
-    fn may_run(&self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
+    fn may_run(&self, words: &[Bytes]) -> Result<bool, Failure> {
         let spec = table::find(words)
             .map_err(|_| Failure::Raise("ERR Invalid command passed to redis.acl_check_cmd()".into()))?;
         let may = self.cx.program().user.as_ref().is_none_or(|user| {
@@ -128,7 +138,7 @@ impl Host<'_, '_> {
                 if named.is_written { user.may_write(&key) } else { user.may_read(&key) }.is_ok()
             })
         });
-        Ok(vec![Value::Boolean(may)])
+        Ok(may)
     }
 }
 
@@ -145,13 +155,13 @@ fn is_connection_command(name: &[u8]) -> bool {
     CONNECTION_COMMANDS.split(' ').any(|command| is(name, command))
 }
 
-fn command(env: Env<'_>, values: &[Value]) -> Result<Result<Vec<Bytes>, Error>, Failure> {
-    Ok(match convert::words(env, values)? {
-        None => Err(Error::new("ERR Lua redis lib command arguments must be strings or integers")),
-        Some(words) if words.is_empty() => {
+fn command<'w>(env: Env<'_>, values: &[Value], words: &'w mut Words) -> Result<Result<&'w [Bytes], Error>, Halt> {
+    Ok(match words.set(env, values)? {
+        false => Err(Error::new("ERR Lua redis lib command arguments must be strings or integers")),
+        true if values.is_empty() => {
             Err(Error::new("ERR Please specify at least one argument for this redis lib call"))
         }
-        Some(words) => Ok(words),
+        true => Ok(&words.list),
     })
 }
 

@@ -108,19 +108,23 @@ pub(super) fn count(arguments: &[Value], index: usize) -> usize {
     number(&arguments[index]).expect("the caller passes a number") as usize
 }
 
-/// The results of a function for the Lua side.
-pub(super) fn results(env: Env<'_>, outcome: Result<Vec<Value>, Failure>) -> mlua::Result<MultiValue> {
-    let (is_ok, values) = match outcome {
-        Ok(values) => (true, values),
-        Err(Failure::Halt(halt)) => return Err(env.meter.stop(halt).into()),
-        Err(Failure::Raise(message)) => match env.lua.create_string(message) {
-            Ok(message) => (false, vec![Value::String(message)]),
-            Err(_) => return Err(env.meter.stop(Halt::Memory).into()),
+/// The message of a failure that the script may catch. Any other ends the script.
+pub(super) fn message(env: Env<'_>, failure: Failure) -> mlua::Result<Value> {
+    match failure {
+        Failure::Halt(halt) => Err(env.meter.stop(halt).into()),
+        Failure::Raise(text) => match env.lua.create_string(text) {
+            Ok(text) => Ok(Value::String(text)),
+            Err(_) => Err(env.meter.stop(Halt::Memory).into()),
         },
-    };
-    let mut values = MultiValue::from_vec(values);
-    values.push_front(Value::Boolean(is_ok));
-    Ok(values)
+    }
+}
+
+/// The results of a function for the Lua side.
+fn results(env: Env<'_>, outcome: Result<Vec<Value>, Failure>) -> mlua::Result<(bool, MultiValue)> {
+    match outcome {
+        Ok(values) => Ok((true, MultiValue::from_vec(values))),
+        Err(failure) => Ok((false, MultiValue::from_vec(vec![message(env, failure)?]))),
+    }
 }
 
 type Native = fn(Env<'_>, &[Value]) -> Result<Vec<Value>, Failure>;

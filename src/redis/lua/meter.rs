@@ -36,6 +36,8 @@ pub(super) struct Meter {
     budget: Cell<u64>,
     timer: Cell<Option<Timer>>,
     spent: Cell<u64>,
+    /// [`Meter::count`] reads the clock once `spent` has reached this.
+    check_at: Cell<u64>,
     halt: Cell<Option<Halt>>,
     /// The wall and CPU times at the start.
     started: Cell<(Duration, Duration)>,
@@ -56,6 +58,7 @@ impl Meter {
         self.timer.set(timer);
         self.budget.set(budget);
         self.spent.set(0);
+        self.check_at.set(Timer::CHECK_STEPS.min(budget));
         self.halt.set(None);
         if let Some(clocks) = self.clocks {
             // The CPU clock takes a system call. An old reading charges the script too much, but by less than its age.
@@ -72,21 +75,43 @@ impl Meter {
         Duration::from_nanos(self.budget.get().saturating_mul(STEP_NANOS_MAX))
     }
 
+    /// Spends steps for work that may take much longer than they say, so it reads the clock.
     pub(super) fn spend(&self, steps: u64) -> Result<(), Halt> {
-        self.spent.set(self.spent.get().saturating_add(steps));
-        let is_over = match self.timer.get() {
-            Some(timer) => (self.has_ticked() || steps >= Timer::CHECK_STEPS) && timer.check(steps).is_err(),
-            None => self.spent.get() > self.budget.get() || self.is_overdue(),
+        let spent = self.spent.get().saturating_add(steps);
+        self.spent.set(spent);
+        let next_check = spent.saturating_add(Timer::CHECK_STEPS);
+        let (check_at, is_over) = match self.timer.get() {
+            Some(timer) => {
+                (next_check, (self.has_ticked() || steps >= Timer::CHECK_STEPS) && timer.check(steps).is_err())
+            }
+            None => (next_check.min(self.budget.get()), spent > self.budget.get() || self.is_overdue()),
         };
+        self.check_at.set(check_at);
         if is_over {
             self.stop(Halt::Steps);
         }
         self.halt.get().map_or(Ok(()), Err)
     }
 
-    /// Spends the steps for one value that is copied between Lua and Rust.
+    /// Spends steps that bound their work. Only [`Timer::CHECK_STEPS`] of them are worth a reading of the clock.
+    #[inline]
+    pub(super) fn count(&self, steps: u64) -> Result<(), Halt> {
+        let spent = self.spent.get().saturating_add(steps);
+        if spent >= self.check_at.get() {
+            return self.spend(steps);
+        }
+        self.spent.set(spent);
+        self.halt.get().map_or(Ok(()), Err)
+    }
+
+    /// Spends the steps for one value that is converted between Lua and Rust.
     pub(super) fn spend_value(&self, bytes: usize) -> Result<(), Halt> {
-        self.spend(10 + (bytes / BYTES_PER_STEP) as u64)
+        self.spend(value_steps(bytes))
+    }
+
+    /// The same for a value that is only copied.
+    pub(super) fn count_value(&self, bytes: usize) -> Result<(), Halt> {
+        self.count(value_steps(bytes))
     }
 
     fn has_ticked(&self) -> bool {
@@ -96,7 +121,7 @@ impl Meter {
 
     fn is_overdue(&self) -> bool {
         let Some(clocks) = &self.clocks else { return false };
-        if !self.has_ticked() && self.budget.get() >= COARSE_STEPS {
+        if self.budget.get() >= COARSE_STEPS && !self.has_ticked() {
             return false;
         }
         let now = (clocks.wall)();
@@ -134,4 +159,8 @@ impl Meter {
         });
         self.counted().max(time.as_nanos() as u64 / STEP_NANOS_MAX)
     }
+}
+
+fn value_steps(bytes: usize) -> u64 {
+    10 + (bytes / BYTES_PER_STEP) as u64
 }

@@ -127,9 +127,9 @@ fn eval(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Repl
 }
 
 fn evalsha(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
-    let hash = str::from_utf8(&args[0]).ok().filter(|hash| hash.len() == HASH_BYTES);
-    let hash = hash.ok_or(error::NO_SCRIPT)?.to_ascii_lowercase();
-    run(cx, &hash, None, keys_and_arguments(args)?, is_read_only)
+    let mut hash = <[u8; HASH_BYTES]>::try_from(&args[0][..]).map_err(|_| error::NO_SCRIPT)?;
+    hash.make_ascii_lowercase();
+    run(cx, str::from_utf8(&hash).map_err(|_| error::NO_SCRIPT)?, None, keys_and_arguments(args)?, is_read_only)
 }
 
 fn keys_and_arguments(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Error> {
@@ -182,7 +182,8 @@ fn run(
         at_quota: script.flags.at_quota,
         charged: 0,
     };
-    let ended = vm.run(&script.function, input, seed, memory, &mut |env, request| host.serve(env, request));
+    let mut words = convert::Words::default();
+    let ended = vm.run(&script.function, input, seed, memory, &mut |env, request| host.serve(env, request, &mut words));
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);

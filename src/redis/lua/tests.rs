@@ -218,6 +218,37 @@ fn a_script_that_logs_in_a_loop_writes_a_hundred_lines_a_minute() {
 }
 
 #[test]
+fn a_call_does_not_read_the_clock_for_each_word() {
+    thread_local!(static READINGS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+    let clock = || {
+        READINGS.set(READINGS.get() + 1);
+        Duration::ZERO
+    };
+    let mut store = Store::timed(Clocks { wall: clock, coarse: clock, cpu: clock });
+    let mut readings = |words: usize| {
+        let call = [vec!["EVAL", "return redis.call('exists', unpack(ARGV))", "0"], vec!["k"; words]].concat();
+        assert_eq!(store.call(&call), ":0");
+        READINGS.take()
+    };
+    let (few, many) = (readings(1).min(readings(1)), readings(2_000));
+    assert!((few + 20..few + 100).contains(&many), "{few} readings for one word, {many} for 2,000");
+}
+
+#[test]
+fn words_of_any_length_and_any_bytes_pass_through_a_script() {
+    let mut store = crate::testing::Store::default();
+    let lengths = (0..300).step_by(17).chain([256, 257, 5_000]);
+    let words = lengths.flat_map(|length| [b'a' + length as u8 % 26, 0xff].map(|byte| Bytes::from(vec![byte; length])));
+    let words: Vec<Bytes> = words.collect();
+    let script = "for _, word in ipairs(ARGV) do redis.call('rpush', KEYS[1], word) end \
+        redis.call('rpush', KEYS[1], unpack(ARGV)) redis.call('rpush', KEYS[1], -0.0, -7, 2^40, 1e15, 0.5, 5e18)";
+    store.call([vec!["EVAL".into(), script.into(), "1".into(), "scripted".into()], words.clone()].concat());
+    let numbers = crate::testing::words("0 -7 1099511627776 1000000000000000 0.5 5e+18");
+    store.call([vec!["RPUSH".into(), "plain".into()], words.clone(), words, numbers].concat());
+    assert_eq!(store.ask("LRANGE scripted 0 -1"), store.ask("LRANGE plain 0 -1"));
+}
+
+#[test]
 fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
     let mut store = Store::default();
     let mut steps = |script: &str| {

@@ -73,8 +73,8 @@ fn collect_if_due(lua: &Lua, pacing: &Cell<Option<(usize, usize)>>) -> u64 {
     (live / COLLECTED_BYTES_PER_STEP) as u64
 }
 
-/// What a script asks of the node: the name of the request, and its arguments.
-pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<Vec<Value>, Failure> + 'a;
+/// What a script asks of the node: the name of the request, and its arguments. The answer says whether it is an error reply.
+pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<(Value, bool), Failure> + 'a;
 
 /// How a script ended, other than at a bound.
 pub(super) enum Ended {
@@ -102,9 +102,13 @@ impl Vm {
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(true))?;
         let meter = Rc::new(Meter::new(clocks));
         let (natives, shared) = (library::natives(&lua, &meter)?, lua.create_table()?);
+        // Luau runs functions such as `type` and `select` without a call only if their environment is marked as safe. Marking
+        // the real globals would also resolve the names in scripts there, outside the sandbox.
+        let builtins = lua.create_table_from(lua.globals().pairs::<Value, Value>().flatten())?;
+        builtins.set_safeenv(true);
         for bytecode in &*SANDBOX {
             let chunk = lua.load(&bytecode[..]).set_name("=library").set_mode(ChunkMode::Binary);
-            chunk.call::<()>((&natives, &shared))?;
+            chunk.set_environment(builtins.clone()).call::<()>((&natives, &shared))?;
         }
         let globals: Table = shared.get("globals")?;
         globals.set_safeenv(true);
@@ -142,9 +146,11 @@ impl Vm {
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
-                let host = scope.create_function_mut(|_, request: MultiValue| {
-                    library::results(env, host(env, &request.into_vec()))
-                })?;
+                let host =
+                    scope.create_function_mut(|_, request: MultiValue| match host(env, &request.into_vec()) {
+                        Ok((answer, is_error)) => Ok((true, answer, is_error)),
+                        Err(failure) => Ok((false, library::message(env, failure)?, false)),
+                    })?;
                 // The keys and arguments count, but the length of a request bounds them.
                 self.lua.set_memory_limit(limit)?;
                 self.run.call((script, keys, arguments, seed, host))
