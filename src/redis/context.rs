@@ -7,6 +7,7 @@ use crate::cursors::Cursors;
 use crate::database;
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::key_cursors::KeyCursors;
 use crate::layout::Kind;
 use crate::lua::cache::Scripts;
 use crate::options::Options;
@@ -33,6 +34,7 @@ pub const LOOKUP_STEPS: u64 = 25;
 #[derive(Debug, Default)]
 pub(crate) struct Caches {
     pub(crate) cursors: Cursors,
+    pub(crate) key_cursors: KeyCursors,
     pub(crate) scripts: Scripts,
 }
 

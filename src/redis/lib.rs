@@ -31,6 +31,7 @@ pub mod event;
 pub mod executor;
 pub mod glob;
 pub mod info;
+pub mod key_cursors;
 pub mod layout;
 pub mod lua;
 pub mod number;
@@ -50,6 +51,6 @@ pub mod testing;
 mod tests;
 
 pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
-pub use commands::keyspace::{ScanOptions, check_flush, cursor_after};
+pub use commands::keyspace::{ScanOptions, check_flush};
 pub use commands::strings::{SetCondition, SetOptions};
 pub use executor::Executor;

@@ -1,11 +1,7 @@
 //! Commands on all keys of a database, which read them page by page. They are not atomic, but have no limit.
 //!
-//! SCAN goes through the keys in their order. A cursor is a number, so it cannot contain the last key: it is a hash of
-//! that key, and the node remembers the key itself ([`Cursors`]). A node that does not know a cursor, because another node
-//! gave it, looks for the key with this hash. If that key is gone, the scan begins again: keys may come twice, as clients
-//! of SCAN expect, but none is left out.
-//!
-//! Not here: the same commands in transactions and scripts (`synod_redis`).
+//! Not here: the same commands in transactions and scripts (`synod_redis`), and what a cursor of SCAN is
+//! ([`synod_redis::key_cursors`]).
 
 use super::error::Error;
 use super::glob;
@@ -14,7 +10,6 @@ use super::run::RedisCommand;
 use crate::access::Right;
 use bytes::Bytes;
 use fastrand::Rng;
-use std::collections::{BTreeMap, VecDeque};
 use synod_client::tasks::Task as _;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::Removal;
@@ -22,14 +17,15 @@ use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
 use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
+use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::spec::is;
-use synod_redis::{ScanOptions, check_flush, cursor_after, database};
+use synod_redis::{ScanOptions, check_flush, database};
 
 /// Most bytes of keys in the answer of KEYS.
 const KEYS_BYTES_MAX: usize = 64 << 20;
-/// Most cursors that a node remembers.
-const CURSORS_MAX: usize = 4096;
+/// The search for a cursor's key first reads this many pages of the scan, which other nodes may have served meanwhile.
+const SEARCHED_PAGES: u32 = 4;
 
 /// A command in progress.
 #[derive(Debug)]
@@ -82,21 +78,29 @@ enum Ranges {
 struct Scan {
     pages: Pages,
     options: ScanOptions,
-    /// The key of the cursor must be found first.
-    is_seeking: bool,
-    /// The matches of the page; `None`: it was not read yet.
-    keys: Option<Vec<Bytes>>,
-    /// The key after which the next page begins; `None`: there is no other.
-    last: Option<Bytes>,
+    /// Tells this scan from others.
+    seed: u64,
+    /// `None`: the start of the page is known.
+    search: Option<Search>,
+    /// The keys so far; the matches once the page `is_read`.
+    keys: Vec<Bytes>,
+    is_read: bool,
+    /// The key at which the next page begins; `None`: there is no other.
+    next: Option<Bytes>,
 }
 
-/// The last keys of the latest pages of SCAN, by their cursors.
-#[derive(Debug, Default)]
-pub struct Cursors {
-    keys: BTreeMap<u64, Bytes>,
-    /// The oldest comes first.
-    order: VecDeque<u64>,
+/// The search for the key of a cursor that another node gave.
+#[derive(Debug)]
+struct Search {
+    /// The number of keys to read next. It doubles, so the search costs about as much as the distance.
+    limit: u32,
+    /// Whether it began at the first key.
+    is_complete: bool,
 }
+
+/// Where the latest scans continue.
+#[derive(Debug, Default)]
+pub struct Cursors(KeyCursors);
 
 /// An answer that belongs to another request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +127,7 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 }
 
 impl Task {
-    /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY.
+    /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY and SCAN.
     pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         let ranges = match db {
@@ -132,7 +136,7 @@ impl Task {
             _ => Ranges::Known(vec![Range::of_prefix(database::prefix(db))]),
         };
         let mut task = Task(match command.spec.name {
-            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors)),
+            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors, seed)),
             "keys" => {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
             }
@@ -221,9 +225,9 @@ impl Task {
     /// The reply, after the last request.
     pub fn into_reply(self, cursors: &mut Cursors) -> Reply {
         match self.0 {
-            Kind::Scan(Scan { keys, last, .. }) => {
-                let cursor = last.map_or(0, |last| cursors.remember(last));
-                Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys.unwrap_or_default())])
+            Kind::Scan(Scan { options, seed, keys, next, .. }) => {
+                let cursor = next.map_or(0, |next| cursors.0.issue(options.cursor, seed, &prefix_of(&options), &next));
+                Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys)])
             }
             Kind::Keys { bytes, .. } if bytes > KEYS_BYTES_MAX => {
                 Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
@@ -271,32 +275,43 @@ impl Pages {
 }
 
 impl Scan {
-    fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors) -> Scan {
-        let mut pages = Pages::new(db, options.pattern.as_deref().unwrap_or_default());
-        options.count = options.count.min(PAGE_KEYS_MAX as u32);
-        if !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string")) {
-            pages.range = None;
-        }
-        // A key outside the range is from another scan, perhaps of another user, and must have no effect.
-        let last = cursors.keys.get(&options.cursor).map(|name| database::stored_key(db, name));
-        let last = last.filter(|last| pages.range.as_ref().is_some_and(|range| range.contains(last)));
-        if let Some(last) = &last {
-            pages.go_on_after(last);
-        }
-        Scan { pages, is_seeking: options.cursor != 0 && last.is_none(), options, keys: None, last: None }
+    fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Scan {
+        options.count = options.count.min(PAGE_KEYS_MAX as u32 - 1);
+        let (start, search) = match cursors.0.resume(options.cursor, &prefix_of(&options)) {
+            Resume::At(name) => (name, None),
+            Resume::Search(near) => {
+                let search = Search { limit: SEARCHED_PAGES * options.count, is_complete: near.is_empty() };
+                (near, Some(search))
+            }
+        };
+        let is_read = !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string"));
+        let pages = Pages { db, range: None };
+        let mut scan = Scan { pages, options, seed, search, keys: Vec::new(), is_read, next: None };
+        scan.go_to(&start);
+        scan
+    }
+
+    /// Reads on from this name, or from the first that may match.
+    fn go_to(&mut self, name: &Bytes) {
+        let all = keys_like(self.pages.db, self.options.pattern.as_deref().unwrap_or_default());
+        let start = all.start.clone().max(database::stored_key(self.pages.db, name));
+        self.pages.range = all.contains(&start).then_some(Range { start, ..all });
     }
 
     fn limit(&self) -> u32 {
-        if self.is_seeking { 0 } else { self.options.count }
+        match &self.search {
+            Some(search) => search.limit.min(PAGE_KEYS_MAX as u32),
+            None => self.options.count + 1 - self.keys.len() as u32,
+        }
     }
 
     fn next_op(&self) -> Option<RequestOp> {
-        let Some(keys) = &self.keys else {
+        if !self.is_read {
             return self.pages.next_op(self.limit());
-        };
+        }
         // Pages do not show types, so a program reads them.
-        self.options.kind.as_ref().filter(|_| !keys.is_empty())?;
-        let commands = keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
+        self.options.kind.as_ref().filter(|_| !self.keys.is_empty())?;
+        let commands = self.keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
         let units = vec![RedisUnit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
         Some(RequestOp::ReadProgram(Program { units, ..Program::default() }.encode()))
     }
@@ -305,22 +320,36 @@ impl Scan {
         if let Answer::Program(reply) = &done.answer {
             return self.filter_types(reply).ok_or(Unexpected);
         }
-        let (unread, limit) = (self.pages.range.clone(), self.limit());
-        let mut keys = self.pages.receive(page_of(done)?, limit);
-        let pattern = self.options.pattern.as_deref().unwrap_or(b"*");
-        if !self.is_seeking {
-            if !keys.is_empty() {
-                self.last = keys.last().filter(|_| self.pages.range.is_some()).cloned();
-                keys.retain(|key| glob::matches(pattern, key));
-                self.keys = Some(keys);
-            }
-        } else if let Some(last) = keys.iter().find(|key| cursor_after(key) == self.options.cursor) {
-            (self.is_seeking, self.pages.range) = (false, unread);
-            self.pages.go_on_after(&database::stored_key(self.pages.db, last));
-        } else if self.pages.range.is_none() {
-            (self.is_seeking, self.pages) = (false, Pages::new(self.pages.db, pattern));
+        let limit = self.limit();
+        let keys = self.pages.receive(page_of(done)?, limit);
+        match self.search.take() {
+            Some(search) => self.search_in(&keys, search),
+            None => self.add(keys),
         }
         Ok(())
+    }
+
+    fn search_in(&mut self, keys: &[Bytes], search: Search) {
+        if let Some(start) = keys.iter().find_map(|key| Cursor(self.options.cursor).start_at(key)) {
+            self.go_to(&start);
+        } else if self.pages.range.is_some() {
+            self.search = Some(Search { limit: search.limit.saturating_mul(2), ..search });
+        } else {
+            self.go_to(&Bytes::new());
+            self.search = (!search.is_complete).then_some(Search { is_complete: true, ..search });
+        }
+    }
+
+    fn add(&mut self, keys: Vec<Bytes>) {
+        self.keys.extend(keys);
+        let has_more = self.pages.range.is_some();
+        // The last key belongs to the next page, so the scan advances only with two.
+        self.is_read = !has_more || self.keys.len() >= 2;
+        if self.is_read {
+            self.next = self.keys.pop_if(|_| has_more);
+            let pattern = self.options.pattern.as_deref().unwrap_or(b"*");
+            self.keys.retain(|key| glob::matches(pattern, key));
+        }
     }
 
     fn filter_types(&mut self, reply: &Bytes) -> Option<()> {
@@ -329,25 +358,14 @@ impl Scan {
         };
         let wanted = [b"+", &self.options.kind.take()?[..], b"\r\n"].concat();
         let mut types = types.iter();
-        self.keys.as_mut()?.retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
+        self.keys.retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
         Some(())
     }
 }
 
-impl Cursors {
-    /// The cursor for the page after this key.
-    fn remember(&mut self, last: Bytes) -> u64 {
-        let cursor = cursor_after(&last);
-        if self.keys.insert(cursor, Bytes::copy_from_slice(&last)).is_none() {
-            self.order.push_back(cursor);
-        }
-        if self.order.len() > CURSORS_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.keys.remove(&oldest);
-        }
-        cursor
-    }
+/// What all names in a scan begin with.
+fn prefix_of(options: &ScanOptions) -> Vec<u8> {
+    glob::prefix(options.pattern.as_deref().unwrap_or_default())
 }
 
 /// The range of all keys of a database that may match a pattern.

@@ -4,6 +4,7 @@
 
 use crate::context::Context;
 use crate::error::{self, Error};
+use crate::key_cursors::{Cursor, Resume};
 use crate::layout::type_name;
 use crate::number::integer;
 use crate::reply::{OK, Reply};
@@ -15,9 +16,9 @@ use synod_proto::kv::Effect;
 
 /// Keys that SCAN looks at without COUNT.
 const SCAN_COUNT: u32 = 10;
-/// Cursors have 53 bits, because some clients, such as node-redis 4, keep them in a double.
+/// Cursors have at most 53 bits, because some clients, such as node-redis 4, keep them in a double.
 const CURSOR_MASK: u64 = (1 << 53) - 1;
-/// Keys that are read at once, before they are matched.
+/// Maximum number of keys that are read at once, before they are matched.
 const CHUNK_KEYS: usize = 256;
 
 #[rustfmt::skip]
@@ -33,7 +34,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 /// The arguments of SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanOptions {
-    /// 0, or the [`cursor_after`] a key.
+    /// 0, or the cursor of the previous page.
     pub cursor: u64,
     /// MATCH.
     pub pattern: Option<Bytes>,
@@ -62,14 +63,6 @@ impl ScanOptions {
         }
         Ok(parsed)
     }
-}
-
-/// The cursor that continues after a key of a database. It is a hash (FNV-1a), so it is the same at every node.
-pub fn cursor_after(name: &[u8]) -> u64 {
-    let hash = name
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3));
-    ((hash >> 1) & CURSOR_MASK).max(1)
 }
 
 /// Checks the arguments of FLUSHDB and FLUSHALL.
@@ -107,12 +100,17 @@ fn randomkey(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     Ok(chosen)
 }
 
-/// The next keys with a prefix, with their types. `from` moves past them.
-fn chunk(cx: &mut Context<'_>, db: u8, prefix: &[u8], from: &mut Vec<u8>) -> Result<Vec<(Bytes, &'static str)>, Error> {
+/// The next keys with a prefix, with their types: at most `count` of them. `from` moves past them.
+fn chunk(
+    cx: &mut Context<'_>,
+    (db, prefix): (u8, &[u8]),
+    from: &mut Vec<u8>,
+    count: usize,
+) -> Result<Vec<(Bytes, &'static str)>, Error> {
     let mut keys = Vec::new();
     cx.scan(db, prefix, from, &mut |name, found| {
         keys.push((Bytes::copy_from_slice(name), type_name(found.value)));
-        if keys.len() < CHUNK_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     cx.spend_bytes(keys.iter().map(|(name, _)| name.len()).sum())?;
     if let Some((last, _)) = keys.last() {
@@ -121,46 +119,59 @@ fn chunk(cx: &mut Context<'_>, db: u8, prefix: &[u8], from: &mut Vec<u8>) -> Res
     Ok(keys)
 }
 
-/// The first `options.count` matches from `from` on, and the cursor after them.
-fn matches(cx: &mut Context<'_>, options: &ScanOptions, mut from: Vec<u8>) -> Result<(u64, Vec<Reply>), Error> {
-    let pattern = options.pattern.as_deref().unwrap_or(b"*");
-    let (prefix, mut found) = (glob::prefix(pattern), Vec::new());
-    while let keys @ [_, ..] = &chunk(cx, cx.db, &prefix, &mut from)?[..] {
+/// The first `options.count` matches from `from` on, and the key after them.
+fn matches(
+    cx: &mut Context<'_>,
+    options: &ScanOptions,
+    prefix: &[u8],
+    mut from: Vec<u8>,
+) -> Result<(Vec<Reply>, Option<Bytes>), Error> {
+    let (pattern, count) = (options.pattern.as_deref().unwrap_or(b"*"), options.count as usize);
+    let mut found = Vec::new();
+    while let keys @ [_, ..] = &chunk(cx, (cx.db, prefix), &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
         for (name, kind) in keys {
+            if found.len() == count {
+                return Ok((found, Some(name.clone())));
+            }
             if options.kind.as_ref().is_none_or(|wanted| is(wanted, kind)) && cx.matches(pattern, name)? {
                 found.push(cx.bulk(name)?);
-                if found.len() >= options.count as usize {
-                    return Ok((cursor_after(name), found));
-                }
             }
         }
     }
-    Ok((0, found))
+    Ok((found, None))
 }
 
 fn keys(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions { cursor: 0, pattern: Some(args[0].clone()), count: u32::MAX, kind: None };
-    matches(cx, &options, Vec::new()).map(|(_, keys)| Reply::Array(keys))
+    matches(cx, &options, &glob::prefix(&args[0]), Vec::new()).map(|(keys, _)| Reply::Array(keys))
 }
 
-/// If the key of the cursor is gone, the scan starts again. It may then repeat keys, but skips none.
 fn scan(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions::parse(args)?;
-    let (mut from, mut hashed) = (Vec::new(), 0);
-    if options.cursor != 0 {
-        let prefix = glob::prefix(options.pattern.as_deref().unwrap_or_default());
-        cx.scan(cx.db, &prefix, b"", &mut |name, _| {
-            hashed += name.len();
-            if cursor_after(name) != options.cursor {
-                return ControlFlow::Continue(());
-            }
-            from = [name, &[0]].concat();
-            ControlFlow::Break(())
-        })?;
-    }
-    cx.spend(hashed as u64 / 8)?;
-    let (cursor, keys) = matches(cx, &options, from)?;
+    let (cursor, prefix) = (Cursor(options.cursor), glob::prefix(options.pattern.as_deref().unwrap_or_default()));
+    let from = match cx.caches.key_cursors.resume(options.cursor, &prefix) {
+        Resume::At(name) => name,
+        Resume::Search(near) => match search(cx, cursor, &prefix, &near)? {
+            None if !near.is_empty() => search(cx, cursor, &prefix, b"")?.unwrap_or_default(),
+            found => found.unwrap_or_default(),
+        },
+    };
+    let (keys, next) = matches(cx, &options, &prefix, from.into())?;
+    let cursor = next.map_or(0, |next| {
+        let seed = cx.random();
+        cx.caches.key_cursors.issue(options.cursor, seed, &prefix, &next)
+    });
     Ok(Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)]))
+}
+
+/// Where the page of a cursor begins, if its key is not below `from`.
+fn search(cx: &mut Context<'_>, cursor: Cursor, prefix: &[u8], from: &[u8]) -> Result<Option<Bytes>, Error> {
+    let (mut start, mut hashed) = (None, 0);
+    cx.scan(cx.db, prefix, from, &mut |name, _| {
+        (start, hashed) = (cursor.start_at(name), hashed + name.len());
+        if start.is_none() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    cx.spend(hashed as u64 / 8).map(|()| start)
 }
 
 fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -> Result<Reply, Error> {
@@ -170,7 +181,7 @@ fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -
     }
     for db in databases {
         let mut from = Vec::new();
-        while let names @ [_, ..] = &chunk(cx, db, b"", &mut from)?[..] {
+        while let names @ [_, ..] = &chunk(cx, (db, b""), &mut from, CHUNK_KEYS)?[..] {
             for (name, _) in names {
                 cx.emit(Effect::Remove { key: &database::stored_key(db, name) })?;
             }

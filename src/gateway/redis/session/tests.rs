@@ -9,6 +9,7 @@ mod newer;
 mod programs;
 mod pubsub;
 mod rights;
+mod scan;
 mod tracking;
 
 use super::*;
@@ -308,9 +309,8 @@ fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
             loop {
                 let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
                 let words: Vec<&str> = reply.split(' ').collect();
-                // As a client that keeps the cursor in a double.
-                cursor = format!("{:.0}", words[2].parse::<f64>().unwrap());
-                assert_eq!(cursor, words[2]);
+                cursor = words[2].into();
+                assert!(cursor.len() <= 14, "a Lua number keeps it");
                 keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
                 pages += 1;
                 if cursor == "0" {

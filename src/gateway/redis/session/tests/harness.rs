@@ -70,6 +70,8 @@ pub(super) struct Store {
     pub(super) executor: Executor,
     pub(super) requests: usize,
     pub(super) writes: usize,
+    /// The number of keys in all pages that were read.
+    pub(super) paged_keys: usize,
     /// Maximum bytes that a session held while it waited.
     pub(super) held_most: usize,
     /// Outcomes of the next requests, in place of the store's; `None`: the request is served.
@@ -97,6 +99,7 @@ impl Store {
             peer: Shared::default(),
             requests: 0,
             writes: 0,
+            paged_keys: 0,
             held_most: 0,
             plan: VecDeque::new(),
             intruder: None,
@@ -123,7 +126,11 @@ impl Store {
         }
         self.log.run_program(&op, &mut self.executor).unwrap_or_else(|| {
             let request = self.log.numbered(op);
-            self.log.answer(&request)
+            let outcome = self.log.answer(&request);
+            if let Outcome::Done(Served::Done(Done { answer: Answer::Page(page), .. })) = &outcome {
+                self.paged_keys += page.entries.len();
+            }
+            outcome
         })
     }
 

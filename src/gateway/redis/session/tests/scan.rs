@@ -1,0 +1,70 @@
+//! SCAN whose pages are served by different nodes, on its own and in a script.
+
+use super::*;
+use std::collections::BTreeSet;
+use synod_redis::Executor;
+
+const KEYS: usize = 1500;
+
+fn filled() -> (Store, Client) {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let pairs: String = (0..KEYS).map(|number| format!(" k{number:04} v")).collect();
+    assert_eq!(client.talk(&mut store, &format!("MSET a v z v{pairs}")), "+OK");
+    (store, client)
+}
+
+/// The cursor and the keys of the next page.
+fn page(store: &mut Store, client: &mut Client, call: &str, cursor: &str) -> (String, Vec<String>) {
+    let reply = client.talk(store, &format!("{call} {cursor} MATCH k* COUNT 10"));
+    let words: Vec<&str> = reply.split(' ').collect();
+    assert!(words[0] == "*2" && words[2].len() <= 14, "{reply}");
+    (words[2].into(), words[4..].iter().skip(1).step_by(2).map(ToString::to_string).collect())
+}
+
+const CALLS: [&str; 2] = ["SCAN", "EVAL \"return redis.call('SCAN', unpack(ARGV))\" 0"];
+
+#[test]
+fn scans_that_alternate_between_nodes_read_each_key_a_few_times_also_while_they_delete() {
+    for call in CALLS {
+        let (mut store, mut client) = filled();
+        let (mut cursor, mut keys, mut other) = ("0".to_string(), Vec::new(), Executor::default());
+        while keys.is_empty() || cursor != "0" {
+            let found;
+            (cursor, found) = page(&mut store, &mut client, call, &cursor);
+            assert_eq!(client.talk(&mut store, &format!("DEL {}", found[found.len() - 1])), ":1");
+            keys.extend(found);
+            std::mem::swap(&mut store.shared.cursors, &mut store.peer.cursors);
+            std::mem::swap(&mut store.executor, &mut other);
+        }
+        assert_eq!((keys.len(), BTreeSet::from_iter(&keys).len()), (KEYS, KEYS), "{call}");
+        assert!(store.paged_keys < 8 * KEYS, "{} keys were read", store.paged_keys);
+    }
+}
+
+#[test]
+fn a_scan_skips_no_key_if_its_cursor_is_earlier_than_expected_or_its_key_is_gone() {
+    for call in CALLS {
+        let (mut store, mut client) = filled();
+        let first = page(&mut store, &mut client, call, "0").0;
+        let second = page(&mut store, &mut client, call, &first).0;
+        let third = page(&mut store, &mut client, call, &second).0;
+        client.talk(&mut store, "DEL k0020");
+        assert_eq!(page(&mut store, &mut client, call, &second).1[0], "k0021", "this node remembers the key");
+
+        (store.shared, store.executor) = Default::default();
+        assert_eq!(page(&mut store, &mut client, call, &third).1[0], "k0030");
+        assert_eq!(page(&mut store, &mut client, call, &first).1[0], "k0010", "the search wraps around");
+        assert_eq!(page(&mut store, &mut client, call, &second).1[0], "k0000", "it starts again");
+        // The cursor that 0.4.0 gives after k0009.
+        assert_eq!(page(&mut store, &mut client, call, "8503743831255074").1[0], "k0010");
+    }
+}
+
+#[test]
+fn a_script_pages_through_keys_in_linear_time_with_a_cursor_that_was_a_number() {
+    let (mut store, mut client) = filled();
+    // A search from the first key for each page would exceed the limit of steps.
+    let script = "local at, n = '0', 0 repeat local page = redis.call('SCAN', at, 'COUNT', 1) \
+                  n, at = n + #page[2], tostring(tonumber(page[1])) until at == '0' return n";
+    assert_eq!(client.talk(&mut store, &format!("EVAL \"{script}\" 0")), format!(":{}", KEYS + 2));
+}
