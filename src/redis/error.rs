@@ -1,4 +1,5 @@
 //! Error replies with the texts of Redis. Clients compare some of them, so they must stay as they are.
+//! Only a limit that Redis does not have is added, after a colon.
 
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -21,7 +22,10 @@ pub const WOULD_OVERFLOW: Error = fixed("ERR increment or decrement would overfl
 /// INCRBYFLOAT.
 pub const FLOAT_OVERFLOW: Error = fixed("ERR increment would produce NaN or Infinity");
 /// A value or a word of a request is longer than a value may be.
-pub const TOO_LONG: Error = fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+pub const TOO_LONG: Error = fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len): the limit is 16 MiB");
+/// The same in a command that stores nothing, such as ECHO or CLIENT SETNAME.
+pub const OWN_WORD_TOO_LONG: Error =
+    fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len): the limit for this command is 1 MiB");
 /// One command asks for too much.
 pub const REPLY_TOO_LONG: Error = fixed("ERR the reply exceeds 64 MiB: ask for less at once");
 /// The client writes commands, and does not read the replies.

@@ -144,9 +144,11 @@ fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
         _ => (word, 1),
     };
     let offset = number::parse(word).and_then(|number| number.checked_mul(unit));
-    let offset = offset.and_then(|offset| usize::try_from(offset).ok());
-    let offset = offset.filter(|offset| offset / 8 < VALUE_BYTES_MAX);
-    offset.ok_or(Error::new(BIT_OFFSET))
+    match offset.and_then(|offset| usize::try_from(offset).ok()) {
+        Some(offset) if offset / 8 < VALUE_BYTES_MAX => Ok(offset),
+        Some(_) => Err(Error::new(format!("{BIT_OFFSET}: the limit is 16 MiB, or {} bits", 8 * VALUE_BYTES_MAX))),
+        None => Err(Error::new(BIT_OFFSET)),
+    }
 }
 
 /// `start [end [BYTE|BIT]]`; `None`: all. `checks_unit`: an unknown unit is the error if the end is wrong, too.

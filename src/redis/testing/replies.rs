@@ -35,6 +35,7 @@ pub(super) fn make_canonical(request: &str, reply: &mut Value, unix_ms: u64) {
         _ => {}
     }
     drop_cached_count(reply);
+    drop_limit(reply);
     if name(request).contains('Z') {
         drop_sign_of_zero(reply);
     }
@@ -84,6 +85,15 @@ fn drop_cached_count(value: &mut Value) {
         Value::Bulk(_, bytes) if bytes.starts_with(b"HYLL") => bytes[8..16].fill(0),
         Value::Many(_, items) => items.iter_mut().for_each(drop_cached_count),
         _ => {}
+    }
+}
+
+/// Only Synod's errors say what the limit of a value is.
+fn drop_limit(value: &mut Value) {
+    match value {
+        Value::Line(line) => line.truncate(line.find(": the limit is 16 MiB").unwrap_or(line.len())),
+        Value::Many(_, items) => items.iter_mut().for_each(drop_limit),
+        Value::Bulk(..) => {}
     }
 }
 

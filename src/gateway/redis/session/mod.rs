@@ -575,7 +575,7 @@ impl Item {
         let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
         match table::parse(words) {
             // The connection or the node may keep these words, such as a client's name, without counting them.
-            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::TOO_LONG),
+            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::OWN_WORD_TOO_LONG),
             Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
             Ok(table::Request::Data(command)) => Item::Data(command),
             Err(error) => Item::Refused(error),

@@ -21,7 +21,7 @@ impl Session {
             match self.reader.next(input) {
                 Ok(None) => return None,
                 Ok(Some(Request::Words(words))) => return Some(words),
-                Ok(Some(Request::TooLarge)) => self.reply(&error::TOO_LONG.into(), context),
+                Ok(Some(Request::TooLarge)) => self.reply(&error::OWN_WORD_TOO_LONG.into(), context),
                 Err(error) => {
                     self.prepare_and_run(Item::Broken(error), context);
                 }

@@ -79,7 +79,11 @@ fn parts_and_numbers() {
         ("GETRANGE k 0 -100", "$1 H"),
         ("SETRANGE none 5 ''", ":0"),
         ("EXISTS none", ":0"),
-        ("SETRANGE k 16777216 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
+        ("SETRANGE k 16777216 x", "-ERR string exceeds maximum allowed size (proto-max-bulk-len): the limit is 16 MiB"),
+        (
+            "SETBIT k 134217728 1",
+            "-ERR bit offset is not an integer or out of range: the limit is 16 MiB, or 134217728 bits",
+        ),
         ("INCR k", "-ERR value is not an integer or out of range"),
         ("INCR n", ":1"),
         ("DECRBY n 3", ":-2"),
