@@ -55,10 +55,11 @@ fn parse(line: &str) -> Option<SlowEntry> {
     Some(SlowEntry { unix_ms, took_us, user: texts.next()??, words: texts.collect::<Option<_>>()? })
 }
 
-/// The id is the time in milliseconds, and the user takes the place of the client's name.
+/// The id is the time in milliseconds, and the user takes the place of the client's name. The node that ran the
+/// command does not know the client's address, but tools split that field into a host and a port.
 fn describe(entry: SlowEntry) -> Reply {
     let number = |value: u64| Reply::Number(i64::try_from(value).unwrap_or(i64::MAX));
     let words = Reply::Array(entry.words.into_iter().map(Reply::Bulk).collect());
     let [id, unix_s, took_us] = [entry.unix_ms, entry.unix_ms / 1_000, entry.took_us].map(number);
-    Reply::Array(vec![id, unix_s, took_us, words, Reply::text(""), Reply::Bulk(entry.user)])
+    Reply::Array(vec![id, unix_s, took_us, words, Reply::text("0.0.0.0:0"), Reply::Bulk(entry.user)])
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use synod_redis::info::REDIS_VERSION;
 
 /// The settings that clients ask for.
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 11] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("databases", "16"),
@@ -24,6 +24,8 @@ const SETTINGS: [(&str, &str); 9] = [
     ("replica-read-only", "no"),
     ("save", ""),
     ("slave-read-only", "no"),
+    ("slowlog-log-slower-than", "10000"),
+    ("slowlog-max-len", "128"),
     ("timeout", "0"),
 ];
 
