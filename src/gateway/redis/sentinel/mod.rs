@@ -97,9 +97,10 @@ impl Sentinel {
             }
             _ => {}
         }
+        // Redisson sends its password to a Sentinel only after PING has asked for it.
         let is_for_users = matches!(
             &name[..],
-            b"sentinel" | b"info" | b"role" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
+            b"sentinel" | b"info" | b"role" | b"ping" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
         );
         if is_for_users && context.needs_login() {
             let error = context.deny(&String::from_utf8_lossy(&name), "this needs a user");

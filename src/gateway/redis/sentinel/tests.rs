@@ -211,7 +211,7 @@ fn subscriptions_have_a_bound() {
 #[test]
 fn with_users_only_they_are_answered() {
     let node = TestNode(Some("alice no-secret read\n".parse().unwrap()));
-    for line in ["SENTINEL MASTERS", "SUBSCRIBE +switch-master", "INFO", "ROLE"] {
+    for line in ["SENTINEL MASTERS", "SUBSCRIBE +switch-master", "INFO", "ROLE", "PING"] {
         let mut sentinel = Sentinel::new(1, "127.0.0.1:9".into(), Time::ZERO);
         let reply = talk_as(&node, &mut sentinel, &view(), line);
         assert_eq!(reply, "-NOAUTH Authentication required.", "{line}");
