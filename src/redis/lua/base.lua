@@ -24,7 +24,7 @@ local function pick(library, names)
   return picked
 end
 
-local globals = pick(_G, "assert error gcinfo getmetatable ipairs next pairs rawequal rawget rawset select setmetatable tonumber type")
+local globals = pick(_G, "gcinfo getmetatable ipairs next pairs rawequal rawget rawset select setmetatable tonumber type")
 globals._G = globals
 globals._VERSION = "Lua 5.1"
 globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10 modf pi pow rad sin sinh sqrt tan tanh")
@@ -167,6 +167,23 @@ function globals.xpcall(func, handler)
   end))
 end
 
+-- With a position in front, a number becomes text. The level skips this function.
+function globals.error(problem, level)
+  level = if level == nil then 1 else shared.check_number(level, 2, "error")
+  if level >= 1 then
+    error(digits(problem), level + 1)
+  end
+  error(problem, 0)
+end
+
+function globals.assert(...)
+  local condition, message = ...
+  if not condition and type(message) == "number" then
+    return assert(condition, digits(message))
+  end
+  return assert(...)
+end
+
 -- The collector is shared with other scripts, so a script can only ask it.
 function globals.collectgarbage(option)
   return option == "count" and gcinfo() or 0
@@ -205,9 +222,24 @@ function globals.tostring(...)
   return if select("#", ...) == 0 then tostring() else tostring(digits((...)))
 end
 
-for name, func in pick(string, "byte len lower rep reverse sub upper") do
+for name, func in pick(string, "len lower rep reverse upper") do
   globals.string[name] = function(subject, ...)
     return func(if type(subject) == "number" then digits(subject) else subject, ...)
+  end
+end
+
+-- A position has 64 bits in Lua 5.1, and 32 in Luau. No string is as long as the bound.
+local function position(value)
+  local number = value and tonumber(value)
+  if number and (number > 2 ^ 30 or number < -2 ^ 30) then
+    return if number > 0 and number < 2 ^ 63 then 2 ^ 30 else -2 ^ 30
+  end
+  return value
+end
+
+for name, func in pick(string, "byte sub") do
+  globals.string[name] = function(subject, first, last)
+    return func(if type(subject) == "number" then digits(subject) else subject, position(first), position(last))
   end
 end
 
@@ -246,7 +278,7 @@ function globals.string.find(subject, pattern, init, is_plain)
     end
     check_pattern(subject, pattern)
   end
-  return find(subject, pattern, init, is_plain)
+  return find(subject, pattern, position(init), is_plain)
 end
 
 -- In Lua 5.1, a percent sign in a replacement escapes any character but a digit. Luau allows only another percent sign.
@@ -270,7 +302,11 @@ local function replace(subject, pattern, replacement, ...)
   return gsub(subject, pattern, digits(replacement), ...)
 end
 
-for name, func in { gfind = gmatch, gmatch = gmatch, gsub = replace, match = match } do
+local function match_from(subject, pattern, init)
+  return match(subject, pattern, position(init))
+end
+
+for name, func in { gfind = gmatch, gmatch = gmatch, gsub = replace, match = match_from } do
   globals.string[name] = function(subject, pattern, ...)
     if type(subject) == "number" or type(pattern) == "number" then
       subject, pattern = digits(subject), digits(pattern)

@@ -84,7 +84,8 @@ impl Encoder<'_> {
         for pair in table.pairs::<Value, Value>() {
             self.env.meter.spend_value(0)?;
             match pair?.0 {
-                Value::Integer(index @ 1..) => (last, items) = (last.max(index as usize), items + 1),
+                // Redis counts in 32 bits, and takes a table with a larger key for an object.
+                Value::Integer(index @ 1..=0x7fff_ffff) => (last, items) = (last.max(index as usize), items + 1),
                 _ => return Ok(0),
             }
         }
