@@ -114,6 +114,12 @@ fn bad_lines_are_named_and_what_was_written_is_counted(cluster: &TestCluster, fo
     );
     assert_eq!((code, said), (Some(2), expected));
     assert_eq!(synod(cluster, &["list", "new/"]).1, "new/1\n");
+
+    let file = folder.join("appendonly.aof");
+    std::fs::write(&file, b"REDIS0004\0\x05old/k\x01v\xff#TS:1700000000\r\n*2\r\n").expect("the file is written");
+    let said = command(cluster, &["import", "-"]).stdin(std::fs::File::open(file).expect("it exists")).output();
+    let said = String::from_utf8(said.expect("it runs").stderr).expect("text");
+    assert!(said.contains("append-only") && said.contains("imported 1 key") && !said.contains("--from-line"), "{said}");
 }
 
 fn keys_expire_and_the_last_line_of_a_key_counts(cluster: &TestCluster, folder: &Path) {

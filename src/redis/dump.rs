@@ -128,6 +128,11 @@ impl Builder {
         self.kind
     }
 
+    /// The id of a stream's first entry so far.
+    pub(crate) fn first_entry(&self) -> Option<Id> {
+        self.tree.prefix(&[stream::ENTRY]).next().map(|(subkey, _)| Id::of_subkey(subkey))
+    }
+
     /// Adds an element. A group must precede its consumers and pending entries. The error says what is wrong.
     pub fn add(&mut self, element: &Element<'_>) -> Result<(), String> {
         match (self.kind, element) {

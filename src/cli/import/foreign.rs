@@ -98,6 +98,10 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
         [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
             format!("a Redis append-only file; send it to a node's Redis port {FROM_REDIS}")
         }
+        [b'#', b'T', b'S', b':', b'0'..=b'9', ..] => format!(
+            "a Redis append-only file with timestamps; send it to a node's Redis port {FROM_REDIS}, and ignore the error \
+             for each timestamp"
+        ),
         _ if is_etcd_snapshot(head) => {
             format!("an etcd snapshot; import reads the output of {OF_ETCD}")
         }

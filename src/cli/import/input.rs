@@ -139,6 +139,11 @@ impl Input {
         }
     }
 
+    /// Whether this is a Redis dump whose keys were all read, so that an error concerns the dump as a whole.
+    pub(super) fn is_past_last_key(&self) -> bool {
+        matches!(&self.format, Format::Dump(dump) if dump.has_ended())
+    }
+
     /// Whether [`Input::next`] may wait for whoever writes the input.
     pub(super) fn would_wait(&self) -> bool {
         let reader = match &self.format {
@@ -309,6 +314,7 @@ mod tests {
             (b"\x1f\x8b\x08\x00", "gzip -dc"),
             (b"REDIS0010\xfa\x09redis-ver", "the Redis dump is cut off"),
             (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --pipe"),
+            (b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", "append-only file with timestamps"),
             (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
             (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),
             (b"\r\n{\"key\":\"gr\xfcn\"}", "line 2: the byte 0xFC is not UTF-8"),

@@ -141,7 +141,8 @@ fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, 
 
 /// Why an import ended before the end of its input: the first line that is not written, and the cause if it is that line.
 struct Stopped {
-    line: u64,
+    /// `None`: all are written, and the input turned out to be wrong as a whole.
+    line: Option<u64>,
     why: Option<String>,
 }
 
@@ -189,7 +190,8 @@ fn write(
     }
     writer.finish()?;
     let is_complete = bad.is_none() && writer.failure().is_none();
-    Ok((!is_complete).then(|| Stopped { line: writer.first_open_line().unwrap_or(next), why: bad }))
+    let line = writer.first_open_line().or((writer.failure().is_some() || !input.is_past_last_key()).then_some(next));
+    Ok((!is_complete).then_some(Stopped { line, why: bad }))
 }
 
 /// Reports what was written, and how to continue. Returns the exit code.
@@ -229,9 +231,10 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
     let is_changed = written + kept > 0 || !writer.incomplete().is_empty();
-    match writer.failure().is_some_and(End::is_maybe_done) || is_changed {
-        true => print_error(&format!("{words}; {}", Continuation::new(global, args).at(line))),
-        false => print_error("nothing was written"),
+    match (writer.failure().is_some_and(End::is_maybe_done) || is_changed, line) {
+        (true, Some(line)) => print_error(&format!("{words}; {}", Continuation::new(global, args).at(line))),
+        (true, None) => print_error(&format!("{words} from it; delete what was imported before you import a new dump")),
+        (false, _) => print_error("nothing was written"),
     }
     code
 }

@@ -6,7 +6,7 @@ use crate::dump::Content;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::integer;
-use crate::rdb::{self, Source};
+use crate::rdb;
 use crate::reply::{OK, Reply};
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
@@ -83,8 +83,8 @@ fn restore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn read(cx: &mut Context<'_>, payload: &[u8]) -> Result<Content, Error> {
     cx.spend(2 * payload.len() as u64 / BYTES_PER_STEP)?;
-    let value = rdb::verified(payload).ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
-    let mut source = Source::new(value, cx.steps_left());
+    let source = rdb::verified(payload, cx.steps_left());
+    let mut source = source.ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
     let content = source.byte().and_then(|tag| rdb::read_value(&mut source, tag));
     cx.spend(source.steps())?;
     let content = content.map_err(|_| error::fixed("ERR Bad data format"))?;

@@ -14,16 +14,21 @@ mod values;
 mod write;
 
 pub use source::{Source, damaged};
-pub use values::{read_value, skip_module_data};
+pub use values::{read_template, read_value, skip_module_data};
 pub(crate) use write::payload;
 
 use crc::{CRC_64_REDIS, Crc};
 
 static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 
+/// The first version of the format that only Valkey writes.
+const VALKEY_VERSION: u16 = 80;
+
 /// The type and value in a reply of DUMP. `None`: its checksum is wrong.
-pub(crate) fn verified(payload: &[u8]) -> Option<&[u8]> {
+pub(crate) fn verified(payload: &[u8], steps_max: u64) -> Option<Source<&[u8]>> {
     let (summed, checksum) = payload.split_last_chunk()?;
-    let (value, _version) = summed.split_last_chunk::<2>()?;
-    (CHECKSUM.checksum(summed) == u64::from_le_bytes(*checksum)).then_some(value)
+    let (value, version) = summed.split_last_chunk()?;
+    let mut source = Source::new(value, steps_max);
+    source.set_valkey(u16::from_le_bytes(*version) >= VALKEY_VERSION);
+    (CHECKSUM.checksum(summed) == u64::from_le_bytes(*checksum)).then_some(source)
 }

@@ -2,7 +2,9 @@
 
 use super::CHECKSUM;
 use crc::Digest;
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
+use std::rc::Rc;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Longest string that is kept in memory. This exceeds the limit of a value, because one string may pack several.
@@ -31,8 +33,18 @@ pub struct Source<R> {
     steps_max: u64,
     /// Why Synod cannot store the value that is being read. Reading goes on, to find the next one.
     unsupported: Option<String>,
-    /// Valkey and Redis give one tag different meanings.
-    pub(super) is_valkey: bool,
+    /// Valkey and Redis give the tags from 22 on different meanings.
+    is_valkey: bool,
+    /// The field names that hashes share from Redis 8.10 on, by id.
+    pub(super) templates: BTreeMap<u64, Template>,
+}
+
+/// The field names of a hash.
+#[derive(Clone)]
+pub(super) struct Template {
+    pub(super) fields: Rc<[Vec<u8>]>,
+    /// Why Synod cannot store a hash with these fields.
+    pub(super) unsupported: Option<String>,
 }
 
 /// A length, or in its place the number of a special encoding of a string.
@@ -44,12 +56,18 @@ enum Length {
 impl<R: BufRead> Source<R> {
     /// Reading fails after `steps_max`.
     pub fn new(reader: R, steps_max: u64) -> Source<R> {
-        Source { reader, checksum: CHECKSUM.digest(), steps: 0, steps_max, unsupported: None, is_valkey: true }
+        let (checksum, templates) = (CHECKSUM.digest(), BTreeMap::new());
+        Source { reader, checksum, steps: 0, steps_max, unsupported: None, is_valkey: false, templates }
     }
 
-    /// Sets whether Valkey may have written the bytes, which is the default.
+    /// Sets whether the bytes have one of the formats that only Valkey writes, from version 9 on.
     pub fn set_valkey(&mut self, is_valkey: bool) {
         self.is_valkey = is_valkey;
+    }
+
+    /// See [`Source::set_valkey`].
+    pub fn is_valkey(&self) -> bool {
+        self.is_valkey
     }
 
     /// The reader.
@@ -180,7 +198,7 @@ impl<R: BufRead> Source<R> {
         match &rest[..] {
             [] => Ok(()),
             mark if mark.len() == END_MARK_BYTES && mark.iter().all(u8::is_ascii_hexdigit) => Ok(()),
-            [b'*', ..] => {
+            [b'*', ..] | [b'#', b'T', b'S', b':', ..] => {
                 Err("commands follow the dump, so this is an append-only file; start redis-server on it, and use `redis-cli --rdb dump.rdb`".into())
             }
             _ => Err(damaged("it has bytes after its end")),

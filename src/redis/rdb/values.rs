@@ -1,7 +1,7 @@
 //! The value of one key in a Redis dump, in each of the encodings of its type.
 
 use super::packed::{self, Words};
-use super::source::{Source, damaged};
+use super::source::{Source, Template, damaged};
 use crate::dump::{Builder, Content, Element};
 use crate::layout::Kind;
 use crate::layout::stream::{Activity, Counters, Group, Id, Pending};
@@ -37,6 +37,8 @@ enum Encoding {
     Nodes { has_kinds: bool },
     /// Fields with values and TTLs.
     ExpiringFields,
+    /// The id of a template, and a value for each of its fields.
+    Templated { is_packed: bool },
     /// A stream of Redis 5 (1), 7.0 (2), 7.2 (3), 8.6 (4) or 8.8 (5).
     Stream { version: u8 },
 }
@@ -44,6 +46,7 @@ enum Encoding {
 /// Reads a value with this tag. The inner error says why Synod cannot store it; the source is then at its end.
 pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
     let content = match tag {
+        23.. if source.is_valkey() => return Err(unknown_type(tag)),
         0 => Ok(Content::String(source.string()?.into())),
         6 => return Err(MODULE.into()), // only the module knows where it ends
         7 => skip_module_data(source).map(|()| Err(MODULE.into()))?,
@@ -56,6 +59,45 @@ pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<
             Err(format!("the value has {} bytes, at most {VALUE_BYTES_MAX}", value.len()))
         }
         (_, content) => content,
+    })
+}
+
+fn unknown_type(tag: u8) -> String {
+    format!(
+        "the Redis dump has a type that Synod does not know ({tag}) and so cannot read past, or is damaged; delete this key in Redis"
+    )
+}
+
+/// Reads the field names that later hashes of a dump refer to.
+pub fn read_template<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
+    let (id, mut fields) = (source.length()?, Vec::new());
+    for _ in 0..source.length()? {
+        fields.push(source.string()?);
+    }
+    let template = Template { fields: fields.into(), unsupported: source.take_unsupported() };
+    source.templates.insert(id, template);
+    Ok(())
+}
+
+fn read_templated<R: BufRead>(source: &mut Source<R>, is_packed: bool, builder: &mut Builder) -> Result<(), String> {
+    let packed = is_packed.then(|| words(source, packed::listpack)).transpose()?;
+    let id = match &packed {
+        Some(_) if source.is_unsupported() => return Ok(()),
+        Some(words) => number(words.first())?,
+        None => source.length()?,
+    };
+    let Template { fields, unsupported } =
+        source.templates.get(&id).cloned().ok_or_else(|| damaged("a hash has an unknown template"))?;
+    if packed.as_ref().is_some_and(|words| words.len() != 1 + fields.len()) {
+        return Err(damaged("a hash does not fit its template"));
+    }
+    if let Some(why) = unsupported {
+        source.note_unsupported(why);
+    }
+    let mut values = packed.into_iter().flatten().skip(1);
+    fields.iter().try_for_each(|field| {
+        let value = values.next().map_or_else(|| source.string(), Ok)?;
+        add(source, builder, &Element::Field(field, &value))
     })
 }
 
@@ -109,7 +151,7 @@ fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &m
             add_field(source, &words[0], &words[1], expiry)
         });
     }
-    let is_expiry_last = tag == 22 && source.is_valkey;
+    let is_expiry_last = tag == 22 && source.is_valkey();
     (0..source.length()?).try_for_each(|_| {
         let expiry = (!is_expiry_last).then(|| source.length()).transpose()?;
         let (field, value) = (source.string()?, source.string()?);
@@ -139,16 +181,14 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         22..=25 => (Kind::Hash, Encoding::ExpiringFields),
         26 => (Kind::Stream, Encoding::Stream { version: 4 }),
         27 => (Kind::Stream, Encoding::Stream { version: 5 }),
-        _ => {
-            return Err(format!(
-                "the Redis dump has a type that Synod does not know ({tag}) and so cannot read past, or is damaged; delete this key in Redis"
-            ));
-        }
+        30 | 32 => (Kind::Hash, Encoding::Templated { is_packed: tag == 30 }),
+        _ => return Err(unknown_type(tag)),
     };
     let mut builder = Builder::new(kind);
     match encoding {
         Encoding::Packed(unpack) => words(source, unpack).and_then(|words| add_words(source, &mut builder, &words))?,
         Encoding::ExpiringFields => read_expiring_fields(source, tag, &mut builder)?,
+        Encoding::Templated { is_packed } => read_templated(source, is_packed, &mut builder)?,
         Encoding::Stream { version } => read_stream(source, version, &mut builder)?,
         counted => (0..source.length()?).try_for_each(|_| read_part(source, &counted, &mut builder))?,
     }
@@ -229,14 +269,13 @@ fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bu
             add_entries(source, builder, Id(u128::from_be_bytes(base)), &words)?;
         }
     }
-    source.skip_lengths(1)?; // the number of entries
-    let mut counters = Counters { last_id: read_id(source)?, ..Counters::default() };
+    let mut counters = Counters { entries_added: source.length()?, last_id: read_id(source)?, ..Counters::default() };
     if version >= 2 {
         source.skip_lengths(2)?; // the first id
         (counters.max_deleted_id, counters.entries_added) = (read_id(source)?, source.length()?);
     }
     add(source, builder, &Element::Counters(counters))?;
-    (0..source.length()?).try_for_each(|_| read_group(source, version, builder))?;
+    (0..source.length()?).try_for_each(|_| read_group(source, version, counters, builder))?;
     if version >= 4 {
         skip_producers(source)?;
     }
@@ -284,9 +323,27 @@ fn add_entries<R: BufRead>(
     Ok(())
 }
 
-fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Builder) -> Result<(), String> {
+/// The first format of streams, which Dragonfly still writes, lacks the number of entries that a group has read. Redis
+/// derives it if the group is at either end of the stream.
+fn derive_entries_read(last_read: Id, first: Option<Id>, counters: Counters) -> Option<u64> {
+    match first {
+        None => Some(0),
+        Some(_) if last_read == counters.last_id => Some(counters.entries_added),
+        Some(first) => (last_read <= first).then_some(u64::from(last_read == first)),
+    }
+}
+
+fn read_group<R: BufRead>(
+    source: &mut Source<R>,
+    version: u8,
+    counters: Counters,
+    builder: &mut Builder,
+) -> Result<(), String> {
     let (name, last_id) = (source.string()?, read_id(source)?);
-    let entries_read = (version >= 2).then(|| source.length()).transpose()?.filter(|read| *read != u64::MAX);
+    let entries_read = match version {
+        1 => derive_entries_read(last_id, builder.first_entry(), counters),
+        _ => Some(source.length()?).filter(|read| *read != u64::MAX),
+    };
     add(source, builder, &Element::Group(&name, Group { last_id, entries_read }))?;
     let mut unowned = BTreeMap::new();
     for _ in 0..source.length()? {

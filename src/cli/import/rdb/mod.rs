@@ -22,6 +22,9 @@ const NAMED_MAX: usize = 1000;
 /// The first format with a checksum.
 const CHECKSUM_VERSION: u32 = 5;
 
+/// Bytes from this one on begin a record other than a key.
+const OPCODE_MIN: u8 = 0xe0;
+const HASH_TEMPLATE: u8 = 0xf2;
 const SLOT_INFO: u8 = 0xf4;
 const FUNCTION: u8 = 0xf5;
 const MODULE_DATA: u8 = 0xf7;
@@ -83,6 +86,11 @@ impl<R: BufRead> Dump<R> {
 
     pub(super) fn get_ref(&self) -> &R {
         self.source.get_ref()
+    }
+
+    /// Whether all keys were read.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended
     }
 
     /// `is_whole`: it is known that no commands follow a base.
@@ -164,9 +172,16 @@ impl<R: BufRead> Dump<R> {
                 METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
                 FUNCTION => self.functions += source.string().map(|_| 1)?,
                 MODULE_DATA => self.modules += rdb::skip_module_data(source).map(|()| 1)?,
+                HASH_TEMPLATE if !source.is_valkey() => rdb::read_template(source)?,
                 END => {
-                    source.finish(self.version >= CHECKSUM_VERSION)?;
                     self.has_ended = true;
+                    source.finish(self.version >= CHECKSUM_VERSION)?;
+                }
+                opcode @ OPCODE_MIN.. => {
+                    return Err(format!(
+                        "the Redis dump has a record that Synod does not know ({opcode}) and so cannot read past, or is \
+                         damaged; copy the keys with MIGRATE instead"
+                    ));
                 }
                 tag => return Ok(Some((tag, expires_ms))),
             }

@@ -59,6 +59,8 @@ fn hashes_in_rare_encodings_are_read_unless_a_field_has_a_ttl() {
         dump_of(&[&b"\x17\x01k"[..], persisted].concat()),
         dump_of(&[&b"\x19\x01k\x09\0\0\0\0\0\0\0"[..], persisted].concat()),
         of_valkey(-1),
+        dump_of(b"\xf2\x07\x01\x01f\x1e\x01k\x0c\0\0\0\0\0\0\x07\x01\x81v\x02\xff"),
+        dump_of(b"\xf2\x07\x01\x01f\xf2\x08\x01\x01g\x20\x01k\x07\x01v"),
     ] {
         assert_eq!(shown(&dump)["k"], "hash [[f,v]]");
     }
@@ -163,6 +165,12 @@ fn what_cannot_be_imported_is_named() {
         (dump_of(b"\x06\x04json"), "key 1 (\"json\"): the value belongs to a Redis module"),
         (dump_of(b"\x00\x01k\x80\xff\xff\xff\xff"), "4294967295 bytes"),
         ([DUMP, b"*2\r\n"].concat(), "append-only file"),
+        ([DUMP, b"#TS:1700000000\r\n*2\r\n"].concat(), "append-only file"),
+        (dump_of(b"\xf1\x00\x01k\x01v"), "a record that Synod does not know (241)"),
+        (dump_of(b"\x20\x01k\x07\x01v"), "unknown template"),
+        (dump_of(b"\xf2\x07\x00\x1e\x01k\x0c\0\0\0\0\0\0\x07\x01\x81v\x02\xff"), "does not fit its template"),
+        // Redis reads these bytes as a hash.
+        (b"VALKEY081\x17\x01k\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x00\x01\xff".to_vec(), "does not know (23)"),
         (b"REDIS0099\x63\x01k".to_vec(), "a type that Synod does not know (99)"),
     ] {
         let said = entries(&bytes, 0).unwrap_err();
@@ -234,4 +242,18 @@ fn dumps_of_pipes_of_valkey_and_of_servers_with_modules_are_read() {
 fn the_latest_date_of_redis_is_clamped() {
     let dump = dump_of(&[b"\xfc", &i64::MAX.to_le_bytes()[..], b"\x00\x01k\x01v"].concat());
     assert_eq!(entries(&dump, 0).unwrap().0[0].ttl, Ttl::At((1 << 50) - 1));
+}
+
+#[test]
+fn a_group_at_either_end_of_a_stream_in_the_first_format_knows_how_much_it_has_read() {
+    // The entries 5-0, 6-0 and 7-0.
+    let head = b"\x03\x01\x00\x01\x01\x01\x81f\x02\x00\x01";
+    let entries = [0, 1, 2].map(|ms| [2, 1, ms, 1, 0, 1, 0x81, b'v', 2, 4, 1]).concat();
+    let pack = [&[0; 6][..], head, &entries, b"\xff"].concat();
+    let stream = [&b"\x0f\x01k\x01\x10"[..], &(5_u128 << 64).to_be_bytes(), &[pack.len() as u8], &pack].concat();
+    for (last_ms, read) in [(0, "0"), (5, "1"), (6, "null"), (7, "3"), (8, "null")] {
+        let dump = dump_of(&[&stream[..], b"\x03\x07\x00\x01\x01g", &[last_ms, 0, 0, 0]].concat());
+        let shown = shown(&dump).remove("k").unwrap();
+        assert!(shown.ends_with(&format!("{{group:g,last_id:{last_ms}-0,entries_read:{read}}}]")), "{shown}");
+    }
 }
