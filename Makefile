@@ -1,6 +1,6 @@
 # `make` prints the first list, and `make help-all` everything.
 #
-#   make run-cluster [NODES=3] [PORT=7001] [TLS=1]     build and run a local cluster; Ctrl-C stops it
+#   make run-cluster [NODES=3] [PORT=7001] [TLS=1] [SENTINEL=1]   build and run a local cluster; Ctrl-C stops it
 #   make playground [PORT=7900]                        learn Paxos in the browser, on a simulated cluster
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
@@ -136,7 +136,7 @@ deb-file:
 	dist/deb/build $(BUILT) $(DEB_DIR)
 
 run-cluster: build
-	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls)
+	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls) $(if $(SENTINEL),-- --sentinel-listen '{sentinel}')
 
 playground: build
 	@$(SYNOD) playground $(if $(filter command line,$(origin PORT)),--port $(PORT))

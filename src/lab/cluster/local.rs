@@ -238,6 +238,11 @@ impl LocalCluster {
         self.options.flags.iter().any(|flag| flag.ends_with(REDIS_ADDRESS))
     }
 
+    /// Whether the nodes listen at [`LocalCluster::sentinel_address`].
+    pub(crate) fn has_sentinel_ports(&self) -> bool {
+        self.options.flags.iter().any(|flag| flag.ends_with(SENTINEL_ADDRESS))
+    }
+
     /// The address where node `id` answers like a Sentinel, if a flag makes it listen there.
     pub fn sentinel_address(&self, id: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port(id) + SENTINEL_PORT_OFFSET).into()

@@ -62,7 +62,7 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "TIME", requires = "run", default_value = "60s", value_parser = units::parse_positive_duration)]
     pub check_time: Duration,
 
-    /// Extra flags for every node, after `--`
+    /// Extra flags for every node, after `--`; `--sentinel-listen '{sentinel}'` opens Sentinel ports, 300 above the nodes' own
     #[arg(last = true, value_name = "SYNODD FLAGS")]
     pub flags: Vec<String>,
 }
@@ -216,7 +216,9 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
         let role = if id == leader { "  leader" } else { "" };
         let (address, debug, redis) = (cluster.address(id), cluster.debug_address(id), cluster.redis_address(id));
         let api = cluster.api_address(id);
-        format!("node {id}  {address}  debug {debug}  redis {redis}  http {api}{role}\n")
+        let sentinel = cluster.has_sentinel_ports().then(|| format!("  sentinel {}", cluster.sentinel_address(id)));
+        let sentinel = sentinel.unwrap_or_default();
+        format!("node {id}  {address}  debug {debug}  redis {redis}{sentinel}  http {api}{role}\n")
     };
     let nodes: String = cluster.ids().into_iter().map(node).collect();
     let redis = cluster.redis_address(leader).port();
