@@ -28,7 +28,7 @@
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
-##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
+##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-recipes [PYTHON=python3]                 the recipes in Python and Node.js, and the API behind nginx, while nodes are killed
@@ -72,8 +72,9 @@ REDIS_SERVER ?= redis-server
 REDIS_CLI ?= redis-cli
 CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
-# Redis clients for Python and Node.js.
+# Redis clients for Python, Node.js, Java and Go.
 REDIS_CLIENTS = $(CURDIR)/target/clients
+JAVA_CLIENTS = $(REDIS_CLIENTS)/java:$(REDIS_CLIENTS)/java/jars/*
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
@@ -117,7 +118,7 @@ install-files:
 	$(BUILT)/synod man --dir $(TO)/share/man/man1
 	for unit in synodd@.service synod-backup.service synod-backup.timer; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
-	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf $(TO)/share/synod
+	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod
 	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
 	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES $(TO)/share/doc/synod
 ifneq ($(SYSCONFDIR),)
@@ -217,11 +218,11 @@ test-page: build-external
 test-async: build-external
 	$(TEST) --workspace --test external tokio_client::
 
-test-clients: $(REDIS_CLIENTS)/installed build-external
+test-clients: $(REDIS_CLIENTS)/installed $(REDIS_CLIENTS)/java/Failover.class $(REDIS_CLIENTS)/go-redis build-external
 	$(TEST) --workspace --test external redis_rs::
 	REDIS_SERVER=$(REDIS_SERVER) $(TEST) --lib redis:: -- --ignored
 	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) \
-		$(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
+		CLASSPATH='$(JAVA_CLIENTS)' GO_REDIS=$(REDIS_CLIENTS)/go-redis $(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
 
 redis-recordings:
 	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib a_real_server_gives -- --ignored
@@ -233,6 +234,14 @@ $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package
 	cp tests/clients/package.json $(REDIS_CLIENTS)
 	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
 	touch $@
+
+$(REDIS_CLIENTS)/java/Failover.class: tests/clients/java/pom.xml tests/clients/java/Failover.java
+	rm -rf $(@D)
+	mvn -B -q -f $< org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=$(@D)/jars
+	javac -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/clients/java/Failover.java
+
+$(REDIS_CLIENTS)/go-redis: $(wildcard tests/clients/go/*)
+	go build -C tests/clients/go -buildvcs=false -o $@
 
 sim: build-lab
 	@target/debug/synod sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)

@@ -14,7 +14,7 @@ await single.flushall()
 await runAllCommands(([name, ...words]) => single.call(name, ...words))
 single.disconnect()
 
-const client = new Redis({ sentinels: addresses('SENTINELS'), name: 'synod', ...once })
+const client = new Redis({ sentinels: addresses('SENTINELS'), name: 'synod', commandTimeout: 3000, failoverDetector: true, sentinelCommandTimeout: 1000, ...once })
 client.on('error', () => {}) // the commands have their own
 const call = ([name, ...words]) => client.call(name, ...words)
 await holdALock(call)

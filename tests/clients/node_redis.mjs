@@ -13,9 +13,12 @@ await single.flushAll()
 await runAllCommands(words => single.sendCommand(words))
 single.destroy()
 
+const impatient = { socket: { socketTimeout: 3000 }, pingInterval: 1000 }
 const client = createSentinel({
   name: 'synod',
   sentinelRootNodes: addresses('SENTINELS'),
+  nodeClientOptions: impatient,
+  sentinelClientOptions: impatient,
   maxCommandRediscovers: 0
 })
 client.on('error', () => {}) // the commands have their own

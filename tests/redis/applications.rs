@@ -1,6 +1,6 @@
 //! Real applications, unmodified and with their default settings: `make test-clients`.
 //!
-//! A program in `tests/clients/apps` finds three nodes in `NODES`. It produces at the first, runs its workers at the
+//! A program in `tests/clients/apps` finds three nodes in `NODES`, and their Sentinel ports in `SENTINELS`. It produces at the first, runs its workers at the
 //! second, checks the results itself, and exits with 0.
 
 use super::programs::program;
@@ -28,6 +28,7 @@ impl Application {
     ) -> Application {
         cluster.wait_for_leader();
         let nodes: Vec<String> = cluster.ids().iter().map(|id| cluster.redis_address(*id).to_string()).collect();
+        let sentinels: Vec<String> = cluster.ids().iter().map(|id| cluster.sentinel_address(*id).to_string()).collect();
         let mut command = match file.rsplit('.').next() {
             Some("py") => program("PYTHON", "python3"),
             Some("rb") => program("RUBY", "ruby"),
@@ -35,7 +36,7 @@ impl Application {
             _ => program("NODE", "node"),
         };
         command.arg(Path::new(APPS).join(file)).process_group(0).stdin(Stdio::null());
-        command.env("NODES", nodes.join(",")).env("PYTHONDONTWRITEBYTECODE", "1");
+        command.env("NODES", nodes.join(",")).env("SENTINELS", sentinels.join(",")).env("PYTHONDONTWRITEBYTECODE", "1");
         let child = configure(&mut command).spawn();
         Application(child.unwrap_or_else(|error| panic!("{file}: {error}")))
     }
@@ -126,12 +127,12 @@ fn bullmq() {
     run("bullmq_app.mjs");
 }
 
-#[test]
-#[ignore = "needs BullMQ: make test-clients"]
-fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
-    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
-    let mut application = Application::start(&mut cluster, "bullmq_load.mjs", |command| {
-        command.args(["10000", "5"]).stdin(Stdio::piped()).stdout(Stdio::piped())
+/// Replaces the leader whenever the application prints `kill`, and then writes a line. Returns the number of kills, and the
+/// application's last line.
+fn run_with_kills(file: &str, arguments: &[&str], flags: &[&str]) -> (u32, String) {
+    let mut cluster = start_default_cluster(3, &[&REDIS_FLAGS, flags].concat());
+    let mut application = Application::start(&mut cluster, file, |command| {
+        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped())
     });
     let mut input = application.0.stdin.take().unwrap();
     let (mut kills, mut result) = (0, String::new());
@@ -148,7 +149,22 @@ fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
         }
     }
     application.assert_succeeds(&mut cluster);
+    (kills, result)
+}
+
+#[test]
+#[ignore = "needs BullMQ: make test-clients"]
+fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
+    let (kills, result) = run_with_kills("bullmq_load.mjs", &["10000", "5"], &[]);
     println!("acknowledged jobs, repeated jobs and jobs per second: {result}");
     let acknowledged: u32 = result.split(' ').next().unwrap().parse().unwrap();
     assert!(kills == 5 && acknowledged > 9000, "{kills} kills, {result}");
+}
+
+#[test]
+#[ignore = "needs RQ: make test-clients"]
+fn an_rq_worker_goes_on_while_leaders_are_killed() {
+    let (kills, result) = run_with_kills("rq_load.py", &[], &["--redis-timeout", "10s"]);
+    println!("jobs and unfinished jobs: {result}");
+    assert_eq!(kills, 3);
 }

@@ -6,7 +6,7 @@
 //! | line | the test | then the script |
 //! |---|---|---|
 //! | `locked` | kills the leader, writes a line | checks that its lock still holds, and releases it |
-//! | `counting` | kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
+//! | `counting` | kills every node in turn, waits until it counts again, writes a line | stops, and prints the sum and the number of lost replies |
 
 use super::{Redis, wait_until_the_leader_is_named};
 use crate::support::process::Process;
@@ -54,6 +54,16 @@ fn the_scripts_run_every_command() {
     assert!(missing.is_empty(), "not in commands.json: {missing:?}");
 }
 
+/// Waits until node `id` has seen the script count further.
+fn wait_for_increments(cluster: &mut TestCluster, id: u16) {
+    let mut first = None;
+    cluster.wait_for("the script counts", |cluster| {
+        let reply = Redis::connect(cluster.redis_address(id)).talk("GET sum");
+        let sum = reply.strip_prefix('$').and_then(|bulk| bulk.split_once(' ')?.1.parse::<u32>().ok());
+        sum.is_some_and(|sum| sum > *first.get_or_insert(sum) + INCREMENTS_MIN)
+    });
+}
+
 /// Runs a script with a cluster of its own.
 fn run_script(mut command: Command) {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
@@ -85,12 +95,12 @@ fn run_script(mut command: Command) {
     expect("counting");
     cluster.start_node(leader).unwrap();
     Restarts::default().run(&mut cluster);
+    wait_for_increments(&mut cluster, 1);
     input.write_all(b"\n").unwrap();
     let result = output.next().unwrap().unwrap();
     assert!(script.0.wait().unwrap().success());
     println!("increments and lost replies: {result}");
     let (sum, _) = result.split_once(' ').unwrap();
-    assert!(sum.parse::<u32>().unwrap() > INCREMENTS_MIN, "{result}");
     let stored = Redis::connect(cluster.redis_address(1)).talk("GET sum");
     assert_eq!(stored, format!("${} {sum}", sum.len()));
 }
@@ -117,6 +127,38 @@ fn node_redis_counts_and_locks_while_nodes_are_killed() {
     let mut command = program("NODE", "node");
     command.arg(Path::new(SCRIPTS).join("node_redis.mjs"));
     run_script(command);
+}
+
+/// Runs a client of `tests/clients/java`.
+fn run_java(client: &str) {
+    let mut command = program("JAVA", "java");
+    // The class path is in CLASSPATH. These flags only shorten the start.
+    command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "Failover", client]);
+    run_script(command);
+}
+
+#[test]
+#[ignore = "needs Redisson: make test-clients"]
+fn redisson_counts_and_locks_while_nodes_are_killed() {
+    run_java("redisson");
+}
+
+#[test]
+#[ignore = "needs Spring Data Redis: make test-clients"]
+fn spring_with_lettuce_counts_and_locks_while_nodes_are_killed() {
+    run_java("spring");
+}
+
+#[test]
+#[ignore = "needs Jedis: make test-clients"]
+fn jedis_counts_and_locks_while_nodes_are_killed() {
+    run_java("jedis");
+}
+
+#[test]
+#[ignore = "needs go-redis: make test-clients"]
+fn go_redis_counts_and_locks_while_nodes_are_killed() {
+    run_script(program("GO_REDIS", "go-redis"));
 }
 
 #[test]
