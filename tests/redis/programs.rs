@@ -6,13 +6,14 @@
 //! | line | the test | then the script |
 //! |---|---|---|
 //! | `locked` | kills the leader, writes a line | checks that its lock still holds, and releases it |
-//! | `counting` | kills every node in turn, waits until it counts again, writes a line | stops, and prints the sum and the number of lost replies |
+//! | `counting` | pauses the leader until the script has moved on, kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
 
 use super::{Redis, wait_until_the_leader_is_named};
 use crate::support::process::Process;
 use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
 use crate::support::run::{self, Run};
 use crate::support::{TLS, TestCluster, start_default_cluster};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -64,8 +65,37 @@ fn wait_for_increments(cluster: &mut TestCluster, id: u16) {
     });
 }
 
+/// Makes the script's node the leader, and pauses it. The script must move to another node, and the increment that it has
+/// given up must not run when the node resumes.
+fn pause_the_leader(cluster: &mut TestCluster) {
+    let mut used = None;
+    cluster.wait_for("the script's node leads", |cluster| {
+        used = cluster.ids().into_iter().find(|id| {
+            let address = cluster.redis_address(*id);
+            let clients = Redis::connect(address).exchange("CLIENT LIST\r\n");
+            let parts = [&format!(" laddr={address} "), " cmd=incr", " idle=0 "];
+            String::from_utf8_lossy(&clients).lines().any(|line| parts.iter().all(|part| line.contains(part)))
+        });
+        let is_leader = used.is_some() && used == cluster.leader();
+        if let Some(id) = used.filter(|_| !is_leader) {
+            cluster.synod(["members", "leader", &id.to_string()]).run();
+        }
+        is_leader
+    });
+    let paused = used.unwrap();
+    assert!(cluster.signal(paused, Signal::STOP));
+    wait_for_increments(cluster, paused % 3 + 1);
+    assert!(cluster.signal(paused, Signal::CONT));
+    cluster.wait_for_quorum(paused);
+    wait_for_increments(cluster, paused);
+}
+
 /// Runs a script with a cluster of its own.
-fn run_script(mut command: Command) {
+fn run_script(command: Command) {
+    run_script_with(command, pause_the_leader);
+}
+
+fn run_script_with(mut command: Command, first_fault: fn(&mut TestCluster)) {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     // A client connects to the first node in its list, so it loses its connection together with the leader.
     let (mut ids, leader) = (cluster.ids(), cluster.wait_for_leader());
@@ -94,6 +124,8 @@ fn run_script(mut command: Command) {
     input.write_all(b"\n").unwrap();
     expect("counting");
     cluster.start_node(leader).unwrap();
+    cluster.wait_for_quorum(leader);
+    first_fault(&mut cluster);
     Restarts::default().run(&mut cluster);
     wait_for_increments(&mut cluster, 1);
     input.write_all(b"\n").unwrap();
@@ -166,7 +198,8 @@ fn go_redis_counts_and_locks_while_nodes_are_killed() {
 fn node_redis_4_scans_counts_and_locks_while_nodes_are_killed() {
     let mut command = program("NODE", "node");
     command.arg(Path::new(SCRIPTS).join("node_redis_4.mjs"));
-    run_script(command);
+    // It has no timeout, so it would wait for a paused node.
+    run_script_with(command, |_| {});
 }
 
 /// Runs one of Redis' own programs, and returns what it prints.
