@@ -27,6 +27,7 @@ const EVENTS: &[&str] = &[
     "chains before a switch",
     "chains cut by a switch",
     "keys expired",
+    "authors checked",
     "old reads",
     "old reads compacted",
     "forwards a write in parts",

@@ -8,7 +8,8 @@ use crate::tasks::page_of;
 use crate::write_id::WriteId;
 use bytes::Bytes;
 use synod_proto::kv::{
-    Action, ActionAnswer, ActionError, Answer, Condition, Done, Expect, Op, Query, Ttl, Txn, TxnAnswer, Versioned,
+    Action, ActionAnswer, ActionError, Answer, Condition, Details, Done, Entry, Expect, Moment, Op, Query, Range, Ttl,
+    Txn, TxnAnswer, Versioned,
 };
 use synod_proto::wire::{Code, RequestOp, Served};
 
@@ -56,6 +57,23 @@ pub(crate) fn get_at(key: Bytes, revision: u64) -> Call<Option<Versioned>> {
     Call {
         op: RequestOp::Query(Query::Keys(vec![key]).at(revision)),
         decode: |served| Ok(page_of(served).map_err(Error::NotDone)?.1.entries.pop().map(|entry| entry.value)),
+    }
+}
+
+pub(crate) fn revision_at(moment: Moment) -> Call<u64> {
+    Call {
+        op: RequestOp::Query(Query::RevisionAt(moment)),
+        decode: |served| Ok(page_of(served).map_err(Error::NotDone)?.0),
+    }
+}
+
+pub(crate) fn details(key: Bytes) -> Call<Option<(Details, Entry)>> {
+    Call {
+        op: RequestOp::Query(Query::Range(Range::of_key(key).with_details())),
+        decode: |served| {
+            let entry = page_of(served).map_err(Error::NotDone)?.1.entries.pop();
+            entry.map(|entry| entry.split_details().ok_or_else(|| Error::NotDone(protocol_error()))).transpose()
+        },
     }
 }
 

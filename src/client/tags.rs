@@ -1,61 +1,89 @@
-//! Lists and watches of [`Range::with_types`] at older nodes.
+//! Lists and watches of [`Range::with_types`] and [`Range::with_details`] at older nodes.
 //!
 //! Synod 0.2.0 knows no tagged values, and 0.3.0 sends empty values to a watch that asks for them. An attempt at such a node
 //! asks for plain values, and the client tags them as strings. A cluster with a node of 0.2.0 has no collections, and 0.3.0
-//! reports one as an empty string.
+//! reports one as an empty string. Up to 0.4.0, nodes know no details, so the client adds empty ones.
 
 use bytes::Bytes;
-use synod_proto::kv::typed::tagged;
-use synod_proto::kv::{Answer, KeyChange, Query, Range, RangeContent};
-use synod_proto::versions::Capability;
+use synod_proto::kv::typed::push_tagged;
+use synod_proto::kv::{Answer, Details, KeyChange, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
-/// How an operation that asks for tagged values gets them.
-#[derive(Debug, Default)]
+/// How an operation that asks for tagged values or details gets them.
+#[derive(Debug)]
 pub(crate) struct Tags {
-    /// The current attempt asks for plain values.
-    is_plain: bool,
-    /// The endpoint at which the last attempt got no tags.
+    wanted: RangeContent,
+    /// By the current attempt.
+    asked: RangeContent,
+    /// The endpoint at which the last attempt did not get what it asked for.
     lacking: Option<usize>,
 }
 
+/// What to ask of a node that does not know `content`.
+fn simpler(content: RangeContent) -> Option<RangeContent> {
+    match content {
+        RangeContent::DetailedTransitions => Some(RangeContent::Transitions),
+        RangeContent::Details => Some(RangeContent::Tagged),
+        RangeContent::Tagged => Some(RangeContent::Values),
+        RangeContent::Values | RangeContent::Keys | RangeContent::Count | RangeContent::Transitions => None,
+    }
+}
+
 impl Tags {
-    /// `None`: `op` asks for no tagged values.
+    /// `None`: `op` has no simpler form.
     pub(crate) fn of(op: &mut RequestOp) -> Option<Tags> {
-        let is_tagged = range_of(op)?.content == RangeContent::Tagged;
-        is_tagged.then(Tags::default)
+        let wanted = range_of(op)?.content;
+        simpler(wanted).map(|_| Tags { wanted, asked: wanted, lacking: None })
     }
 
     /// Sets what the next attempt asks of an endpoint that speaks this version.
     pub(crate) fn prepare(&mut self, op: &mut RequestOp, endpoint: usize, version: u16) {
-        self.is_plain = self.lacking.take() == Some(endpoint) || !Capability::Collections.is_in(version);
+        let after_failure = simpler(self.asked).filter(|_| self.lacking == Some(endpoint));
+        (self.asked, self.lacking) = (after_failure.unwrap_or(self.wanted), None);
+        while let Some(content) = simpler(self.asked).filter(|_| !self.asked.needs().is_in(version)) {
+            self.asked = content;
+        }
         if let Some(range) = range_of(op) {
-            range.content = match self.is_plain {
-                true => RangeContent::Values,
-                false => RangeContent::Tagged,
-            };
+            range.content = self.asked;
         }
     }
 
-    /// The current attempt got no tags from this endpoint. Returns whether it had asked for them, and must be repeated.
+    /// The current attempt did not get what it asked for from this endpoint. Returns whether to repeat it in a simpler form.
     pub(crate) fn do_without(&mut self, endpoint: usize) -> bool {
-        self.lacking = (!self.is_plain).then_some(endpoint);
-        !self.is_plain
+        self.lacking = simpler(self.asked).map(|_| endpoint);
+        self.lacking.is_some()
     }
 
-    /// Tags the values in the answer to the current attempt, if it asked for plain ones.
+    /// Brings the values in the answer to the current attempt into the wanted form.
     pub(crate) fn add(&self, served: &mut Served) {
-        let tag = |value: &mut Bytes| *value = tagged(None, value);
         match served {
-            _ if !self.is_plain => {}
-            Served::Changes(list) => list.changes.iter_mut().flat_map(|it| &mut it.value).for_each(tag),
+            _ if self.asked == self.wanted => {}
+            // The caller must notice that the tags are missing.
+            _ if self.asked == RangeContent::Tagged && are_missing(served) => {}
+            Served::Changes(list) => list.changes.iter_mut().for_each(|it| it.value = self.completed(it.value.take())),
             Served::Done(done) | Served::StaleDone { done, .. } => {
                 if let Answer::Page(page) = &mut done.answer {
-                    page.entries.iter_mut().map(|it| &mut it.value.value).for_each(tag);
+                    for value in page.entries.iter_mut().map(|it| &mut it.value.value) {
+                        *value = self.completed(Some(value.clone())).unwrap_or_default();
+                    }
                 }
             }
             _ => {}
         }
+    }
+
+    fn completed(&self, value: Option<Bytes>) -> Option<Bytes> {
+        let mut out = Vec::new();
+        match self.wanted {
+            RangeContent::Details => Details::default().encode(&mut out),
+            RangeContent::DetailedTransitions => (0..2).for_each(|_| Details::default().encode(&mut out)),
+            _ => {}
+        }
+        match value {
+            Some(value) if self.asked == RangeContent::Values => push_tagged(None, &value, &mut out),
+            value => out.extend_from_slice(&value.unwrap_or_default()),
+        }
+        (!out.is_empty()).then(|| out.into())
     }
 }
 
@@ -70,7 +98,11 @@ fn range_of(op: &mut RequestOp) -> Option<&mut Range> {
         RequestOp::Watch { range, .. } => Some(range),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
             Query::Range(range) | Query::Changes { range, .. } => Some(range),
-            Query::Keys(_) | Query::Leases(_) | Query::At { .. } => None,
+            Query::At { query, .. } => match &mut **query {
+                Query::Range(range) => Some(range),
+                _ => None,
+            },
+            Query::Keys(_) | Query::Leases(_) | Query::RevisionAt(_) => None,
         },
         _ => None,
     }

@@ -72,6 +72,7 @@ capabilities! {
 
     5 ReplyLimits "Redis commands that name the longest reply that their node can take",
     5 Authors "writes that name their user",
+    5 Details "the time and author of each change",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
 }
 

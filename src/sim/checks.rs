@@ -354,6 +354,7 @@ impl Checks {
 
     /// Counts what happened to the reference state.
     pub(super) fn count(&self, counts: &mut Counts) {
+        counts.marks("authors checked", self.expected.provenances.authors_checked);
         counts.marks("keys expired", self.reference.expired_keys());
         let leases = &self.expected.lease_events;
         counts.marks("loads continued", self.expected.continued_loads);

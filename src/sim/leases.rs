@@ -48,7 +48,7 @@ pub(super) fn is_drawn(op: &RequestOp) -> bool {
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
             Query::Leases(_) => true,
             Query::Keys(keys) => keys.iter().any(is_ours),
-            Query::Range(_) | Query::Changes { .. } | Query::At { .. } => false,
+            Query::Range(_) | Query::Changes { .. } | Query::At { .. } | Query::RevisionAt(_) => false,
         },
         op => op.write().and_then(Op::key).is_some_and(is_ours),
     }

@@ -10,7 +10,7 @@ use super::options::OpId;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_paxos::Slot;
-use synod_proto::kv::{Action, Condition, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
+use synod_proto::kv::{Action, Condition, Moment, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 
 /// The keys of Redis clients start with this, and sort after all other keys.
@@ -47,7 +47,14 @@ impl Pages {
             return next;
         }
         let at = (has_history && rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
+        // Drawn apart, so that all other operations of a seed stay as they are.
+        let mut other = Rng::with_seed(!rng.clone().u64(..));
         match rng.u8(0..5) {
+            // Before version 5, changes have no times, so this may be refused.
+            1 if newer == Newer::Any && other.u8(0..3) == 0 => {
+                Query::RevisionAt(Moment::Date(FIRST_UNIX_MS + other.u64(0..DATE_MS_MAX)))
+            }
+            2.. if at.is_some() && other.bool() => Query::Range(range(rng).with_details()).at(at),
             0 => {
                 let mut keys: Vec<Bytes> = (0..rng.usize(0..6)).map(|_| any_key(rng)).collect();
                 keys.sort();

@@ -94,6 +94,7 @@ impl Permission {
             RequestOp::Query(Query::Keys(keys)) | RequestOp::QueryStale { query: Query::Keys(keys), .. } => {
                 keys.is_empty()
             }
+            RequestOp::Query(Query::RevisionAt(_)) | RequestOp::QueryStale { query: Query::RevisionAt(_), .. } => true,
             _ => false,
         };
         let only_reads = op.write().is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));

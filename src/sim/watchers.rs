@@ -188,7 +188,7 @@ impl Program for Watchers {
             // Older builds know no previous values.
             End::NotDone(failure)
                 if failure.cause == Cause::Code(Code::NotSupported)
-                    && watcher.position.range.content == RangeContent::Transitions =>
+                    && watcher.position.range.content.has_previous() =>
             {
                 watcher.position.range.content = RangeContent::Tagged;
                 "watches refused"
@@ -226,15 +226,22 @@ fn range(rng: &mut Rng) -> KeyRange {
     };
     let content =
         [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys, RangeContent::Transitions][rng.usize(0..4)];
-    KeyRange { content, ..range }
+    let range = KeyRange { content, ..range };
+    if content != RangeContent::Values && rng.clone().u8(0..4) > 0 { range.with_details() } else { range }
 }
 
 /// A history has plain values, in which a collection is empty.
 fn without_tags(mut list: KeyChanges, content: RangeContent) -> KeyChanges {
-    if content == RangeContent::Transitions {
-        list.changes.iter_mut().for_each(|change| *change = change.transition().expect("it was checked").change);
+    for change in &mut list.changes {
+        let plain = match content {
+            RangeContent::Transitions => change.transition().map(|it| it.change),
+            RangeContent::DetailedTransitions => change.detailed_transition().map(|it| it.transition.change),
+            RangeContent::Details => change.split_details().map(|(_, rest)| rest),
+            _ => continue,
+        };
+        *change = plain.expect("it was checked");
     }
-    if matches!(content, RangeContent::Tagged | RangeContent::Transitions) {
+    if !matches!(content, RangeContent::Values | RangeContent::Keys | RangeContent::Count) {
         for value in list.changes.iter_mut().flat_map(|change| &mut change.value) {
             *value = match TypedValue::from_tagged(value) {
                 TypedValue::String(plain) => plain,

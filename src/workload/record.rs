@@ -184,7 +184,7 @@ impl Recorder {
 fn open_of(op: &RequestOp) -> Option<Open> {
     let (function, key, argument) = match op {
         RequestOp::Get { key } => (Function::Get, value_of(key), Value::Null),
-        RequestOp::Query(Query::At { .. }) => return None,
+        RequestOp::Query(Query::At { .. } | Query::RevisionAt(_)) => return None,
         RequestOp::Query(query) => (Function::Range, Value::Null, forms::of_query(query)),
         RequestOp::Watch { range, after } => {
             let (range, after) = (range.clone(), *after);

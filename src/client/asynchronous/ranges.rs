@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::vec;
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Query, Range, Versioned};
+use synod_proto::kv::{Details, Moment, Query, Range, Versioned};
 use synod_proto::wire::RequestOp;
 
 /// The entries of a range, fetched page by page: [`Client::entries`]. The stream ends after an error.
@@ -54,6 +54,18 @@ impl Client {
     /// As [`Client::scan_at`], for one key. `None`: it was absent.
     pub async fn get_at(&self, key: impl Into<Bytes>, revision: u64) -> Result<Option<Versioned>, Error> {
         self.send(calls::get_at(key.into(), revision)).await
+    }
+
+    /// The revision that the store had at a recent time: a `SystemTime`, or a `Duration` ago. Fails like
+    /// [`Client::scan_at`].
+    pub async fn revision_at(&self, time: impl Into<Moment>) -> Result<u64, Error> {
+        self.send(calls::revision_at(time.into())).await
+    }
+
+    /// When a key last changed, which user changed it, and how it expires. Read the entry's value with `typed_value`.
+    /// `None`: the key is absent.
+    pub async fn details(&self, key: impl Into<Bytes>) -> Result<Option<(Details, Entry)>, Error> {
+        self.send(calls::details(key.into())).await
     }
 
     /// The keys and folders directly below `prefix`, in order and without values: with `app/` and `/`, the key `app/port`

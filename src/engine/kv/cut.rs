@@ -7,6 +7,7 @@ use super::collection::Collection;
 use super::item::ItemRef;
 use super::key::Key;
 use super::map::OrderedMap;
+use super::mark::Mark;
 use super::stored::Stored;
 use super::tree::Garbage;
 use std::collections::BTreeMap;
@@ -25,17 +26,20 @@ pub(super) struct MapCut {
     kept: BTreeMap<Key, Stored>,
     /// The collection of the last key, and the rank of its next element, until all of them were read.
     open: Option<(Collection, usize)>,
+    /// That of the last key.
+    mark: Mark,
 }
 
 /// One slice of a snapshot.
 struct Slice<'g> {
     give: &'g mut dyn FnMut(ItemRef<'_>) -> usize,
     bytes_left: usize,
+    mark: &'g mut Mark,
 }
 
 impl MapCut {
     pub(super) fn new(revision: u64) -> MapCut {
-        MapCut { revision, passed: None, kept: BTreeMap::new(), open: None }
+        MapCut { revision, passed: None, kept: BTreeMap::new(), open: None, mark: Mark::NONE }
     }
 
     /// Whether the snapshot contains this version of a key, and has not read it yet.
@@ -58,7 +62,7 @@ impl MapCut {
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> bool {
         let bytes_left = bytes_max;
-        let mut slice = Slice { give, bytes_left };
+        let mut slice = Slice { give, bytes_left, mark: &mut self.mark };
         let from = self.passed.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut present = map.range::<[u8]>((from, Bound::Unbounded)).peekable();
         loop {
@@ -105,6 +109,10 @@ impl Slice<'_> {
 
     /// Returns the collection whose elements must follow.
     fn add_key(&mut self, key: &[u8], stored: &Stored) -> Option<(Collection, usize)> {
+        if std::mem::replace(self.mark, stored.mark()) != stored.mark() {
+            let bytes = (self.give)(ItemRef::Mark(stored.mark()));
+            self.count(bytes);
+        }
         let bytes = (self.give)(stored.item(key));
         self.count(bytes);
         stored.collection().map(|collection| (collection.clone(), 0))

@@ -14,6 +14,7 @@ use super::command::{
 };
 use super::expiry::{Expiry, LeaseNumber};
 use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
+use super::mark::Mark;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};
@@ -126,6 +127,13 @@ impl Digest {
         if stamp.ballot != Ballot::ZERO {
             self.ballot(stamp.ballot);
             self.word(stamp.latest_unix_ms);
+        }
+    }
+
+    /// Adds nothing for a key from before there were marks, so that old logs give the same digests.
+    fn mark(&mut self, mark: Mark) {
+        if mark != Mark::NONE {
+            self.word(mark.word());
         }
     }
 
@@ -369,7 +377,7 @@ impl Digest {
 }
 
 /// The part of a key and its value in the digest of the content.
-pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) -> u64 {
+pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>, mark: Mark) -> u64 {
     let mut digest = Digest::default();
     digest.bytes(key);
     digest.word(found.created);
@@ -378,17 +386,24 @@ pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) ->
     if let Some(expiry) = expiry {
         digest.word(expiry.word());
     }
+    digest.mark(mark);
     digest.value()
 }
 
+/// The part of the time of the last change; 0 without one, as before changes had times.
+pub(super) fn of_last_change(unix_ms: u64) -> u64 {
+    unix_ms.wrapping_mul(MULTIPLIER)
+}
+
 /// The part of a collection whose elements have this `sum` of [`of_element`].
-pub(super) fn of_collection(key: &[u8], head: &CollectionHead, sum: u64) -> u64 {
+pub(super) fn of_collection(key: &[u8], head: &CollectionHead, mark: Mark, sum: u64) -> u64 {
     let mut digest = Digest::default();
     digest.bytes(key);
     let expiry = head.expiry.map_or(0, Expiry::word);
     for word in [head.kind.into(), head.created, head.version, expiry, head.elements] {
         digest.word(word);
     }
+    digest.mark(mark);
     // An odd factor ties the elements to this key, and still lets a reader add them one by one.
     (digest.value() | 1).wrapping_mul(sum.wrapping_add(1))
 }
@@ -416,6 +431,8 @@ pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
 pub(super) struct DataParts {
     /// The part of the last collection without its elements.
     factor: u64,
+    /// That of the next keys.
+    mark: Mark,
 }
 
 impl DataParts {
@@ -423,13 +440,18 @@ impl DataParts {
     pub(super) fn next(&mut self, item: ItemRef<'_>) -> u64 {
         match item {
             ItemRef::Lease { id, head } => of_lease(id, &head),
-            ItemRef::Key { key, value, expiry } => of_key(key, value, expiry),
+            ItemRef::Key { key, value, expiry } => of_key(key, value, expiry, self.mark),
             ItemRef::Collection { key, head } => {
-                self.factor = of_collection(key, &head, 0);
+                self.factor = of_collection(key, &head, self.mark, 0);
                 self.factor
             }
             ItemRef::Element { subkey, value } => self.factor.wrapping_mul(of_element(subkey, value)),
             ItemRef::User { number, name } => of_user(number, name),
+            ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
+            ItemRef::Mark(mark) => {
+                self.mark = mark;
+                0
+            }
             ItemRef::Configuration(_)
             | ItemRef::Session(_)
             | ItemRef::Client(_)

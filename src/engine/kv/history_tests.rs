@@ -7,7 +7,6 @@ use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_proto::kv::history::encode_transition;
 
 fn key(rng: &mut Rng) -> Bytes {
     ["a", "b", "c", "d", "e", "f, which is longer than most keys are"][rng.usize(..6)].into()
@@ -57,7 +56,7 @@ impl Model {
 
     /// Reads all pages, a few records at a time, while writes go on. `None`: compacted.
     fn read(&mut self, revision: u64, query: Query, rng: &mut Rng) -> Option<Vec<(Bytes, Versioned)>> {
-        let (mut read, mut entries) = (OldRead::new(revision, query), Vec::new());
+        let (mut read, mut entries) = (OldRead::new(revision, query, 0), Vec::new());
         loop {
             let Some(Filled { page, .. }) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200))
             else {
@@ -68,7 +67,7 @@ impl Model {
             assert!(page.entries.iter().all(|entry| entry.ttl_ms.is_none()));
             entries.extend(page.entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
             match read.query().after(&page) {
-                Some(next) => read = OldRead::new(revision, next),
+                Some(next) => read = OldRead::new(revision, next, 0),
                 None => return (!page.is_compacted).then_some(entries),
             }
         }
@@ -108,6 +107,7 @@ fn old_reads_and_previous_values_are_those_of_the_model() {
             if round == 30 {
                 state.begin_snapshot();
             }
+            state.link_history(round % 3);
             let oldest = state.oldest_revision();
             assert!(state.history_bytes() <= budget && (oldest == 0 || budget < HISTORY_BYTES), "seed {seed}");
             let revision = rng.u64(oldest.saturating_sub(1)..=state.revision());
@@ -116,11 +116,15 @@ fn old_reads_and_previous_values_are_those_of_the_model() {
                 assert_eq!(entries, expected, "seed {seed}: {query:?} at {revision}");
             }
         }
+        (0..model.log.state.revision()).for_each(|_| model.log.state.link_history(3));
         let state = &model.log.state;
-        for change in state.changes_after(state.oldest_revision()).unwrap() {
-            let ([previous, current], revision) = (state.transition(change), change.revision());
-            let value = Some(encode_transition(previous, current));
-            let got = KeyChange { revision, key: Bytes::new(), value }.transition().unwrap();
+        let changes = Vec::from_iter(state.changes_after(state.oldest_revision()).unwrap());
+        let listed = Vec::from_iter(state.past_changes(state.oldest_revision()).unwrap());
+        assert_eq!(listed.len(), changes.len(), "seed {seed}");
+        for (change, listed) in changes.into_iter().zip(listed) {
+            let revision = change.revision();
+            assert_eq!(listed.position(), (revision, change.key()), "seed {seed}");
+            let got = state.step(listed, false).unwrap().into_change().transition().unwrap();
             let [old, new] = [revision - 1, revision].map(|at| model.copies[at as usize].get(change.key()).cloned());
             assert_eq!(got.previous.map(|entry| entry.value), old, "seed {seed}");
             assert_eq!((got.change.value, got.created), new.map(|new| (new.value, new.created)).unzip(), "seed {seed}");

@@ -6,6 +6,7 @@
 use super::collection::Collection;
 use super::command::{Done, SessionRef, ValueRef, Versioned};
 use super::expiry::{Expiry, LeaseNumber};
+use super::mark::Mark;
 use super::timeline::Timeline;
 use std::fmt;
 use std::sync::Arc;
@@ -193,6 +194,13 @@ pub enum ItemRef<'a> {
     },
     /// The user to whom the preceding session or client belongs.
     Owner(UserNumber),
+    /// The time of the last change, if it has one.
+    LastChange {
+        /// A Unix time in milliseconds.
+        unix_ms: u64,
+    },
+    /// The time and author of the keys that follow, up to the next mark. Keys before the first one have neither.
+    Mark(Mark),
 }
 
 /// One item of a state that is loaded.
@@ -252,6 +260,13 @@ pub enum Item {
     },
     /// See [`ItemRef::Owner`].
     Owner(UserNumber),
+    /// See [`ItemRef::LastChange`].
+    LastChange {
+        /// A Unix time in milliseconds.
+        unix_ms: u64,
+    },
+    /// See [`ItemRef::Mark`].
+    Mark(Mark),
 }
 
 /// The digest of the content differs from the stated one.
@@ -266,9 +281,9 @@ pub struct Mismatch {
 impl Item {
     /// Whether it is a user, a lease or a part of the map, which a restore keeps.
     pub fn is_data(&self) -> bool {
-        matches!(
+        !matches!(
             self,
-            Item::User { .. } | Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. }
+            Item::Configuration(_) | Item::Session(_) | Item::Client(_) | Item::Owner(_) | Item::Reply { .. }
         )
     }
 
@@ -280,6 +295,8 @@ impl Item {
             Item::Client(head) => ItemRef::Client(*head),
             Item::User { number, name } => ItemRef::User { number: *number, name },
             Item::Owner(owner) => ItemRef::Owner(*owner),
+            Item::LastChange { unix_ms } => ItemRef::LastChange { unix_ms: *unix_ms },
+            Item::Mark(mark) => ItemRef::Mark(*mark),
             Item::Reply { number, valid_until, done } => {
                 ItemRef::Reply { number: *number, valid_until: *valid_until, done }
             }
@@ -300,6 +317,8 @@ impl ItemRef<'_> {
             ItemRef::Client(head) => Item::Client(head),
             ItemRef::User { number, name } => Item::User { number, name: name.into() },
             ItemRef::Owner(owner) => Item::Owner(owner),
+            ItemRef::LastChange { unix_ms } => Item::LastChange { unix_ms },
+            ItemRef::Mark(mark) => Item::Mark(mark),
             ItemRef::Reply { number, valid_until, done } => Item::Reply { number, valid_until, done: done.clone() },
             ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },

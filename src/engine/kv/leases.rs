@@ -22,6 +22,8 @@ pub(super) struct Lease {
     pub(super) id: Key,
     pub(super) head: LeaseHead,
     pub(super) size: Size,
+    /// Tells it from every earlier lease in this node's history. Ids and numbers may be used again. It is not replicated.
+    pub(super) serial: u64,
 }
 
 /// The number of some keys, and the bytes of their names.
@@ -43,6 +45,7 @@ pub(super) struct Leases {
     /// The sum of their digests. Those of the keys cover the attachments.
     content: u64,
     cut: Option<Cut>,
+    last_serial: u64,
 }
 
 /// A snapshot that is being read.
@@ -135,7 +138,8 @@ impl Leases {
             let (id, size) = (Key::from(id), Size::default());
             self.id_bytes += id.len() as u64;
             self.numbers.insert(id.clone(), head.number);
-            self.by_number.insert(head.number, Lease { id, head, size });
+            self.last_serial += 1;
+            self.by_number.insert(head.number, Lease { id, head, size, serial: self.last_serial });
         }
         self.content = self.content.wrapping_add(digest::of_lease(id, &head));
         self.deadlines.insert((head.deadline, head.number));
@@ -144,7 +148,7 @@ impl Leases {
     /// Removes a lease whose keys are gone, if it is there.
     pub(super) fn remove(&mut self, number: LeaseNumber) {
         self.keep_for_cut(number);
-        let Some(Lease { id, head, size }) = self.by_number.remove(&number) else {
+        let Some(Lease { id, head, size, .. }) = self.by_number.remove(&number) else {
             return;
         };
         assert!(size.keys == 0, "lease-ends-whole: {} keys are left", size.keys);

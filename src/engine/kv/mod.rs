@@ -7,7 +7,8 @@
 //!   three come from `synod_proto`.
 //! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes, and
 //!   `headroom`: their space for one large entry. `pages`: the answers to queries.
-//! * `old_values`: what the last changes replaced. `old_read`: queries at an old revision.
+//! * `old_values`: what the last changes replaced. `old_read`: queries at an old revision. `past`: both as clients get them.
+//! * `mark`: the time and author of a change. `calendar`: where those times come from.
 //! * `actions`: what transactions do to the map. `read_txn`: those that only read. `decimal`: sums of decimal numbers.
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
@@ -28,6 +29,7 @@
 //!   `cut`: the map's share of it. `snapshot_cursor`: how far it has been read.
 
 mod actions;
+mod calendar;
 mod chain;
 mod changes;
 pub mod clients;
@@ -48,12 +50,14 @@ mod large_values;
 mod lease_actions;
 mod leases;
 mod map;
+mod mark;
 mod notices;
 mod old_read;
 mod old_values;
 mod open_values;
 mod overlay;
 mod pages;
+mod past;
 mod read_txn;
 mod records;
 mod replies;
@@ -74,6 +78,8 @@ mod users;
 mod work;
 mod write;
 
+#[cfg(test)]
+mod details_tests;
 #[cfg(test)]
 mod history_tests;
 #[cfg(test)]
@@ -97,12 +103,14 @@ pub use cost::WriteCost;
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
 pub(crate) use holdings::Held;
 pub use key::Key;
+pub use mark::Mark;
 pub use notices::{Notice, What};
 pub(crate) use old_read::OldRead;
 pub use old_values::HISTORY_BYTES;
 pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
+pub(crate) use past::{NoRevision, PastChange, Step};
 pub(crate) use replies::CLIENT_REPLY_BYTES_MAX;
 pub(crate) use room::{COMMAND_HEAD_BYTES, EntryRoom, UNIT_BYTES_MAX, UnitLimits, UnitMemory};
 pub(crate) use run::UnitTimes;

@@ -1,19 +1,16 @@
-//! Reads of the past: pages at an old revision, and what a change has replaced.
+//! Reads of the past: pages at an old revision.
 //!
 //! `old-read-is-exact`: The keys at revision R are the states that began at or before R and had not ended by then. Each is
 //! either still in the map, with a version up to R, or in a record that ended after R. A read searches those records over
 //! any number of turns, and merges them with the map in the turn in which it reaches the newest. If the node has dropped
 //! one of them by then, the read fails.
 
-use super::changes::Recorded;
-use super::command::ValueRef;
 use super::key::Key;
+use super::old_values::{Record, Version};
 use super::pages::{Filled, Filling, bounds_of, range_order};
 use super::query::{PAGE_KEYS_MAX, Query, Range, RangeContent};
 use super::state::State;
-use super::stored::Stored;
 use std::collections::{BTreeMap, BTreeSet};
-use synod_proto::kv::history::KeyState;
 
 /// The search for one page of a [`Query::At`].
 #[derive(Debug)]
@@ -25,12 +22,14 @@ pub(crate) struct OldRead {
     next: (u64, Key),
     /// The first keys in the query's direction that have a record, each with the revision that ended it.
     found: BTreeMap<Key, u64>,
+    /// The current Unix time in milliseconds, for what is left of TTLs.
+    unix_ms: u64,
 }
 
 impl OldRead {
     /// The state must have reached `revision`.
-    pub(crate) fn new(revision: u64, query: Query) -> OldRead {
-        OldRead { revision, query, next: (revision + 1, Key::from(&[][..])), found: BTreeMap::new() }
+    pub(crate) fn new(revision: u64, query: Query, unix_ms: u64) -> OldRead {
+        OldRead { revision, query, next: (revision + 1, Key::from(&[][..])), found: BTreeMap::new(), unix_ms }
     }
 
     pub(crate) fn revision(&self) -> u64 {
@@ -55,7 +54,7 @@ impl OldRead {
                 filling.walk(&Range::default(), keys.iter().map(|key| (&**key, ())), |filling, key, ()| {
                     let recorded = || Some(recorded(state, key, *self.found.get(key)?));
                     if let Some(old) = self.unchanged(state, key).or_else(recorded) {
-                        filling.push_old(key, old, RangeContent::Values);
+                        filling.push_old(state, (key, old), RangeContent::Values, self.unix_ms);
                     }
                 });
             }
@@ -93,15 +92,19 @@ impl OldRead {
                 return None;
             }
             *records_left -= 1;
-            if record.version() <= self.revision {
+            if record.existed_at(self.revision) {
                 offer(&mut self.found, record.position());
             }
         }
         Some(())
     }
 
-    fn unchanged<'s>(&self, state: &'s State, key: &[u8]) -> Option<KeyState<'s>> {
-        state.store().get(key).filter(|stored| stored.version() <= self.revision).map(Stored::state)
+    fn unchanged<'s>(&self, state: &'s State, key: &[u8]) -> Option<Version<'s>> {
+        state
+            .store()
+            .get(key)
+            .filter(|stored| stored.version() <= self.revision)
+            .map(|stored| state.store().version_of(stored))
     }
 
     fn merge(&self, state: &State, range: &Range, filling: &mut Filling) {
@@ -115,7 +118,9 @@ impl OldRead {
                 current.next_if(|(same, _)| *same == key);
                 return Some((key, Some(recorded(state, key, ended))));
             }
-            current.next().map(|(key, stored)| (key, (stored.version() <= self.revision).then(|| stored.state())))
+            current.next().map(|(key, stored)| {
+                (key, (stored.version() <= self.revision).then(|| state.store().version_of(stored)))
+            })
         });
         // Keys that were created later are passed over. Too many of them end the page, which bounds its work.
         let mut newer = 0;
@@ -124,33 +129,13 @@ impl OldRead {
             old.is_some() || newer > PAGE_KEYS_MAX
         });
         filling.walk(range, bounded, |filling, key, old| match old {
-            Some(old) => filling.push_old(key, old, range.content),
+            Some(old) => filling.push_old(state, (key, old), range.content, self.unix_ms),
             None => filling.end(),
         });
     }
 }
 
-fn recorded<'s>(state: &'s State, key: &[u8], ended: u64) -> KeyState<'s> {
-    state.store().history.ended_by(ended, key).expect("old-read-is-exact: a record that was found is gone").state()
-}
-
-impl State {
-    /// The lowest revision that this node can show.
-    pub fn oldest_revision(&self) -> u64 {
-        self.store().history.oldest(self.revision())
-    }
-
-    /// The memory that old values take.
-    pub fn history_bytes(&self) -> usize {
-        self.store().history.bytes()
-    }
-
-    /// A key before and after a change, which must be later than [`State::oldest_revision`].
-    pub(crate) fn transition<'a>(&'a self, change: &'a Recorded) -> [Option<KeyState<'a>>; 2] {
-        let version = change.revision();
-        let record = self.store().history.ended_by(version, change.key());
-        let created = record.filter(|record| !record.is_recreated()).map_or(version, |old| old.state().value.created);
-        let value = change.value().map(|value| ValueRef { value, created, version });
-        [record.map(|record| record.state()), value.map(|value| KeyState { value, collection: change.collection() })]
-    }
+fn recorded<'s>(state: &'s State, key: &[u8], ended: u64) -> Version<'s> {
+    let record = state.store().history.record(ended, key);
+    record.and_then(Record::previous).expect("old-read-is-exact: a record that was found is gone")
 }

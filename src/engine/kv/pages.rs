@@ -5,13 +5,13 @@ use super::collection::HoldsCollection;
 use super::command::{Answer, Versioned};
 use super::lease::{LeaseInfo, LeaseQuery};
 use super::old_read::OldRead;
+use super::old_values::Version;
 use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
 use super::state::State;
 use super::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
-use synod_proto::kv::history::KeyState;
 use synod_proto::kv::typed::tagged;
 
 /// Most changes that a node goes through for one page. If there are more, it answers as if it had forgotten some.
@@ -98,6 +98,11 @@ impl Filling {
                 created: stored.created(),
                 version: stored.version(),
             },
+            RangeContent::Details | RangeContent::DetailedTransitions => Versioned {
+                value: state.detailed_value(state.store().version_of(stored)),
+                created: stored.created(),
+                version: stored.version(),
+            },
             RangeContent::Keys | RangeContent::Count => {
                 Versioned { value: Bytes::new(), created: stored.created(), version: stored.version() }
             }
@@ -105,21 +110,32 @@ impl Filling {
         self.push_entry(Entry { key: Bytes::copy_from_slice(key), value, ttl_ms });
     }
 
-    /// As [`Filling::push`], for a key as it was.
-    pub(super) fn push_old(&mut self, key: &[u8], old: KeyState<'_>, content: RangeContent) {
+    /// As [`Filling::push`], for a key as it was. `unix_ms`: the current time.
+    pub(super) fn push_old(
+        &mut self,
+        state: &State,
+        (key, version): (&[u8], Version<'_>),
+        content: RangeContent,
+        unix_ms: u64,
+    ) {
         self.page.count += 1;
+        let (old, mut ttl_ms) = (version.state, None);
         let value = match content {
             RangeContent::Count => return,
             RangeContent::Keys => Bytes::new(),
             RangeContent::Values => Bytes::copy_from_slice(old.value.value),
             RangeContent::Tagged | RangeContent::Transitions => tagged(old.collection, old.value.value),
+            RangeContent::Details | RangeContent::DetailedTransitions => {
+                ttl_ms = state.ttl_ms_at(version.term, unix_ms);
+                state.detailed_value(version)
+            }
         };
         let key = Bytes::copy_from_slice(key);
         if content == RangeContent::Values && old.collection.is_some() {
             self.collection.get_or_insert(key.clone());
         }
         let value = Versioned { value, created: old.value.created, version: old.value.version };
-        self.push_entry(Entry { key, value, ttl_ms: None });
+        self.push_entry(Entry { key, value, ttl_ms });
     }
 
     /// Passes the `entries` of `range`, which are in its direction, to `add` until its limit is reached or the page is full.
@@ -174,9 +190,10 @@ impl State {
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
             Query::At { revision, query } => {
-                let mut read = OldRead::new(*revision, (**query).clone());
+                let mut read = OldRead::new(*revision, (**query).clone(), self.store().calendar.date_of(now));
                 return read.advance(self, &mut { usize::MAX }, bytes_max).expect("there are fewer records");
             }
+            Query::RevisionAt(_) => {} // only the revision of its answer counts
             Query::Leases(LeaseQuery::Range(range)) => self.query_leases(range, now, &mut filling),
             Query::Leases(LeaseQuery::Keys { lease, start }) => self.query_lease_keys(lease, start, now, &mut filling),
             Query::Leases(LeaseQuery::OfKeys(keys)) => self.query_leases_of(keys, now, &mut filling),

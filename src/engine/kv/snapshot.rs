@@ -1,7 +1,8 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
-//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, users, sessions by id,
-//! each with its owner and replies, then clients in the same way, then leases, then keys, each collection with its elements.
+//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, the time of the last
+//! change, users, sessions by id, each with its owner and replies, then clients in the same way, then leases, then keys with
+//! their marks, each collection with its elements.
 //! `super::store` and [`super::session`] keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
@@ -10,6 +11,7 @@
 //!
 //! Not here: bytes (`wire::state`), files (`storage::snapshot`).
 
+use super::calendar::Calendar;
 use super::clients::ClientRecords;
 use super::collection::Collection;
 use super::command::{Done, ValueRef};
@@ -17,6 +19,7 @@ use super::digest::{self, DataParts, content_of};
 use super::expiry::{Expiry, LeaseNumber};
 use super::item::{ClientHead, CollectionHead, Item, LeaseHead, Mismatch, SessionHead, Summary};
 use super::key::Key;
+use super::mark::Mark;
 use super::session::Sessions;
 use super::state::State;
 use super::store::{Store, stored};
@@ -58,6 +61,26 @@ enum RecordId {
     Client(u128),
 }
 
+/// The times that a snapshot has named so far.
+#[derive(Debug, Default)]
+struct Marks {
+    last_change_ms: u64,
+    /// That of the next keys.
+    next: Mark,
+}
+
+impl Marks {
+    fn set_last_change(&mut self, unix_ms: u64) -> bool {
+        std::mem::replace(&mut self.last_change_ms, unix_ms) == 0
+    }
+
+    /// Returns false if no earlier change can have made this mark.
+    fn set_next(&mut self, mark: Mark, users: &Users) -> bool {
+        self.next = mark;
+        mark.unix_ms() <= self.last_change_ms && usize::from(mark.user().0) <= users.len()
+    }
+}
+
 /// Builds a state from items.
 #[derive(Debug)]
 pub struct Loader {
@@ -69,6 +92,7 @@ pub struct Loader {
     users: Users,
     /// The last session or client, and the number of its replies that are missing.
     open: Option<(RecordId, usize)>,
+    marks: Marks,
     /// Keys that are not inserted yet.
     keys: Vec<(Key, Stored)>,
     /// The last collection, while elements are missing.
@@ -92,6 +116,7 @@ pub struct Checker {
     /// The last session or client, the number of its replies that are missing, and the number of its last reply.
     open: Option<(RecordId, usize, Option<u64>)>,
     last_key: Option<Box<[u8]>>,
+    marks: Marks,
     /// The numbers of the leases, ascending.
     leases: Vec<LeaseNumber>,
     lease_ids: BTreeSet<Box<[u8]>>,
@@ -112,6 +137,7 @@ impl Loader {
             configurations: Configurations::default(),
             users: Users::default(),
             open: None,
+            marks: Marks::default(),
             keys: Vec::new(),
             collection: None,
             keys_expected: 0,
@@ -146,6 +172,8 @@ impl Loader {
             Item::Configuration(configuration) => self.add_configuration(configuration),
             Item::User { number, name } => self.add_user(number, &name),
             Item::Owner(owner) => self.add_owner(owner),
+            Item::LastChange { unix_ms } => self.marks.set_last_change(unix_ms).then_some(()).ok_or(LoadError::Order),
+            Item::Mark(mark) => self.marks.set_next(mark, &self.users).then_some(()).ok_or(LoadError::Order),
             Item::Session(head) => self.add_session(&head),
             Item::Client(head) => self.add_client(&head),
             Item::Reply { number, valid_until, done } => self.add_reply(number, valid_until, done),
@@ -255,7 +283,7 @@ impl Loader {
         if !is_behind || !is_sane || lacks_lease {
             return Err(LoadError::Order);
         }
-        self.keys.push((key.into(), stored(key, value, collection, expiry)));
+        self.keys.push((key.into(), stored(key, value, collection, expiry, self.marks.next)));
         if self.keys.len() == KEYS_TOGETHER {
             self.insert_keys();
         }
@@ -298,6 +326,8 @@ impl Loader {
             }
         }
         let stated = self.summary.content;
+        let today = (self.summary.log_time, self.summary.timeline.unix_ms);
+        self.store.calendar = Calendar::loaded(self.marks.last_change_ms, today);
         let state = State::loaded(
             &self.summary,
             self.store,
@@ -327,6 +357,7 @@ impl Checker {
             bytes: 0,
             open: None,
             last_key: None,
+            marks: Marks::default(),
             leases: Vec::new(),
             lease_ids: BTreeSet::new(),
             parts: DataParts::default(),
@@ -354,6 +385,8 @@ impl Checker {
             }
             Item::User { number, name } => self.open.is_none() && !self.has_data() && self.users.load(*number, name),
             Item::Owner(owner) => self.add_owner(*owner),
+            Item::LastChange { unix_ms } => self.marks.set_last_change(*unix_ms),
+            Item::Mark(mark) => self.marks.set_next(*mark, &self.users),
             Item::Session(head) => {
                 self.sessions += 1;
                 self.open(RecordId::Session(head.session.id), head.replies, digest::of_session(head))

@@ -18,6 +18,8 @@ pub(super) struct SnapshotCursor {
     summary: Summary,
     /// The first items of the snapshot; empty once they were read.
     configurations: Configurations,
+    /// The time of the last change; 0 once it was read, or if there is none.
+    last_change_ms: u64,
     /// The numbers of the users that are left to read. Their table only grows, so it needs no copy.
     users: Range<u16>,
     /// Sum of the digests of all items read so far.
@@ -26,16 +28,32 @@ pub(super) struct SnapshotCursor {
 }
 
 impl SnapshotCursor {
-    pub(super) fn new(summary: Summary, configurations: Configurations, users: usize) -> SnapshotCursor {
-        SnapshotCursor { summary, configurations, users: 1..users as u16 + 1, sum: 0, parts: DataParts::default() }
+    pub(super) fn new(
+        summary: Summary,
+        configurations: Configurations,
+        last_change_ms: u64,
+        users: usize,
+    ) -> SnapshotCursor {
+        SnapshotCursor {
+            summary,
+            configurations,
+            last_change_ms,
+            users: 1..users as u16 + 1,
+            sum: 0,
+            parts: DataParts::default(),
+        }
     }
 
-    /// Passes the configurations to `give`, once. Returns whether it took any bytes.
-    pub(super) fn advance_configurations(&mut self, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
+    /// Passes the configurations and the time of the last change to `give`, once. Returns whether it took any bytes.
+    pub(super) fn advance_head(&mut self, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
         let mut given = 0;
         for configuration in std::mem::take(&mut self.configurations).iter() {
             self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
             given += give(ItemRef::Configuration(configuration));
+        }
+        if let unix_ms @ 1.. = std::mem::take(&mut self.last_change_ms) {
+            self.sum = self.sum.wrapping_add(digest::of_last_change(unix_ms));
+            given += give(ItemRef::LastChange { unix_ms });
         }
         given > 0
     }

@@ -239,6 +239,7 @@ impl State {
             self.prefetch(together);
             for command in together {
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
+                self.store.calendar.begin_write(author);
                 let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
                 self.digest.command(command);
                 self.digest.applied(&effect);
@@ -286,6 +287,7 @@ impl State {
         self.advance_slot(slot);
         self.log_time = self.log_time.max(stamp.time);
         self.digest.stamp(stamp);
+        self.store.calendar.begin_entry(self.log_time, unix_ms, self.has(Capability::Details));
         if self.timeline.advance(slot, stamp) {
             let revision = revision_after_restore(self.store.revision(), unix_ms);
             assert!(
@@ -454,6 +456,11 @@ impl State {
     /// The map.
     pub(super) fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Prepares up to `records_max` further changes of the history for [`State::step`].
+    pub(crate) fn link_history(&mut self, records_max: usize) {
+        self.store.history.link(records_max);
     }
 
     /// The version of the protocol in force.

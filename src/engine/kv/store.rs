@@ -14,6 +14,7 @@
 //! Not here: sessions and repeated writes; the actions of transactions ([`super::actions`]).
 
 use super::actions::Changes;
+use super::calendar::Calendar;
 use super::changes::{Changes as RecentChanges, Recorded};
 use super::collection::Collection;
 use super::command::{Answer, Command, Expect, Op, Previous, Refusal, ValueRef};
@@ -26,14 +27,17 @@ use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
 use super::leases::Leases;
 use super::map::{OrderedMap, Place};
-use super::old_values::History;
+use super::mark::Mark;
+use super::old_values::{Event, EventKind, History, Version};
 use super::stored::Stored;
 use super::tree::Garbage;
 use super::work::Work;
 use crate::program::Found;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
+use synod_proto::kv::ChangeCause;
 
 /// Keys and values, with the revisions of each key and of the whole map.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +50,7 @@ pub(super) struct Store {
     /// Nor is this.
     pub(super) history: History,
     revision: u64,
+    pub(super) calendar: Calendar,
     totals: Totals,
     cut: Option<MapCut>,
     /// Large collections that are no longer used.
@@ -160,6 +165,17 @@ impl Store {
         Found::new(stored.content(), stored.lifetime(), &self.leases)
     }
 
+    /// A key of this store as the history would keep it.
+    pub(super) fn version_of<'s>(&'s self, stored: &'s Stored) -> Version<'s> {
+        Version { state: stored.state(), mark: stored.mark(), term: self.calendar.term_of(stored, &self.leases) }
+    }
+
+    /// When the lease with this serial and id expires, as a Unix time; `None`: it has ended.
+    pub(super) fn lease_date(&self, serial: u64, id: &[u8]) -> Option<u64> {
+        let lease = self.leases.find(id).filter(|lease| lease.serial == serial)?;
+        Some(self.calendar.date_of(lease.head.deadline))
+    }
+
     /// Number of keys that expire, by themselves or with a lease.
     pub(super) fn expiring_keys(&self) -> usize {
         self.expiries.len() + self.leases.attached_keys()
@@ -214,7 +230,8 @@ impl Store {
 
     /// The digest of the map and the leases, whatever its history.
     pub(super) fn content(&self) -> u64 {
-        self.totals.content.wrapping_add(self.leases.content())
+        let last_change = digest::of_last_change(self.calendar.last_change_ms());
+        self.totals.content.wrapping_add(self.leases.content()).wrapping_add(last_change)
     }
 
     /// Loses one revision, like a memory error (fault injection).
@@ -289,7 +306,7 @@ impl Store {
             Change::Nothing => {}
             Change::Set { key, value } => self.set(key, value, None, None, false),
             Change::Remove { key } => {
-                let is_removed = self.remove(key);
+                let is_removed = self.remove(key, Calendar::mark_write);
                 assert!(is_removed, "a removal was decided for a key that is there");
             }
         }
@@ -302,14 +319,22 @@ impl Store {
         for (id, head) in changes.leases.remaining() {
             self.leases.set(id, head);
         }
+        let revoked = BTreeSet::from_iter(changes.leases.revoked());
         for (key, change) in &changes.keys {
             match change {
                 Some(new) => self.set(key, &new.value, new.collection.clone(), new.expiry, new.is_new),
+                None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
+                    self.remove(key, Calendar::mark_revocation);
+                }
                 // A transaction may create a key and remove it.
-                None => drop(self.remove(key)),
+                None => drop(self.remove(key, Calendar::mark_write)),
             }
         }
-        changes.leases.revoked().for_each(|number| self.leases.remove(number));
+        revoked.into_iter().for_each(|number| self.leases.remove(number));
+    }
+
+    fn lease_of(&self, key: &[u8]) -> Option<LeaseNumber> {
+        self.get(key)?.lifetime()?.lease()
     }
 
     /// A draft of `key`, which must be followed by [`Store::commit_draft`]. A collection is moved out of the map, so that
@@ -338,9 +363,12 @@ impl Store {
         match changed {
             Some((Content::String(value), expiry)) => self.set(key, &value, None, expiry, is_new),
             Some((Content::Collection(collection), expiry)) => self.set(key, b"", Some(collection), expiry, is_new),
-            None if self.remove(key) => {}
+            None if self.remove(key, Calendar::mark_write) => {}
             // The program created the key and removed it. A transaction that watches it must notice that.
-            None => self.recent.push(self.revision, key.into(), None),
+            None => {
+                let mark = self.calendar.mark_write();
+                self.note_removal(key, mark, None);
+            }
         }
     }
 
@@ -373,7 +401,7 @@ impl Store {
         let bytes = stored.value().len();
         digest.key_expired(key);
         self.revision += 1;
-        self.remove(key);
+        self.remove(key, |calendar| calendar.mark_expiry(ChangeCause::Expiry));
         self.recent.note_expiry();
         Some(Expired { keys: 1, bytes })
     }
@@ -392,7 +420,7 @@ impl Store {
         let mut bytes = 0;
         for key in &keys {
             bytes += self.get(key).map_or(0, |stored| stored.value().len());
-            self.remove(key);
+            self.remove(key, |calendar| calendar.mark_expiry(ChangeCause::LeaseEnd));
             self.recent.note_expiry();
         }
         self.leases.remove(number);
@@ -400,14 +428,20 @@ impl Store {
         Expired { keys, bytes }
     }
 
+    fn note_removal(&mut self, key: &[u8], mark: Mark, old: Option<&Stored>) {
+        self.recent.push((self.revision, mark), key.into(), None);
+        let old = old.map(|old| (old, self.calendar.term_of(old, &self.leases)));
+        self.history.push(Event { revision: self.revision, mark, kind: EventKind::Removal }, key, old);
+    }
+
     /// Returns false if the key is absent.
-    fn remove(&mut self, key: &[u8]) -> bool {
+    fn remove(&mut self, key: &[u8], mark: fn(&mut Calendar) -> Mark) -> bool {
         let Some((old, place)) = self.map.remove(key) else {
             return false;
         };
         self.work.keys += 1;
-        self.recent.push(self.revision, key.into(), None);
-        self.history.push(self.revision, key, &old, false);
+        let mark = mark(&mut self.calendar);
+        self.note_removal(key, mark, Some(&old));
         self.totals.subtract(key, &old);
         assert!(
             !self.map.is_empty() || self.totals.bytes == 0,
@@ -456,11 +490,14 @@ impl Store {
         let (version, kind) = (self.revision, collection.as_ref().map(Collection::kind));
         self.work = Work { keys: self.work.keys + 1, bytes: self.work.bytes + value.len() as u64 };
         let mut new = ValueRef { value, created: version, version };
+        let mark = self.calendar.mark_write();
+        let event = Event { revision: version, mark, kind: EventKind::Set };
         let Some(place) = self.map.find(key) else {
-            let stored = stored(key, new, collection, expiry);
+            let stored = stored(key, new, collection, expiry, mark);
+            self.history.push(event, key, None);
             self.totals.add(key, &stored);
             let key = Key::from(key);
-            self.recent.push(version, key.clone(), Some(value));
+            self.recent.push((version, mark), key.clone(), Some(value));
             self.recent.note_collection(kind);
             self.recent.note_creation();
             let place = self.map.insert(key, stored);
@@ -470,7 +507,7 @@ impl Store {
             }
             return;
         };
-        self.recent.push(version, self.map.at(place).0.clone(), Some(value));
+        self.recent.push((version, mark), self.map.at(place).0.clone(), Some(value));
         self.recent.note_collection(kind);
         if self.leases.len() > 0 {
             let (key, present) = self.map.at(place);
@@ -478,7 +515,7 @@ impl Store {
         }
         let present = self.map.at_mut(place);
         assert!(present.version() < version, "version-never-repeats: version {version} after {}", present.version());
-        self.history.push(version, key, present, is_new);
+        self.history.push(event, key, Some((present, self.calendar.term_of(present, &self.leases))));
         if !is_new {
             new.created = present.created();
         }
@@ -492,14 +529,15 @@ impl Store {
         if self.cut.is_none() && present.collection().is_none() {
             match collection {
                 Some(collection) => {
-                    let (head, digest) = head_and_digest(key, &collection, new, expiry);
+                    let (head, digest) = head_and_digest(key, &collection, new, expiry, mark);
                     present.replace_by_collection(collection, &head, digest);
                 }
-                None => present.replace(new, expiry, digest::of_key(key, new, expiry)),
+                None => present.replace(new, expiry, digest::of_key(key, new, expiry, mark)),
             }
+            present.set_mark(mark);
             return self.totals.add(key, present);
         }
-        let old = std::mem::replace(present, stored(key, new, collection, expiry));
+        let old = std::mem::replace(present, stored(key, new, collection, expiry, mark));
         self.totals.add(key, present);
         self.release(key, old);
     }
@@ -564,7 +602,7 @@ impl Store {
     pub(super) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
         self.recent.begin_after(revision);
-        self.history.begin_after(revision);
+        self.history.begin_after(revision, self.calendar.last_change_ms());
     }
 
     /// The highest key.
@@ -620,17 +658,28 @@ pub(super) fn stored(
     value: ValueRef<'_>,
     collection: Option<Collection>,
     expiry: Option<Expiry>,
+    mark: Mark,
 ) -> Stored {
-    let Some(collection) = collection else {
-        return Stored::new(value, expiry, digest::of_key(key, value, expiry));
+    let mut stored = match collection {
+        None => Stored::new(value, expiry, digest::of_key(key, value, expiry, mark)),
+        Some(collection) => {
+            let (head, digest) = head_and_digest(key, &collection, value, expiry, mark);
+            Stored::of_collection(collection, &head, digest)
+        }
     };
-    let (head, digest) = head_and_digest(key, &collection, value, expiry);
-    Stored::of_collection(collection, &head, digest)
+    stored.set_mark(mark);
+    stored
 }
 
-fn head_and_digest(key: &[u8], of: &Collection, value: ValueRef<'_>, expiry: Option<Expiry>) -> (CollectionHead, u64) {
+fn head_and_digest(
+    key: &[u8],
+    of: &Collection,
+    value: ValueRef<'_>,
+    expiry: Option<Expiry>,
+    mark: Mark,
+) -> (CollectionHead, u64) {
     let head = CollectionHead::of(of, value, expiry);
-    let digest = digest::of_collection(key, &head, of.sum());
+    let digest = digest::of_collection(key, &head, mark, of.sum());
     (head, digest)
 }
 

@@ -14,6 +14,7 @@ use super::command::{ValueRef, Versioned};
 use super::expiry::{Expiry, Lifetime};
 use super::item::{CollectionHead, ItemRef};
 use super::map::CACHE_LINE_BYTES;
+use super::mark::Mark;
 use crate::program::Value;
 use bytes::Bytes;
 use std::fmt;
@@ -34,9 +35,10 @@ pub struct Stored {
     /// With [`EXPIRES`] if the key expires.
     created: u64,
     digest: u64,
+    mark: Mark,
 }
 
-const _: () = assert!(size_of::<Stored>() == 32, "a word more is a word for each key");
+const _: () = assert!(size_of::<Stored>() == 40, "a word more is a word for each key");
 
 /// The length of a string alone determines the variant. A collection is always large.
 #[derive(Clone)]
@@ -62,15 +64,21 @@ struct Large {
 impl Stored {
     /// A copy of `of`. `digest` is its part in the digest of the content.
     pub fn new(of: ValueRef<'_>, expiry: Option<Expiry>, digest: u64) -> Stored {
-        Stored { block: Block::new(of, expiry), created: with_mark(of.created, expiry), digest }
+        Stored {
+            block: Block::new(of, expiry),
+            created: with_expires_bit(of.created, expiry),
+            digest,
+            mark: Mark::NONE,
+        }
     }
 
     /// A key that holds `collection`. `digest`: as in [`Stored::new`].
     pub(super) fn of_collection(collection: Collection, head: &CollectionHead, digest: u64) -> Stored {
         Stored {
             block: Block::Large(Box::new(Large::of_collection(collection, head))),
-            created: with_mark(head.created, head.expiry),
+            created: with_expires_bit(head.created, head.expiry),
             digest,
+            mark: Mark::NONE,
         }
     }
 
@@ -139,7 +147,7 @@ impl Stored {
     /// Replaces the value like [`Stored::new`]. A small value of the same length is overwritten in place.
     pub fn replace(&mut self, of: ValueRef<'_>, expiry: Option<Expiry>, digest: u64) {
         let had_expiry = self.created & EXPIRES != 0;
-        (self.created, self.digest) = (with_mark(of.created, expiry), digest);
+        (self.created, self.digest) = (with_expires_bit(of.created, expiry), digest);
         match &mut self.block {
             Block::Small(block) if !had_expiry && expiry.is_none() && block.len() == WORD_BYTES + of.value.len() => {
                 let (version, value) = block.split_at_mut(WORD_BYTES);
@@ -152,7 +160,7 @@ impl Stored {
 
     /// Replaces the value like [`Stored::of_collection`], in place if it is large.
     pub(super) fn replace_by_collection(&mut self, collection: Collection, head: &CollectionHead, digest: u64) {
-        (self.created, self.digest) = (with_mark(head.created, head.expiry), digest);
+        (self.created, self.digest) = (with_expires_bit(head.created, head.expiry), digest);
         let new = Large::of_collection(collection, head);
         match &mut self.block {
             Block::Large(large) => **large = new,
@@ -215,6 +223,16 @@ impl Stored {
         self.digest
     }
 
+    /// That of the key's last change.
+    pub(super) fn mark(&self) -> Mark {
+        self.mark
+    }
+
+    /// The digest must cover the mark.
+    pub(super) fn set_mark(&mut self, mark: Mark) {
+        self.mark = mark;
+    }
+
     /// Borrows the value with its revisions.
     pub fn view(&self) -> ValueRef<'_> {
         ValueRef { value: self.value(), created: self.created(), version: self.version() }
@@ -260,7 +278,7 @@ impl Block {
     }
 }
 
-fn with_mark(created: u64, expiry: Option<Expiry>) -> u64 {
+fn with_expires_bit(created: u64, expiry: Option<Expiry>) -> u64 {
     created | if expiry.is_some() { EXPIRES } else { 0 }
 }
 

@@ -12,10 +12,12 @@ use super::clients::{Clients, NextEntry, Requester, delayed_forward, not_done, r
 use super::io::{Directive, RequestId};
 use super::log_time::Stamps;
 use super::machine::Machine;
+use synod_paxos::EntryKind;
 use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::Author;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Machine {
@@ -168,6 +170,7 @@ impl Machine {
         directives: &mut Vec<Directive>,
     ) {
         let age = self.replica.age(now);
+        self.watches.prepare(&mut self.state);
         self.watches.report(now, &self.state, age, has_room, directives);
     }
 
@@ -248,7 +251,13 @@ impl Machine {
             return None;
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
-        let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
+        // `changes-name-their-author`: a batch behind the upgrade must have the format of the new version.
+        let is_upgrading =
+            self.clients.writes.awaits(EntryKind::Version) && Capability::Details.is_in(self.settings.version);
+        let is_held = is_upgrading
+            || self.next_batch_at().is_some()
+            || self.leadership.holds_writes()
+            || !self.replica.has_window();
         if !self.clients.writes.can_propose(&self.clients.runner, &agreement) || is_held {
             return None;
         }

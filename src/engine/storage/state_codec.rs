@@ -3,7 +3,7 @@
 //! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, a lease, a key
 //! with its value, a collection, or an element of the preceding one. The order is that of [`crate::kv::snapshot`].
 //! Format 1 of snapshots has no clients and no keys that expire, collections and leases begin with format 3, and
-//! users and owners with format 5.
+//! users, owners and the times of changes with format 5.
 //!
 //! Not here: blocks, header and trailer of the file ([`crate::storage::snapshot`]).
 
@@ -13,7 +13,7 @@ use crate::kv::effect::ELEMENT_BYTES_MAX;
 use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, LeaseHead, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Done, Expiry, LeaseNumber, SessionRef, UserNumber};
+use crate::kv::{Done, Expiry, LeaseNumber, Mark, SessionRef, UserNumber};
 use synod_paxos::{Configuration, LogTime, Slot};
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
@@ -30,6 +30,8 @@ const KIND_ELEMENT: u8 = 9;
 const KIND_LEASE: u8 = 10;
 const KIND_USER: u8 = 11;
 const KIND_OWNER: u8 = 12;
+const KIND_LAST_CHANGE: u8 = 13;
+const KIND_MARK: u8 = 14;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -59,6 +61,14 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         ItemRef::Owner(owner) => {
             out.u8(KIND_OWNER);
             out.u16(owner.0);
+        }
+        ItemRef::LastChange { unix_ms } => {
+            out.u8(KIND_LAST_CHANGE);
+            out.u64(unix_ms);
+        }
+        ItemRef::Mark(mark) => {
+            out.u8(KIND_MARK);
+            out.u64(mark.word());
         }
         ItemRef::Session(head) => put_session(&head, &mut out),
         ItemRef::Client(head) => {
@@ -145,6 +155,8 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
             name: from.str8(USER_NAME_BYTES_MAX, "user name")?.into(),
         }),
         KIND_OWNER => Ok(Item::Owner(UserNumber(from.u16("owner")?))),
+        KIND_LAST_CHANGE => Ok(Item::LastChange { unix_ms: from.count("last change")? }),
+        KIND_MARK => Ok(Item::Mark(Mark::from_word(from.u64("mark")?))),
         KIND_SESSION => take_session(from).map(Item::Session),
         KIND_CLIENT => take_client(from).map(Item::Client),
         KIND_REPLY => take_reply(from, false),
@@ -304,6 +316,8 @@ mod tests {
             Item::Key { key: b"k".as_slice().into(), value: value.clone(), expiry: None },
             Item::Key { key: b"l".as_slice().into(), value, expiry: Some(Expiry::new(LogTime(9_000), 3)) },
             lease(LeaseNumber::LOADED_MAX),
+            Item::LastChange { unix_ms: 7 },
+            Item::Mark(Mark::from_word(u64::MAX)),
             Item::Collection {
                 key: b"m".as_slice().into(),
                 head: CollectionHead { kind: 1, created: 2, version: 3, expiry: None, elements: 1 },

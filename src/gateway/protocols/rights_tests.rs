@@ -93,7 +93,9 @@ fn next_query(last: Option<&Query>) -> Option<Query> {
         Some(Query::Leases(LeaseQuery::Keys { .. })) => LeaseQuery::OfKeys(vec![KEY]).into(),
         Some(Query::Leases(LeaseQuery::OfKeys(_))) => Query::Keys(vec![KEY]).at(1),
         Some(Query::At { query, .. }) if matches!(**query, Query::Keys(_)) => Query::Range(range).at(1),
-        Some(Query::At { .. }) => return None,
+        Some(Query::At { revision: 1, .. }) => Query::Range(range.with_details()).at(2),
+        // The revision at a time names no key.
+        Some(Query::At { .. } | Query::RevisionAt(_)) => return None,
     })
 }
 

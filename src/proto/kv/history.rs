@@ -48,7 +48,12 @@ impl Range {
     /// Asks a watch for previous values too. Read each change with [`KeyChange::transition`].
     #[must_use]
     pub fn with_previous(self) -> Range {
-        Range { content: RangeContent::Transitions, ..self }
+        match self.content {
+            RangeContent::Details | RangeContent::DetailedTransitions => {
+                Range { content: RangeContent::DetailedTransitions, ..self }
+            }
+            _ => Range { content: RangeContent::Transitions, ..self },
+        }
     }
 }
 

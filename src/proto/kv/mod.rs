@@ -3,7 +3,7 @@
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
 //!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types. [`history`]: old values.
-//! * [`author`]: the user of a write.
+//! * [`author`]: the user of a write. [`details`]: the time and user of a change. [`moment`]: times in the history.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -11,11 +11,13 @@ pub mod author;
 mod builders;
 pub mod command;
 pub mod decimal;
+pub mod details;
 pub mod effect;
 pub mod elements;
 pub mod history;
 pub mod lease;
 pub mod lock;
+pub mod moment;
 pub mod query;
 pub mod txn;
 pub mod typed;
@@ -25,10 +27,12 @@ pub use command::{
     Answer, Applied, Command, Done, EntryContent, Expect, Op, Part, Previous, Refusal, SessionRef, Stamp,
     TIMELINE_VERSION, ValueRef, Versioned, Writer,
 };
+pub use details::{ChangeCause, DetailedTransition, Details, Expires, Provenance};
 pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use elements::{ElementPage, Load};
 pub use history::Transition;
 pub use lease::{LeaseInfo, LeaseQuery};
+pub use moment::{Moment, Point};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
 pub use typed::TypedValue;

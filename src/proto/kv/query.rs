@@ -3,7 +3,9 @@
 //! Not here: how a node answers them (`pages`).
 
 use super::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
+use super::details::DETAILS_BYTES_MAX;
 use super::lease::LeaseQuery;
+use super::moment::Moment;
 use bytes::Bytes;
 
 /// Most keys in one [`Query::Keys`].
@@ -16,7 +18,8 @@ pub const PAGE_KEYS_MAX: usize = 10_000;
 pub const ENTRY_HEAD_BYTES: usize = 32;
 
 /// Upper bound on the bytes of an encoded page, unless its last entry has a large value.
-pub const PAGE_BYTES_MAX: usize = PAGE_BYTES + ENTRY_HEAD_BYTES + 2 * KEY_BYTES_MAX + SMALL_VALUE_BYTES_MAX + 64;
+pub const PAGE_BYTES_MAX: usize =
+    PAGE_BYTES + ENTRY_HEAD_BYTES + 2 * KEY_BYTES_MAX + DETAILS_BYTES_MAX + SMALL_VALUE_BYTES_MAX + 64;
 
 /// What a read asks for. One query is one read: all of its entries are from the same slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +38,16 @@ pub enum Query {
     },
     /// Version 3: leases, and the keys that are attached to them.
     Leases(LeaseQuery),
-    /// Version 4: keys as they were at a recent revision, without TTLs. A page may be empty and still have a next one.
+    /// Version 4: keys as they were at a recent revision. A page may be empty and still have a next one. Only a range with
+    /// details has TTLs: what would be left of them now, or 0.
     At {
         /// The revision.
         revision: u64,
         /// [`Query::Keys`] or [`Query::Range`].
         query: Box<Query>,
     },
+    /// Version 5: an empty page with the revision that the store had at a recent time.
+    RevisionAt(Moment),
 }
 
 /// A range of keys, and what to return of it.
@@ -75,6 +81,18 @@ pub enum RangeContent {
     /// Version 4, only for watches: every change has a value, also a removal, which encodes the key before and after it.
     /// See [`Range::with_previous`].
     Transitions,
+    /// Version 5: as `Tagged`, with details before each value. In a watch, a removal has them too. See
+    /// [`Range::with_details`].
+    Details,
+    /// Version 5: as `Transitions`, after the details of the change and those of the previous value.
+    DetailedTransitions,
+}
+
+impl RangeContent {
+    /// Whether a watch of it has previous values.
+    pub fn has_previous(self) -> bool {
+        matches!(self, RangeContent::Transitions | RangeContent::DetailedTransitions)
+    }
 }
 
 /// A part of the answer to a query.
@@ -160,6 +178,11 @@ impl Range {
         Some(range)
     }
 
+    /// Whether the bounds are those of [`Range::of_key`].
+    pub fn is_one_key(&self) -> bool {
+        !self.end.is_empty() && self.end == next_key(&self.start)
+    }
+
     /// Whether a key is within the bounds.
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= &*self.start && (self.end.is_empty() || key < &*self.end)
@@ -215,6 +238,7 @@ impl Query {
             Query::Keys(keys) => keys_from(keys, &next, page).map(Query::Keys),
             Query::Range(range) => range.resume(next, page).map(Query::Range),
             Query::At { revision, query } => query.after(page).map(|query| query.at(*revision)),
+            Query::RevisionAt(_) => None,
             Query::Leases(query) => query.resume(next, page).map(Query::Leases),
             Query::Changes { range, after } => {
                 Some(Query::Changes { range: Range { start: next, ..range.clone() }, after: *after })

@@ -59,7 +59,8 @@ pub fn tagged(collection: Option<u8>, value: &[u8]) -> Bytes {
     out.into()
 }
 
-pub(super) fn push_tagged(collection: Option<u8>, value: &[u8], out: &mut Vec<u8>) {
+/// Appends the same.
+pub fn push_tagged(collection: Option<u8>, value: &[u8], out: &mut Vec<u8>) {
     match collection {
         Some(kind) => out.extend([COLLECTION_TAG, kind]),
         None => {

@@ -12,7 +12,7 @@ use super::key_value::{put_key, put_value, take_key, take_value};
 use super::request::{WriteBody, WritePart};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
-use crate::kv::{Command, Expect, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
+use crate::kv::{Command, Expect, LeaseQuery, Moment, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
 
@@ -59,12 +59,16 @@ const QUERY_LEASES: u8 = 4;
 const QUERY_LEASE_KEYS: u8 = 5;
 const QUERY_LEASES_OF_KEYS: u8 = 6;
 const QUERY_AT: u8 = 7;
+const QUERY_REVISION_AT_DATE: u8 = 8;
+const QUERY_REVISION_AGO: u8 = 9;
 
 const CONTENT_VALUES: u8 = 1;
 const CONTENT_KEYS: u8 = 2;
 const CONTENT_COUNT: u8 = 3;
 const CONTENT_TAGGED: u8 = 4;
 const CONTENT_TRANSITIONS: u8 = 5;
+const CONTENT_DETAILS: u8 = 6;
+const CONTENT_DETAILED_TRANSITIONS: u8 = 7;
 
 const FLAG_WANT_PREVIOUS: u8 = 1;
 const FLAG_IF_ABSENT: u8 = 2;
@@ -455,6 +459,14 @@ fn put_query(query: &Query, out: &mut Writer<'_>) {
             out.u64(*revision);
             put_query(query, out);
         }
+        Query::RevisionAt(Moment::Date(unix_ms)) => {
+            out.u8(QUERY_REVISION_AT_DATE);
+            out.u64(*unix_ms);
+        }
+        Query::RevisionAt(Moment::Ago(ms)) => {
+            out.u8(QUERY_REVISION_AGO);
+            out.u64(*ms);
+        }
         Query::Leases(LeaseQuery::Range(range)) => {
             out.u8(QUERY_LEASES);
             put_range(range, out);
@@ -492,6 +504,8 @@ fn put_range(range: &Range, out: &mut Writer<'_>) {
         RangeContent::Count => CONTENT_COUNT,
         RangeContent::Tagged => CONTENT_TAGGED,
         RangeContent::Transitions => CONTENT_TRANSITIONS,
+        RangeContent::Details => CONTENT_DETAILS,
+        RangeContent::DetailedTransitions => CONTENT_DETAILED_TRANSITIONS,
     });
     out.flag(range.reverse);
 }
@@ -509,6 +523,8 @@ fn take_query(from: &mut Reader<'_>) -> Result<Query, DecodeError> {
                 byte => return Err(DecodeError::Unknown { field: "query", byte }),
             }
         }
+        QUERY_REVISION_AT_DATE => Query::RevisionAt(Moment::Date(from.u64("date")?)),
+        QUERY_REVISION_AGO => Query::RevisionAt(Moment::Ago(from.u64("time ago")?)),
         QUERY_LEASES => Query::Leases(LeaseQuery::Range(take_range(from)?)),
         QUERY_LEASE_KEYS => Query::Leases(LeaseQuery::Keys { lease: take_key(from)?, start: take_key(from)? }),
         QUERY_LEASES_OF_KEYS => Query::Leases(LeaseQuery::OfKeys(take_keys(from)?)),
@@ -527,6 +543,8 @@ fn take_range(from: &mut Reader<'_>) -> Result<Range, DecodeError> {
             CONTENT_COUNT => RangeContent::Count,
             CONTENT_TAGGED => RangeContent::Tagged,
             CONTENT_TRANSITIONS => RangeContent::Transitions,
+            CONTENT_DETAILS => RangeContent::Details,
+            CONTENT_DETAILED_TRANSITIONS => RangeContent::DetailedTransitions,
             byte => return Err(DecodeError::Unknown { field: "content", byte }),
         },
         reverse: from.flag("reverse")?,

@@ -5,7 +5,7 @@
 //! node that has it.
 
 use super::request::{Request, RequestOp};
-use crate::kv::{Op, Query, Range, RangeContent};
+use crate::kv::{Op, Query, RangeContent};
 use crate::versions::Capability;
 
 impl Request {
@@ -38,7 +38,7 @@ impl RequestOp {
             RequestOp::Write(op) => of_write(op),
             RequestOp::WriteOnce { op, .. } => of_write(op).max(Capability::WritesWithoutSession),
             RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => of_query(query),
-            RequestOp::Watch { range, .. } => of_range(range).max(Capability::Watches),
+            RequestOp::Watch { range, .. } => range.content.needs().max(Capability::Watches),
             RequestOp::Unwatch { .. } => Capability::Watches,
             RequestOp::FinishUpgrade => Capability::Upgrades,
             RequestOp::Nodes => Capability::NodeList,
@@ -64,17 +64,22 @@ fn of_write(op: &Op) -> Capability {
 fn of_query(query: &Query) -> Capability {
     match query {
         Query::Keys(_) => Capability::Queries,
-        Query::Range(range) | Query::Changes { range, .. } => of_range(range),
+        Query::Range(range) | Query::Changes { range, .. } => range.content.needs(),
         Query::Leases(_) => Capability::Leases,
+        Query::RevisionAt(_) => Capability::Details,
         Query::At { query, .. } => of_query(query).max(Capability::History),
     }
 }
 
-fn of_range(range: &Range) -> Capability {
-    match range.content {
-        RangeContent::Values | RangeContent::Keys | RangeContent::Count => Capability::Queries,
-        RangeContent::Tagged => Capability::Collections,
-        RangeContent::Transitions => Capability::History,
+impl RangeContent {
+    /// The capability of nodes that know it.
+    pub fn needs(self) -> Capability {
+        match self {
+            RangeContent::Values | RangeContent::Keys | RangeContent::Count => Capability::Queries,
+            RangeContent::Tagged => Capability::Collections,
+            RangeContent::Transitions => Capability::History,
+            RangeContent::Details | RangeContent::DetailedTransitions => Capability::Details,
+        }
     }
 }
 

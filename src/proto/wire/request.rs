@@ -11,7 +11,7 @@ use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
 use crate::kv::txn::{ACTIONS_MAX, Description, Operation, TTL_MS_MAX, TXN_BYTES_MAX};
 use crate::kv::{
-    Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, Versioned, Writer,
+    Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, SessionRef, Test, Ttl, Txn, Versioned, Writer,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -258,9 +258,10 @@ impl RequestOp {
         }
     }
 
-    /// Whether it is a [`Query::At`].
+    /// Whether it is a [`Query::At`] or a [`Query::RevisionAt`].
     pub fn is_old_read(&self) -> bool {
-        matches!(self, RequestOp::Query(Query::At { .. }) | RequestOp::QueryStale { query: Query::At { .. }, .. })
+        let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = self else { return false };
+        matches!(query, Query::At { .. } | Query::RevisionAt(_))
     }
 
     /// Whether the replying node answers from its own state.
@@ -386,9 +387,10 @@ fn check_query(query: &Query) -> Result<(), (Code, String)> {
         Query::At { revision, query } if matches!(**query, Query::Keys(_) | Query::Range(_)) => {
             check_query(query).and_then(|()| check_counter("revision", *revision))
         }
+        Query::RevisionAt(_) => Ok(()),
         Query::At { .. } => Err((Code::BadRequest, "only keys and ranges can be read at a revision".into())),
         Query::Range(range) | Query::Changes { range, .. } | Query::Leases(LeaseQuery::Range(range))
-            if range.content == RangeContent::Transitions =>
+            if range.content.has_previous() =>
         {
             Err((Code::BadRequest, "only a watch can ask for previous values".into()))
         }

@@ -10,6 +10,7 @@ mod actions;
 mod effects;
 mod leases;
 mod loads;
+mod provenance;
 mod queries;
 mod view;
 
@@ -17,10 +18,11 @@ pub(super) use view::PlainView;
 
 use bytes::Bytes;
 use leases::{Lease, LeaseEvents};
+use provenance::Provenances;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, Slot};
-use synod_proto::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
+use synod_proto::kv::{Answer, ChangeCause, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
 
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +67,9 @@ pub(super) struct Expected {
     /// The leases after each slot that changed them.
     past_leases: Vec<(Slot, Vec<Lease>)>,
     pub(super) lease_events: LeaseEvents,
+    /// The leases that the running write has revoked.
+    revoked: BTreeSet<Bytes>,
+    pub(super) provenances: Provenances,
     /// Later parts of loads that were written, and that met another version.
     pub(super) continued_loads: u64,
     pub(super) overtaken_loads: u64,
@@ -90,6 +95,7 @@ impl Expected {
         }
         (self.ballot, self.log_time) = (stamp.ballot, self.log_time.max(stamp.time));
         self.unix_ms = content.unix_ms().unwrap_or(0);
+        self.provenances.begin(content);
         let expiries = self.present.iter().filter_map(|(key, item)| {
             let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))
@@ -99,6 +105,7 @@ impl Expected {
         let mut due: Vec<_> = expiries.chain(leases).collect();
         due.sort_unstable();
         for (_, is_lease, _, _, name) in due {
+            self.provenances.timeout = Some(if is_lease { ChangeCause::LeaseEnd } else { ChangeCause::Expiry });
             if is_lease {
                 self.expire_lease(&name);
             } else {
@@ -106,6 +113,7 @@ impl Expected {
                 self.set(&name, None);
             }
         }
+        self.provenances.timeout = None;
         true
     }
 
@@ -120,6 +128,7 @@ impl Expected {
     /// The answer of a write that runs in the present entry.
     pub(super) fn run(&mut self, op: &Op) -> Done {
         self.new_ttls.clear();
+        self.revoked.clear();
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle => Answer::Never,
@@ -173,6 +182,7 @@ impl Expected {
     }
 
     fn set(&mut self, key: &Bytes, item: Option<Item>) {
+        self.note_provenance(key, item.as_ref());
         let expiry_of = |item: Option<&Item>| Some(item?.expiry?.0);
         if expiry_of(item.as_ref()) != expiry_of(self.present.get(key)) {
             self.new_ttls.insert(key.clone());

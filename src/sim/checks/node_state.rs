@@ -151,14 +151,17 @@ impl Checks {
                     format!("slot {slot} takes effect, although a higher ballot than {} was applied", stamp.ballot);
                 return fail("void-older-ballots", text);
             }
-            let commands = content.commands().iter().zip(&outcomes);
-            let checked = commands.map(|(command, outcome)| {
+            let commands = content.commands().iter().zip(&outcomes).enumerate();
+            let checked = commands.map(|(index, (command, outcome))| {
                 let is_first = check_runs_once(&mut self.done, slot, command, outcome)?;
                 let Applied::Done(done) = outcome else { return Ok(()) };
                 if !is_first {
                     return Ok(());
                 }
                 self.programs.check(slot, command, &self.expected)?;
+                if let Some(mistake) = self.expected.provenances.begin_write(index, command.writer.id()) {
+                    return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
+                }
                 let expected = self.expected.run(&command.op);
                 if expected != *done {
                     let op = narrate::commands(std::slice::from_ref(command));

@@ -119,6 +119,13 @@ impl Checks {
         }
     }
 
+    /// A node has admitted a request of this user.
+    pub(crate) fn on_sender(&mut self, request: &Request, user: String) {
+        if let Some(writer) = request.writer() {
+            self.expected.provenances.on_sent(writer.id(), user);
+        }
+    }
+
     /// A node replies to a client.
     ///
     /// # Errors

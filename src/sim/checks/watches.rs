@@ -29,8 +29,17 @@ impl Checks {
         let after = position.after;
         position.after = after.max(list.revision);
         let expected = self.expected.changes_within(&position.range, after, list.revision);
+        let content = position.range.content;
+        let plain = |change: &KeyChange| match content {
+            RangeContent::Details | RangeContent::DetailedTransitions => self.expected.without_details(change, content),
+            _ => Ok(change.clone()),
+        };
+        let changes = match list.changes.iter().map(plain).collect::<Result<Vec<_>, _>>() {
+            Ok(changes) => changes,
+            Err(mistake) => return fail("changes-name-their-author", format!("{who} is told that {mistake}")),
+        };
         let is_known = list.revision <= self.expected.summary().1;
-        if is_known && list.changes == expected {
+        if is_known && changes == expected {
             return Ok(());
         }
         let short = |changes: &[KeyChange]| -> Vec<String> {
@@ -62,7 +71,7 @@ impl Checks {
 }
 
 impl Expected {
-    /// The changes of a range after one revision and up to another.
+    /// The changes of a range after one revision and up to another, without details.
     fn changes_within(&self, range: &Range, after: u64, upto: u64) -> Vec<KeyChange> {
         let first = self.changes.partition_point(|(at, ..)| *at <= after);
         let changes = self.changes[first..].iter().take_while(|(at, ..)| *at <= upto);
@@ -71,11 +80,15 @@ impl Expected {
             revision: *revision,
             key: key.clone(),
             value: match (range.content, value) {
-                (RangeContent::Transitions, _) => Some(self.transition(key, *revision)),
+                (RangeContent::Transitions | RangeContent::DetailedTransitions, _) => {
+                    Some(self.transition(key, *revision))
+                }
                 (_, None) => None,
                 (RangeContent::Values, Some((_, value))) => Some(value.clone()),
-                (RangeContent::Tagged, Some((Some(kind), _))) => Some(vec![1, *kind].into()),
-                (RangeContent::Tagged, Some((None, value))) => Some([&[0], &value[..]].concat().into()),
+                (RangeContent::Tagged | RangeContent::Details, Some((Some(kind), _))) => Some(vec![1, *kind].into()),
+                (RangeContent::Tagged | RangeContent::Details, Some((None, value))) => {
+                    Some([&[0], &value[..]].concat().into())
+                }
                 (RangeContent::Keys | RangeContent::Count, Some(_)) => Some(Default::default()),
             },
         });

@@ -259,7 +259,7 @@ pub(crate) fn of_query(query: &Query) -> Value {
             json!({ "keys_of": value_of(lease), "start": value_of(start) })
         }
         // No script asks for this, and the checker does not know it.
-        Query::Leases(LeaseQuery::OfKeys(_)) | Query::At { .. } => Value::Null,
+        Query::Leases(LeaseQuery::OfKeys(_)) | Query::At { .. } | Query::RevisionAt(_) => Value::Null,
         Query::Range(range) => of_range(range),
         Query::Changes { range, after } => {
             let mut object = of_range(range);
@@ -281,7 +281,11 @@ fn of_range(range: &Range) -> Value {
         object["reverse"] = json!(true);
     }
     match range.content {
-        RangeContent::Values | RangeContent::Tagged | RangeContent::Transitions => {}
+        RangeContent::Values
+        | RangeContent::Tagged
+        | RangeContent::Transitions
+        | RangeContent::Details
+        | RangeContent::DetailedTransitions => {}
         RangeContent::Keys => object["only"] = json!("keys"),
         RangeContent::Count => object["only"] = json!("count"),
     }

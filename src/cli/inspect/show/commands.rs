@@ -6,8 +6,8 @@ use synod_command::render::{action_json, json as served_json, put_bytes};
 use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use synod_proto::kv::txn::{Description, Operation, Written};
 use synod_proto::kv::{
-    Action, Answer, Author, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous,
-    Query, Range, RangeContent, Test, Ttl, Writer,
+    Action, Answer, Author, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Moment, Op,
+    Previous, Query, Range, RangeContent, Test, Ttl, Writer,
 };
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
@@ -265,6 +265,8 @@ fn put_range(fields: &mut Map<String, Value>, range: &Range) {
         RangeContent::Count => "count",
         RangeContent::Tagged => "tagged",
         RangeContent::Transitions => "transitions",
+        RangeContent::Details => "details",
+        RangeContent::DetailedTransitions => "detailed_transitions",
     };
     fields.insert("content".into(), content.into());
     fields.insert("reverse".into(), range.reverse.into());
@@ -280,6 +282,8 @@ fn query(name: &str, of: &Query) -> Map<String, Value> {
             fields = query(name, inner);
             fields.insert("at".into(), (*revision).into());
         }
+        Query::RevisionAt(Moment::Date(unix_ms)) => drop(fields.insert("at_unix_ms".into(), (*unix_ms).into())),
+        Query::RevisionAt(Moment::Ago(ms)) => drop(fields.insert("ago_ms".into(), (*ms).into())),
         Query::Leases(LeaseQuery::Range(range)) => put_range(&mut fields, range),
         Query::Leases(LeaseQuery::Keys { lease, start }) => {
             put_bytes(&mut fields, "lease", lease);

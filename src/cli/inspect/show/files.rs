@@ -78,6 +78,8 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
         Item::Configuration(of) => ("CONFIGURATION", configuration(of)),
         Item::User { number, name } => ("USER", json!({ "user_number": number.0, "user": name })),
         Item::Owner(number) => ("OWNER", json!({ "user_number": number.0 })),
+        Item::LastChange { unix_ms } => ("LAST_CHANGE", json!({ "unix_ms": unix_ms })),
+        Item::Mark(mark) => ("MARK", json!({ "unix_ms": mark.unix_ms(), "user_number": mark.user().0 })),
         Item::Session(head) => ("SESSION", session_head(head)),
         Item::Client(head) => ("CLIENT", {
             json!({

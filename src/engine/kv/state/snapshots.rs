@@ -43,7 +43,12 @@ impl State {
         self.sessions.begin_cut(self.applied);
         self.clients.begin_cut(self.applied);
         self.store.begin_cut();
-        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone(), self.users.len()));
+        self.snapshot = Some(SnapshotCursor::new(
+            summary,
+            self.configurations.clone(),
+            self.store.calendar.last_change_ms(),
+            self.users.len(),
+        ));
         summary
     }
 
@@ -63,7 +68,7 @@ impl State {
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
         let cursor = self.snapshot.as_mut().expect("a snapshot was begun");
-        if cursor.advance_configurations(give)
+        if cursor.advance_head(give)
             || cursor.advance_users(&self.users, bytes_max, give)
             || cursor.advance(&mut self.sessions, &mut self.clients, &mut self.store, bytes_max, give)
         {

@@ -5,20 +5,26 @@
 use super::attempt::Connection;
 use super::reply::{Requester, refuse, wrong_type};
 use crate::kv::query::PAGE_BYTES;
-use crate::kv::{Done, Filled, OldRead, Query, State};
+use crate::kv::{Done, Filled, Moment, NoRevision, OldRead, Point, Query, State};
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
+use synod_proto::kv::details::format_date;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Served};
 
 const READS_MAX: usize = 64;
 /// Records that one turn examines. A simulation with smaller pages gets fewer in proportion.
 const TURN_RECORDS_MAX: usize = 10_000;
+/// A date may be this far ahead of the node's clock, in milliseconds, because the client's clock may be.
+const AHEAD_MS_MAX: u64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct OldReads {
     waiting: VecDeque<Waiting>,
     records_left: usize,
     page_bytes: usize,
+    /// This node's wall clock.
+    unix_ms: u64,
 }
 
 #[derive(Debug)]
@@ -32,14 +38,15 @@ pub(super) struct Waiting {
 
 impl OldReads {
     pub(super) fn new(page_bytes: usize) -> OldReads {
-        OldReads { waiting: VecDeque::new(), records_left: 1, page_bytes }
+        OldReads { waiting: VecDeque::new(), records_left: 1, page_bytes, unix_ms: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    pub(super) fn on_turn(&mut self) {
+    pub(super) fn on_turn(&mut self, unix_ms: u64) {
+        self.unix_ms = unix_ms;
         self.records_left = (TURN_RECORDS_MAX * self.page_bytes).div_ceil(PAGE_BYTES);
     }
 
@@ -47,11 +54,15 @@ impl OldReads {
     pub(super) fn push(
         &mut self,
         (requester, deadline): (Requester, Time),
-        (revision, query): (u64, &Query),
+        (point, query): (Point, Query),
         age_ms: Option<u32>,
         state: &State,
     ) -> Result<(), Outcome> {
         let current = state.revision();
+        let revision = match point {
+            Point::Revision(revision) => revision,
+            Point::Time(moment) => self.revision_at(moment, state)?,
+        };
         let (code, words) = match age_ms {
             Some(_) if revision > current => {
                 (Code::NotCaughtUp, format!("this node is at revision {current}, before {revision}"))
@@ -61,10 +72,39 @@ impl OldReads {
             }
             _ if !self.admits(requester) => (Code::Busy, "too many reads at old revisions are in progress".into()),
             _ => {
-                let read = OldRead::new(revision, query.clone());
+                let read = OldRead::new(revision, query, self.unix_ms);
                 self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
                 return Ok(());
             }
+        };
+        Err(refuse(code, words))
+    }
+
+    fn revision_at(&self, moment: Moment, state: &State) -> Result<u64, Outcome> {
+        let unix_ms = match moment {
+            Moment::Date(unix_ms) => unix_ms,
+            Moment::Ago(ms) => self.unix_ms.saturating_sub(ms),
+        };
+        let (code, words) = match state.revision_at(unix_ms) {
+            _ if !state.has(Capability::Details) => (
+                Code::NotSupported,
+                format!("changes have no times in version {} of the protocol, so name a revision", state.version()),
+            ),
+            _ if unix_ms > self.unix_ms.max(state.last_change_ms()).saturating_add(AHEAD_MS_MAX) => (
+                Code::BadRequest,
+                format!("{} is in the future: it is {}", format_date(unix_ms), format_date(self.unix_ms)),
+            ),
+            Ok(revision) => return Ok(revision),
+            Err(NoRevision::Compacted) => {
+                return Err(Outcome::Done(Served::Compacted { after: state.oldest_revision() }));
+            }
+            Err(NoRevision::Untimed) => (
+                Code::BadRequest,
+                format!(
+                    "the changes up to {} are from an earlier release and have no times, so name a revision",
+                    format_date(unix_ms)
+                ),
+            ),
         };
         Err(refuse(code, words))
     }

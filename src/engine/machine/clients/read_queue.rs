@@ -11,7 +11,7 @@
 
 use super::attempt::Attempt;
 use super::reply::Requester;
-use crate::kv::Query;
+use crate::kv::{Point, Query};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
@@ -39,11 +39,14 @@ pub(super) enum Lookup {
 }
 
 impl Lookup {
-    /// The revision and the query of a read at an old revision.
-    pub(super) fn old(&self) -> Option<(u64, &Query)> {
+    /// The point and the query of a read of the past.
+    pub(super) fn old(&self) -> Option<(Point, Query)> {
         let Lookup::Query(query) = self else { return None };
-        let Query::At { revision, query } = &**query else { return None };
-        Some((*revision, query))
+        match &**query {
+            Query::At { revision, query } => Some((Point::Revision(*revision), (**query).clone())),
+            Query::RevisionAt(moment) => Some((Point::Time(*moment), Query::Keys(Vec::new()))),
+            _ => None,
+        }
     }
 }
 

@@ -89,10 +89,10 @@ impl Reads {
         self.queue.push_stale(read, at_least);
     }
 
-    /// A turn begins.
-    pub(super) fn on_turn(&mut self, now: Time) {
+    /// A turn begins. `unix_ms`: this node's wall clock.
+    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.exports.on_turn(now);
-        self.old.on_turn();
+        self.old.on_turn(unix_ms);
         self.work_left = WORK_MAX;
     }
 
@@ -474,10 +474,12 @@ impl Reads {
 
 /// The work that a query has taken, in keys. A range or a list of changes may have gone through more keys than it shows.
 fn work_of(query: &Query, page: &Page) -> usize {
-    let Query::Keys(keys) = query else {
-        return PAGE_KEYS_MAX;
+    let keys = match query {
+        Query::Keys(keys) => keys.len(),
+        Query::Range(range) if range.is_one_key() => 1,
+        _ => return PAGE_KEYS_MAX,
     };
-    work_in(keys.len(), page.entries.iter().map(|entry| entry.value.value.len()).sum())
+    work_in(keys, page.entries.iter().map(|entry| entry.value.value.len()).sum())
 }
 
 fn work_in(keys: usize, bytes: usize) -> usize {
@@ -486,8 +488,13 @@ fn work_in(keys: usize, bytes: usize) -> usize {
 
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
-    matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_) | Query::At { .. }))
-        && state.has_expiry_backlog()
+    let Lookup::Query(query) = what else { return false };
+    state.has_expiry_backlog()
+        && match &**query {
+            Query::Keys(_) | Query::At { .. } | Query::RevisionAt(_) => false,
+            Query::Range(range) => !range.is_one_key(),
+            Query::Changes { .. } | Query::Leases(_) => true,
+        }
 }
 
 fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {

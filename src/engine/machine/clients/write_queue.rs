@@ -205,6 +205,7 @@ fn query_bytes(query: &Query) -> usize {
         Query::Range(range) | Query::Changes { range, .. } | Query::Leases(LeaseQuery::Range(range)) => {
             range.start.len() + range.end.len() + size_of::<Query>()
         }
+        Query::RevisionAt(_) => size_of::<Query>(),
         Query::At { query, .. } => query_bytes(query) + size_of::<Query>(),
         Query::Leases(LeaseQuery::Keys { lease, start }) => lease.len() + start.len() + size_of::<Query>(),
     }

@@ -15,6 +15,7 @@
 //! Not here: the changes themselves (`kv::changes`), and the client that goes on at another node (`client`).
 
 mod contact;
+mod listing;
 mod progress;
 mod ranges;
 #[cfg(test)]
@@ -22,17 +23,15 @@ mod tests;
 
 use super::clients::not_done;
 use super::io::{Directive, RequestId};
-use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
-use bytes::Bytes;
+use crate::kv::{KeyChange, KeyChanges, Range, Recorded, State};
 use contact::Contact;
+use listing::{Listed, Source, known_after};
 use progress::Progress;
 use ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::history::{TRANSITION_HEAD_BYTES, encode_transition};
-use synod_proto::kv::typed::tagged;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
@@ -51,6 +50,8 @@ const TURN_BYTES_MAX: usize = 8 << 20;
 /// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
 /// fall behind.
 const TURN_CHANGES_MAX: usize = 30_000;
+/// Records of the history that one turn links for watches with previous values.
+const TURN_LINKS_MAX: usize = 10_000;
 /// Limit for the progress reports in one turn.
 const TURN_PROGRESS_MAX: usize = 2_000;
 
@@ -74,6 +75,8 @@ pub(super) struct Watches {
     has_more: bool,
     /// The next turn begins with this watch, if it is behind.
     next_behind: RequestId,
+    /// A watch waits for a part of the history to be linked.
+    needs_links: bool,
 }
 
 #[derive(Debug)]
@@ -104,6 +107,7 @@ struct Reports<'a> {
     page_bytes: usize,
     bytes: usize,
     changes_left: usize,
+    needs_links: bool,
 }
 
 /// What a watch that is behind does next.
@@ -129,6 +133,7 @@ impl Watches {
             page_bytes,
             has_more: false,
             next_behind: FIRST,
+            needs_links: false,
         }
     }
 
@@ -258,6 +263,13 @@ impl Watches {
         self.watches.iter().map(|(id, watch)| (*id, &watch.range))
     }
 
+    /// Does the work on the history that the last [`Watches::report`] had to wait for.
+    pub(super) fn prepare(&mut self, state: &mut State) {
+        if std::mem::take(&mut self.needs_links) {
+            state.link_history(TURN_LINKS_MAX);
+        }
+    }
+
     /// Reports the changes that were applied since the last call. `age`: how old the applied state may be, if that is
     /// known. `has_room`: whether a connection takes further output.
     pub(super) fn report(
@@ -283,6 +295,7 @@ impl Watches {
             page_bytes: self.page_bytes,
             bytes: 0,
             changes_left: TURN_CHANGES_MAX,
+            needs_links: false,
         };
         while let Some((_, id)) = self.ahead.first().filter(|(known, _)| *known <= state.revision()) {
             self.behind.insert(*id);
@@ -294,6 +307,7 @@ impl Watches {
         self.has_more = false;
         if !self.behind.is_empty() {
             self.catch_up(&mut reports);
+            self.needs_links = reports.needs_links;
         }
         if self.contact.is_lost() {
             let free = self.watches.iter().filter(|(_, watch)| !watch.is_pinned);
@@ -334,10 +348,16 @@ impl Watches {
         let bytes_max = TURN_BYTES_MAX / if self.behind.is_empty() { 1 } else { 2 };
         for (id, changes) in news {
             let range = &self.watches[&id].range;
-            let bytes: usize = changes.iter().map(|change| change_bytes(change, range.content, reports.state)).sum();
-            let fits = bytes <= reports.page_bytes && before >= known_after(range, reports.state);
-            if fits && reports.bytes < bytes_max && reports.has_room(id.connection) {
-                let news = changes.into_iter().map(|change| key_change(change, range, reports.state)).collect();
+            let state = reports.state;
+            let listed: Option<Vec<Listed<'_>>> =
+                changes.into_iter().map(|change| Source::Recent(change).list(range.content, state)).collect();
+            if let Some(listed) = listed
+                && listed.iter().map(Listed::bytes).sum::<usize>() <= reports.page_bytes
+                && before >= known_after(range, state)
+                && reports.bytes < bytes_max
+                && reports.has_room(id.connection)
+            {
+                let news = listed.into_iter().map(|change| change.into_change(state)).collect();
                 reports.send(id, self.reported, news);
             } else {
                 self.fall_behind(id, before);
@@ -418,7 +438,7 @@ impl Watches {
                     self.has_more = true;
                 }
                 // A reader of the history must learn that it has all of it.
-                let ends_history = revision == now_at && watch.range.content == RangeContent::Transitions;
+                let ends_history = revision == now_at && watch.range.content.has_previous();
                 if is_new || ends_history || !news.is_empty() {
                     reports.send(id, revision, news);
                 }
@@ -448,9 +468,8 @@ impl Watch {
     fn next(&self, position: u64, reports: &mut Reports<'_>) -> Next {
         let state = reports.state;
         reports.changes_left = reports.changes_left.saturating_sub(1);
-        let after = known_after(&self.range, state);
-        let Some(changes) = state.changes_after(position).filter(|_| position >= after) else {
-            return Next::Compacted { after };
+        let Some(changes) = listing::changes_after(position, &self.range, state) else {
+            return Next::Compacted { after: known_after(&self.range, state) };
         };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let revision_bytes_max =
@@ -458,17 +477,23 @@ impl Watch {
         // The revision that is being read, the changes found before it, and its bytes.
         let (mut revision, mut whole, mut revision_bytes) = (position, 0, 0);
         for change in changes {
-            if change.revision() != revision {
+            let (changed_at, key) = change.position();
+            if changed_at != revision {
                 if bytes >= reports.page_bytes || reports.changes_left == 0 {
                     return Next::Report(found, revision);
                 }
-                (revision, whole, revision_bytes) = (change.revision(), found.len(), 0);
+                (revision, whole, revision_bytes) = (changed_at, found.len(), 0);
             }
             reports.changes_left = reports.changes_left.saturating_sub(1);
-            if !self.range.contains(change.key()) {
+            if !self.range.contains(key) {
                 continue;
             }
-            let change_bytes = change_bytes(change, self.range.content, state);
+            let Some(change) = change.list(self.range.content, state) else {
+                reports.needs_links = true;
+                found.truncate(whole);
+                return Next::Report(found, revision - 1);
+            };
+            let change_bytes = change.bytes();
             (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
             if revision_bytes > revision_bytes_max {
                 if whole == 0 {
@@ -477,7 +502,7 @@ impl Watch {
                 found.truncate(whole);
                 return Next::Report(found, revision - 1);
             }
-            found.push(key_change(change, &self.range, state));
+            found.push(change.into_change(state));
         }
         Next::Report(found, state.revision())
     }
@@ -525,38 +550,6 @@ fn last_of(connection: u64) -> RequestId {
 
 fn watch_bytes(range: &Range) -> usize {
     WATCH_BYTES + 2 * (range.start.len() + range.end.len())
-}
-
-/// The revision after which the node has all that a watch of `range` reports.
-fn known_after(range: &Range, state: &State) -> u64 {
-    let oldest = if range.content == RangeContent::Transitions { state.oldest_revision() } else { 0 };
-    state.changes_known_after().max(oldest)
-}
-
-fn change_bytes(change: &Recorded, content: RangeContent, state: &State) -> usize {
-    let value_bytes = match content {
-        RangeContent::Values | RangeContent::Tagged => change.value().map_or(0, Bytes::len),
-        RangeContent::Keys | RangeContent::Count => 0,
-        RangeContent::Transitions => state
-            .transition(change)
-            .iter()
-            .flatten()
-            .fold(TRANSITION_HEAD_BYTES, |sum, key| sum + key.value.value.len()),
-    };
-    size_of::<KeyChange>() + change.key().len() + value_bytes
-}
-
-fn key_change(change: &Recorded, range: &Range, state: &State) -> KeyChange {
-    let value = match range.content {
-        RangeContent::Values => change.value().cloned(),
-        RangeContent::Tagged => change.value().map(|value| tagged(change.collection(), value)),
-        RangeContent::Keys | RangeContent::Count => change.value().map(|_| Bytes::new()),
-        RangeContent::Transitions => {
-            let [previous, current] = state.transition(change);
-            Some(encode_transition(previous, current))
-        }
-    };
-    KeyChange { revision: change.revision(), key: Bytes::copy_from_slice(change.key()), value }
 }
 
 fn answer(id: RequestId, outcome: Outcome) -> Directive {

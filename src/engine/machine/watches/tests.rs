@@ -2,6 +2,7 @@ use super::*;
 use crate::kv::query::PAGE_BYTES;
 use crate::kv::testing::{ClientLog, put_of};
 use crate::kv::{Action, Op, Ttl, Txn};
+use bytes::Bytes;
 use fastrand::Rng;
 use synod_proto::wire::Served;
 
@@ -373,4 +374,24 @@ fn deleting_more_than_the_history_holds_ends_only_watches_with_previous_values()
     let told = report(&mut watches, Time::ZERO, &log.state, None);
     assert_eq!(told[0], (1, Served::Compacted { after: 101 }));
     assert!(matches!(&told[1], (2, Served::Changes(list)) if list.changes.len() == 100));
+}
+
+#[test]
+fn a_watch_with_previous_values_reaches_as_far_back_as_an_old_read() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    log.state.set_history_budget(crate::kv::HISTORY_BYTES);
+    ["one", "two"].into_iter().for_each(|value| drop(log.write(put_of("k", value))));
+    transact(&mut log, vec![Action::del("k")]);
+    (0..40).for_each(|key| drop(log.write(put_of(key.to_string(), vec![0; 1 << 20]))));
+    assert!(log.state.changes_known_after() > 3 && log.state.oldest_revision() == 0);
+    begin(&mut watches, id(1, 1), Range::of_key("k").with_previous(), 0, &log.state);
+    let mut values = Vec::new();
+    for _ in 0..2 {
+        watches.prepare(&mut log.state);
+        for (_, served) in report(&mut watches, Time::ZERO, &log.state, None) {
+            let Served::Changes(list) = served else { panic!("{served:?}") };
+            values.extend(list.changes.iter().map(|change| change.transition().unwrap().change.value));
+        }
+    }
+    assert_eq!(values, [Some("\0one".into()), Some("\0two".into()), None]);
 }

@@ -90,8 +90,9 @@ pub(in crate::storage) fn state_of_version_5(keys: u64, value_bytes: usize) -> S
     let stamp = Stamp { time: LogTime(11), ballot: state.timeline().ballot, latest_unix_ms: 0 };
     state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(5), &mut Vec::new());
     let writer = Writer::Client { id: 10, valid_until: LogTime(5_000) };
-    let commands = vec![Command::<Bytes> { writer, number: 1, low: 1, op: Op::Settle }];
-    let content = EntryContent::Authored { unix_ms: 0, commands, authors: vec![state.author("ann")] };
+    let commands = vec![Command::<Bytes> { writer, number: 1, low: 1, op: put("marked", "v") }];
+    let content =
+        EntryContent::Authored { unix_ms: crate::kv::testing::UNIX_MS, commands, authors: vec![state.author("ann")] };
     state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
     state
 }

@@ -115,8 +115,14 @@ pub(super) fn command_of_client() -> impl Strategy<Value = Command> {
 }
 
 fn range() -> BoxedStrategy<Range> {
-    let content =
-        select(vec![RangeContent::Values, RangeContent::Keys, RangeContent::Count, RangeContent::Transitions]);
+    let content = select(vec![
+        RangeContent::Values,
+        RangeContent::Keys,
+        RangeContent::Count,
+        RangeContent::Transitions,
+        RangeContent::Details,
+        RangeContent::DetailedTransitions,
+    ]);
     let range = (bytes(20), bytes(20), any::<u32>(), content, any::<bool>());
     let range = range.prop_map(|(start, end, limit, content, reverse)| Range { start, end, limit, content, reverse });
     range.boxed()
@@ -126,6 +132,11 @@ fn query() -> BoxedStrategy<Query> {
     prop_oneof![
         vec(bytes(20), 0..5).prop_map(Query::Keys),
         range().prop_map(Query::Range),
+        any::<u64>().prop_map(|ms| Query::RevisionAt(if ms % 2 == 0 {
+            crate::kv::Moment::Date(ms)
+        } else {
+            crate::kv::Moment::Ago(ms)
+        })),
         (range(), count()).prop_map(|(range, revision)| Query::Range(range).at(revision)),
         (vec(bytes(20), 0..5), count()).prop_map(|(keys, revision)| Query::Keys(keys).at(revision)),
         (range(), count()).prop_map(|(range, after)| Query::Changes { range, after }),

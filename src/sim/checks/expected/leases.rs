@@ -63,6 +63,7 @@ impl Expected {
             return GONE;
         }
         self.leases.retain(|lease| lease.id != *id);
+        self.revoked.insert(id.clone());
         let is_attached = |key: &&Bytes| self.live(key, changed).is_some_and(|item| item.has_lease(id));
         let keys = self.present.keys().chain(changed.keys()).filter(is_attached);
         let removed: Changed = keys.map(|key| (key.clone(), None)).collect();

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
-    ActionAnswer, Answer, Done, LeaseInfo, LeaseQuery, Page, Query, Range, RangeContent, Txn, TxnAnswer, Versioned,
+    ActionAnswer, Answer, Done, LeaseInfo, LeaseQuery, Moment, Page, Query, Range, RangeContent, Txn, TxnAnswer,
+    Versioned,
 };
 use synod_proto::wire::RequestOp;
 
@@ -28,6 +29,27 @@ impl Expected {
             Some(place) => *self.slots.get(place as usize)?,
             None => (0, LogTime(0)),
         };
+        let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = read else {
+            return self.mistake_in_plain(read, done, (revision, log_time));
+        };
+        match (query, tagged_instead(query), &done.answer) {
+            (Query::RevisionAt(Moment::Date(unix_ms)), ..) => {
+                let expected = self.revision_at(*unix_ms, revision);
+                (done.revision != expected).then(|| format!("the revision at that time was {expected}"))
+            }
+            (_, Some(tagged), Answer::Page(page)) => match self.page_without_details(page, read.is_old_read()) {
+                Ok(page) => {
+                    let done = Done { answer: Answer::Page(page.into()), ..*done };
+                    self.mistake_in_plain(&RequestOp::Query(tagged), &done, (revision, log_time))
+                }
+                Err(mistake) => Some(mistake),
+            },
+            _ => self.mistake_in_plain(read, done, (revision, log_time)),
+        }
+    }
+
+    /// The same for a read without times or details, given the revision and log time after its slot.
+    fn mistake_in_plain(&self, read: &RequestOp, done: &Done, (revision, log_time): (u64, LogTime)) -> Option<String> {
         let old = match read {
             RequestOp::Query(Query::At { revision, query })
             | RequestOp::QueryStale { query: Query::At { revision, query }, .. } => Some((*revision, &**query)),
@@ -50,7 +72,7 @@ impl Expected {
                     None => (self.keys_at(done.slot), query),
                 };
                 let checked = match query {
-                    Query::At { .. } => Err("it has two revisions"),
+                    Query::At { .. } | Query::RevisionAt(_) => Err("it has two revisions"),
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
                     Query::Range(range) if range.content == RangeContent::Tagged => {
                         let tagged = Vec::from_iter(keys.iter().map(|(key, item)| (*key, item.tagged())));
@@ -159,6 +181,19 @@ impl Expected {
     fn keys_at(&self, slot: Slot) -> Keys<'_> {
         let keys = self.past.keys();
         keys.filter_map(|key| Some((key, self.item_at(key, slot)?))).collect()
+    }
+}
+
+/// A query with details, as one with only the types. `None`: it has no details.
+fn tagged_instead(query: &Query) -> Option<Query> {
+    let tagged = |range: &Range| {
+        (range.content == RangeContent::Details).then(|| Range { content: RangeContent::Tagged, ..range.clone() })
+    };
+    match query {
+        Query::Range(range) => tagged(range).map(Query::Range),
+        Query::Changes { range, after } => tagged(range).map(|range| Query::Changes { range, after: *after }),
+        Query::At { revision, query } => Some(tagged_instead(query)?.at(*revision)),
+        Query::Keys(_) | Query::Leases(_) | Query::RevisionAt(_) => None,
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn claims<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) 
         Query::Keys(keys) => of_keys(keys, page),
         Query::Range(range) => of_range(range, page, known, None),
         Query::Leases(_) => Claims::default(), // see `super::attached`
-        Query::At { .. } => Claims::default(),
+        Query::At { .. } | Query::RevisionAt(_) => Claims::default(),
         Query::Changes { .. } if page.is_compacted => Claims::default(),
         Query::Changes { range, after } => {
             let range = Range { limit: 0, reverse: false, ..range.clone() };

@@ -95,7 +95,7 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
         return Vec::new();
     };
     let content = match query {
-        Query::Leases(_) | Query::At { .. } => return Vec::new(),
+        Query::Leases(_) | Query::At { .. } | Query::RevisionAt(_) => return Vec::new(),
         Query::Keys(_) => RangeContent::Values,
         Query::Range(range) | Query::Changes { range, .. } => range.content,
     };
