@@ -184,7 +184,7 @@ fn a_level_is_listed_a_ttl_is_kept_and_stat_describes_a_key() {
     let facts = run("stat a/b/d --output json").json();
     assert!(facts["ttl_ms"].as_u64() > Some(0) && facts["type"] == "string" && facts["lease"].is_null(), "{facts}");
     run("put a/b/c 7").ok();
-    assert!(run("stat a/b/c").ok().stdout.ends_with("\nttl never\n"));
+    assert!(run("stat a/b/c").ok().stdout.contains("\nttl never\nchanged 2"));
 
     for (line, code, stderr) in [
         ("stat a/b", 1, "the key is absent"),

@@ -2,7 +2,7 @@
 
 use crate::support::redis::Redis;
 use crate::support::run::{Run, with_path};
-use crate::support::{PATIENCE, client, start_cluster};
+use crate::support::{PATIENCE, TLS, client, start_cluster};
 use synod::kv::Range;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod_lab::cluster::local::REDIS_ADDRESS;
@@ -28,7 +28,10 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
         ("get app/a --at 2 --stale", 0, "1\n"),
         ("get app/a app/b --at 1", 1, "app/a\t1\n"),
         ("get app/set --at 4", 3, ""),
-        ("get app/a --at 1h", 2, ""),
+        ("get app/a --at 1h", 1, ""),
+        ("get app/a --at 0s --stale", 0, "3\n"),
+        ("get app/a --at yesterday", 2, ""),
+        ("watch app/a --from 1h -- sh -c 'echo $SYNOD_VALUE $SYNOD_CHANGE_CAUSE; exit 9'", 9, "1 write\n"),
         ("list --at 4 --count", 0, "3\n"),
         ("list --at 4 --reverse --limit 2", 0, "app/set\napp/b\n"),
         ("list --at 4 --delimiter /", 0, "app/\n"),
@@ -59,4 +62,27 @@ fn the_history_holds_the_largest_value_and_is_rebuilt_within_its_limit() {
         cluster.synod(line.split(' ')).run().reports(3, "after revision 2");
     }
     cluster.synod(["history", "other"]).run().reports(0, "0 changes after revision 2, up to 3");
+}
+
+#[test]
+fn every_node_names_the_same_time_and_user_also_after_a_failover() {
+    let place = crate::support::directory();
+    let users = place.path().join("users");
+    std::fs::write(&users, "admin no-secret admin\n").expect("written");
+    let mut cluster = start_cluster(3, &[TLS, "--users", users.to_str().expect("text")]);
+    let leader = cluster.wait_for_leader();
+    let synod = |cluster: &crate::support::TestCluster, line: &str| cluster.synod(line.split(' ')).run().ok();
+    synod(&cluster, "put k 1 --ttl 100ms");
+    while cluster.synod(["get", "k"]).run().code == Some(0) {}
+    synod(&cluster, "put k 2");
+    let before = synod(&cluster, "history k --long").stdout;
+    let rows = Vec::from_iter(before.lines().map(|line| Vec::from_iter(line.split('\t'))));
+    let kinds = Vec::from_iter(rows.iter().map(|row| row[2..4].join(" ")));
+    assert_eq!(kinds, ["admin put", "admin was", "(expiry) del", "admin put"]);
+    cluster.kill_node(leader);
+    cluster.wait_for_leader();
+    assert_eq!(synod(&cluster, "history k --long").stdout, before);
+    assert!(synod(&cluster, "stat k").stdout.ends_with(&format!("changed {}\nuser admin\n", rows[3][1])));
+    assert_eq!(synod(&cluster, &format!("get k --at {}", rows[0][1])).stdout, "1\n");
+    assert_eq!(synod(&cluster, "--output json stat k").json()["user"], "admin");
 }

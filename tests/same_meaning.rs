@@ -43,8 +43,8 @@ fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
     let changes = [1, 2, 3].map(|revision| format!("{revision}\tput\t{}", rows[revision - 1]));
     assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--initial"], 3), changes);
     assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--from", "0"], 3), changes);
-    let json = [r#"{"revision":2,"change":"put","key":"c/b","value":"","type":"hash"}"#];
-    assert_eq!(synod(&cluster, &["--output", "json", "watch", "c/b", "--from", "0"], 1), json);
+    let json = synod(&cluster, &["--output", "json", "watch", "c/b", "--from", "0"], 1);
+    assert!(json[0].starts_with(r#"{"revision":2,"change":"put","key":"c/b","value":"","type":"hash","#), "{json:?}");
     let hook = "echo $SYNOD_TYPE:$SYNOD_VALUE; test $SYNOD_KEY != c/c";
     assert_eq!(
         synod(&cluster, &["watch", "--prefix", "c/", "--initial", "--", "sh", "-c", hook], 3),

@@ -50,10 +50,12 @@ fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
     let mut spawned = Process(cluster.synod(["watch", "color", "--initial", "--output", "json"]).start());
     let mut lines = BufReader::new(spawned.0.stdout.take().expect("it is piped")).lines();
     let mut next = || lines.next().expect("another line").expect("text");
-    assert_eq!(next(), r#"{"revision":1,"change":"put","key":"color","value":"blue"}"#);
+    assert!(next().starts_with(r#"{"revision":1,"change":"put","key":"color","value":"blue","time":"2"#));
     client.put("size", "5").expect("put");
     client.del("color").expect("del");
-    assert_eq!(next(), r#"{"revision":3,"change":"del","key":"color"}"#);
+    let removal = next();
+    assert!(removal.starts_with(r#"{"revision":3,"change":"del","key":"color","time":"2"#), "{removal}");
+    assert!(removal.ends_with(r#"Z","user":null,"cause":"write"}"#), "{removal}");
     drop(lines); // as `head -2` does, and no further change shows it to the watch
     assert!(spawned.0.wait().expect("it ends").success());
 

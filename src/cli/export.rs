@@ -10,7 +10,7 @@ mod collections;
 
 use super::collection_lines::Lines;
 use super::data::spool::Spool;
-use super::data::{parse_revision, show_failure};
+use super::data::{history, show_error, show_failure};
 use super::progress::Progress;
 use super::{Global, exit, restore};
 use bytes::Bytes;
@@ -23,6 +23,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use synod_client::blocking::Client;
 use synod_client::{Cause, End};
 use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
@@ -35,7 +36,7 @@ use synod_node::console::{counted, print, print_error, print_note, print_with};
 use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Range, RangeContent, TypedValue};
+use synod_proto::kv::{Point, Range, RangeContent, TypedValue};
 use synod_proto::wire::Code;
 
 /// Print keys and values as JSON Lines: one consistent snapshot of a cluster, or a backup
@@ -44,9 +45,9 @@ pub struct ExportArgs {
     /// Export only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
-    /// Export the strings as of this recent revision, without TTLs; see `synod history`
-    #[arg(long, value_name = "REV", value_parser = parse_revision, conflicts_with = "backup")]
-    at: Option<u64>,
+    /// Export the strings as of a recent revision or time (10m, 2026-01-31T12:00:00Z), with what is left of their TTLs now
+    #[arg(long, value_name = "REV|TIME", conflicts_with = "backup")]
+    at: Option<Point>,
     /// Read this backup instead of a cluster; - means standard input. TTLs are those left when it was taken
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
@@ -69,8 +70,13 @@ pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
         let keys = args.keys.iter().map(|key| key.clone().into_vec());
         return from_backup(file, &prefix, keys.collect());
     }
+    let mut client = global.client()?;
+    let at = match args.at.map(|point| history::revision_of(&mut client, point, false)).transpose() {
+        Ok(at) => at,
+        Err(error) => return show_error(global, error),
+    };
     let mut progress = Progress::new(global);
-    let read = read(global, &prefix, args.at, &mut progress);
+    let read = read(global, client, &prefix, at, &mut progress);
     progress.end();
     match read? {
         Ok(export) => write(export, &prefix).map(|()| exit::DONE),
@@ -89,9 +95,14 @@ struct Export {
     changed: u64,
 }
 
-fn read(global: &Global, prefix: &[u8], at: Option<u64>, progress: &mut Progress) -> io::Result<Result<Export, End>> {
-    let mut client = global.client()?;
-    let mut list = |content, render: fn(&Entry) -> Vec<u8>| {
+fn read(
+    global: &Global,
+    mut client: Client,
+    prefix: &[u8],
+    at: Option<u64>,
+    progress: &mut Progress,
+) -> io::Result<Result<Export, End>> {
+    let mut list = |content, render: &mut dyn FnMut(&Entry) -> Vec<u8>| {
         let (mut spool, mut keys) = (Spool::new(false), 0_u64);
         let range = Range { content, ..Range::of_prefix(prefix.to_vec()) };
         let read = spool.read(&mut client, range, at, |entry| {
@@ -101,13 +112,26 @@ fn read(global: &Global, prefix: &[u8], at: Option<u64>, progress: &mut Progress
         })?;
         io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0 }))
     };
+    if at.is_some() {
+        let mut lacks_ttls = false;
+        let listing = list(RangeContent::Details, &mut |entry| {
+            let (details, entry) = entry.split_details().unwrap_or_else(|| (Default::default(), entry.clone()));
+            lacks_ttls |= details.expires.is_none();
+            line_or_placeholder(&entry)
+        })?;
+        if lacks_ttls {
+            print_error(
+                "a node of an older release keeps no TTLs or leases in its history: no imported key will expire",
+            );
+        }
+        return Ok(listing);
+    }
     // Without collections, no second pass over the lines is needed.
-    match list(RangeContent::Values, |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
+    match list(RangeContent::Values, &mut |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
         Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
         result => return Ok(result),
     }
-    match list(RangeContent::Tagged, line_or_placeholder)? {
-        Ok(listing) if at.is_some() => Ok(Ok(listing)),
+    match list(RangeContent::Tagged, &mut line_or_placeholder)? {
         Ok(listing) => fill_in_collections(global, listing, progress),
         failed => Ok(failed),
     }

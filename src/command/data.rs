@@ -170,8 +170,8 @@ pub enum DataCommand {
         /// Watch all keys with this prefix; '' watches every key
         #[arg(long, value_name = "PREFIX", value_parser = word(), allow_hyphen_values = true)]
         prefix: Option<Bytes>,
-        /// Start after this revision instead of at the next change
-        #[arg(long, value_name = "REV", value_parser = word())]
+        /// Start after this revision or time (10m, 2026-01-31T12:00:00Z) instead of at the next change
+        #[arg(long, value_name = "REV|TIME", value_parser = word())]
         from: Option<Bytes>,
         /// Print the current keys first
         #[arg(long, conflicts_with = "from")]
@@ -272,6 +272,7 @@ COMMAND runs once for each change, sequentially, with these environment variable
   SYNOD_KEY, SYNOD_VALUE   the value is also on standard input
   SYNOD_TYPE               string, or the type of a Redis collection
   SYNOD_REVISION           the revision of this change
+  SYNOD_CHANGE_TIME, SYNOD_CHANGE_USER, SYNOD_CHANGE_CAUSE   when, by which user and why, as far as known
   SYNOD_CHANGES            with --debounce, the number of changes; the other variables describe the last one
 If COMMAND fails, the watch exits with its exit code.";
 

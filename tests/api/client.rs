@@ -94,12 +94,12 @@ impl<'a> Api<'a> {
         text.trim_end().split("\n\n").map(event).collect()
     }
 
-    /// The next `count` events of a watch that report changes: id and changes.
+    /// The next `count` events of a watch that report changes: id and changes, without their times and causes.
     pub(super) fn changes(&mut self, count: usize) -> Vec<(u64, Value)> {
         let mut changes = Vec::new();
         while changes.len() < count {
             let events = self.events().into_iter().filter(|(name, ..)| name != "progress");
-            changes.extend(events.map(|(_, id, data)| (id.unwrap(), data["changes"].clone())));
+            changes.extend(events.map(|(_, id, data)| (id.unwrap(), without_times(data["changes"].clone()))));
         }
         changes
     }
@@ -109,4 +109,14 @@ impl<'a> Api<'a> {
         self.stream.read_line(&mut line).unwrap();
         line.strip_suffix("\r\n").expect("the connection is open").into()
     }
+}
+
+/// A key, or a list of changes, without the fields that say when and why.
+pub(super) fn without_times(mut value: Value) -> Value {
+    match &mut value {
+        Value::Array(items) => items.iter_mut().for_each(|item| *item = without_times(item.take())),
+        Value::Object(fields) => fields.retain(|name, _| name != "time" && name != "cause"),
+        _ => {}
+    }
+    value
 }

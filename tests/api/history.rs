@@ -27,6 +27,30 @@ pub(super) fn old_reads(api: &mut Api<'_>) {
     }
 }
 
+pub(super) fn times<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
+    let lease = api.post("/v1/leases", &[], &json!({ "ttl_ms": 600_000 })).ok()["id"].take();
+    let lease = lease.as_str().expect("an id");
+    let version = api.put(&format!("/v1/keys/timed?lease={lease}"), "a").ok()["version"].take();
+    let time = api.get("/v1/keys/timed").ok()["time"].take();
+    let time = time.as_str().expect("a time");
+    while api.get("/v1/keys/tick").json()["time"].as_str() <= Some(time) {
+        api.put("/v1/keys/tick", "").ok();
+    }
+    api.send(&format!("DELETE /v1/leases/{lease}"), &[], "").ok();
+    let old = api.get(&format!("/v1/keys?prefix=timed&at={time}")).ok()["entries"][0].take();
+    assert_eq!(json!([old["version"], old["time"], old["lease"], old["ttl_ms"]]), json!([version, time, lease, 0]));
+    assert_eq!(api.get(&format!("/v1/keys/timed?raw&stale&at={time}")).body, b"a");
+    assert_eq!(api.get("/v1/keys/tick?at=1h").error(), "404 not_found");
+    for target in ["keys/k?at=soon", "keys?at=2999-01-01T00:00:00Z", "watch?key=k&after=2026-01-31"] {
+        assert_eq!(api.get(&format!("/v1/{target}")).error(), "400 bad_request");
+    }
+    let mut watch = connect();
+    watch.get(&format!("/v1/watch?key=timed&prev&after={time}"));
+    let mut events = std::iter::repeat_with(|| watch.events()).flatten();
+    let change = events.find(|(name, ..)| name == "change").expect("the removal").2["changes"][0].take();
+    assert_eq!(json!([change["cause"], change["previous"]["time"]]), json!(["lease_end", time]));
+}
+
 /// The node's history is smaller than one value.
 pub(super) fn compacted<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     api.put("/v1/keys/k", vec![0; 1 << 20]).ok();

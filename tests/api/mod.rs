@@ -10,7 +10,7 @@ mod schema;
 
 use crate::support::run::Run;
 use crate::support::{TestCluster, http_get, start_cluster};
-use client::Api;
+use client::{Api, without_times};
 use schema::Document;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -32,6 +32,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     browsing::elements(api, &cluster);
     browsing::searches(api);
     history::old_reads(api);
+    history::times(api, connect);
     lists(api);
     transactions(api);
     leases(api);
@@ -48,7 +49,8 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     api.send("DELETE /v1/keys?all", &[], "").ok();
     assert_eq!(api.get("/v1/keys?count_only").ok()["count"], 0);
     history::compacted(api, connect);
-    assert_eq!(document.unseen(), [""; 0]);
+    // This cluster has no users.
+    assert_eq!(document.unseen(), ["Entry.user", "Key.user", "Change.user"]);
 }
 
 fn keys(api: &mut Api<'_>) {
@@ -57,7 +59,7 @@ fn keys(api: &mut Api<'_>) {
     let expected = json!({
         "key": "color", "type": "string", "value": "blue", "version": version, "created": version, "revision": version
     });
-    assert_eq!((got.ok(), &got.headers["etag"]), (expected, &format!("\"{version}\"")));
+    assert_eq!((without_times(got.ok()), &got.headers["etag"]), (expected, &format!("\"{version}\"")));
     assert_eq!(api.get("/v1/keys/color?stale").ok()["value"], "blue");
     assert_eq!(api.get("/v1/keys/colour").error(), "404 not_found");
 
@@ -270,8 +272,8 @@ fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let values = Vec::from_iter(events.iter().flat_map(|(.., data)| data["changes"].as_array().unwrap()));
     assert_eq!(values.len(), 1500);
     assert_eq!(
-        values[1499],
-        &json!({ "change": "put", "key": "p/c99", "value": "v".repeat(1000), "version": revision })
+        without_times(values[1499].clone()),
+        json!({ "change": "put", "key": "p/c99", "value": "v".repeat(1000), "version": revision })
     );
     resumed.send("GET /v1/watch?prefix=p/&initial", &[&format!("Last-Event-ID: {revision}")], "");
 

@@ -84,7 +84,7 @@ fn describe_frame(header: Header, body: Bytes, taken: &[u8]) -> String {
                 "{decoded:?} says other bytes:\n{again:02x?}\n{taken:02x?}"
             );
             if let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = &decoded {
-                list.changes.iter().for_each(|change| drop(change.transition()));
+                list.changes.iter().for_each(|change| drop((change.transition(), change.detailed_transition())));
             }
             decoded.name().into()
         }

@@ -4,6 +4,7 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::ffi::OsString;
+use synod_proto::kv::Point;
 
 /// The flags of a line that are not in its `DataCommand`.
 #[derive(Clone, Debug, Default)]
@@ -11,9 +12,11 @@ pub(in crate::cli) struct MoreFlags {
     /// Of `list`.
     pub(super) delimiter: Option<OsString>,
     /// Of `get` and `list`.
-    pub(super) at: Option<u64>,
+    pub(super) at: Option<Point>,
     /// Of `watch`.
     pub(super) prev: bool,
+    /// Of `watch`.
+    pub(super) long: bool,
 }
 
 impl MoreFlags {
@@ -21,17 +24,22 @@ impl MoreFlags {
     pub(in crate::cli) fn define(command: Command) -> Command {
         let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
         let at = || {
-            flag("at", "Read as of this recent revision; see `synod history`")
-                .value_name("REV")
-                .value_parser(parse_revision)
+            flag("at", "Read as of a recent revision or time: 1041, 10m (ago) or 2026-01-31T12:00:00Z")
+                .value_name("REV|TIME")
+                .value_parser(value_parser!(Point))
         };
         match command.get_name() {
             "get" => command.arg(at()),
-            "watch" => command.arg(
-                flag("prev", "Also print what each change replaced; COMMAND gets SYNOD_PREVIOUS_VERSION")
-                    .action(ArgAction::SetTrue)
-                    .conflicts_with("initial"),
-            ),
+            "watch" => command
+                .arg(
+                    flag("prev", "Also print what each change replaced; COMMAND gets SYNOD_PREVIOUS_VERSION")
+                        .action(ArgAction::SetTrue)
+                        .conflicts_with("initial"),
+                )
+                .arg(
+                    flag("long", "Print the time and user of each change after its revision")
+                        .action(ArgAction::SetTrue),
+                ),
             "list" => command.arg(at()).arg(
                 flag(
                     "delimiter",
@@ -50,20 +58,15 @@ impl MoreFlags {
     pub(in crate::cli) fn of(line: &ArgMatches) -> MoreFlags {
         match line.subcommand() {
             Some(("get", get)) => MoreFlags { at: get.get_one("at").copied(), ..MoreFlags::default() },
-            Some(("watch", watch)) => MoreFlags { prev: watch.get_flag("prev"), ..MoreFlags::default() },
+            Some(("watch", watch)) => {
+                MoreFlags { prev: watch.get_flag("prev"), long: watch.get_flag("long"), ..MoreFlags::default() }
+            }
             Some(("list", list)) => MoreFlags {
                 delimiter: list.get_one("delimiter").cloned(),
                 at: list.get_one("at").copied(),
-                prev: false,
+                ..MoreFlags::default()
             },
             _ => MoreFlags::default(),
         }
     }
-}
-
-pub(in crate::cli) fn parse_revision(text: &str) -> Result<u64, &'static str> {
-    text.parse()
-        .ok()
-        .filter(|revision| *revision <= 1 << 62)
-        .ok_or("a revision is a whole number up to 2^62, as `synod history` shows it")
 }

@@ -1,18 +1,20 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
-use super::{line, parse_revision, pattern_hint, prefix_hint, refuse, run_pages, show_error, show_reply, text};
-use crate::cli::{Global, Output, exit};
+use super::changes::Change;
+use super::{pattern_hint, prefix_hint, refuse, run_pages, show_error, show_reply};
+use crate::cli::{Global, exit};
 use clap::Args;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
-use synod_client::blocking::{Client, Error, Watch};
+use synod_client::blocking::{Client, Error};
 use synod_client::{End, Failure};
 use synod_command::request::watched;
-use synod_command::{DataCommand, Form, ParseError, render};
+use synod_command::{DataCommand, Form, ParseError};
 use synod_node::console::{counted, print, print_all, print_error, print_note};
-use synod_proto::kv::{Answer, Done, KeyChange, Query, Range, Transition};
+use synod_paxos::Slot;
+use synod_proto::kv::{Answer, Done, Point, Query, Range};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Time between two checks whether the watch has passed the last revision.
@@ -20,10 +22,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// Attempts to find the beginning. Busy nodes keep dropping their oldest changes, so each skips more of them.
 const ATTEMPTS_MAX: u64 = 16;
 
-/// Print the recent changes of KEY or a prefix, with old values
+/// Print the recent changes of KEY or a prefix, with old values, times and users
 ///
 /// A `was` line shows the key just before a change. Pass its revision to --at of get, list or export. Nodes keep the
-/// history in memory, so it does not replace backups.
+/// history in memory, so it does not replace backups. Changes from before protocol version 5 have no time and no user.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct HistoryArgs {
     /// 1 to 1024 bytes
@@ -32,9 +34,12 @@ pub(in crate::cli) struct HistoryArgs {
     /// Show all keys with this prefix; '' shows every key
     #[arg(long, value_name = "PREFIX", allow_hyphen_values = true)]
     prefix: Option<OsString>,
-    /// Start after this revision instead of the oldest one
-    #[arg(long, value_name = "REV", value_parser = parse_revision)]
-    from: Option<u64>,
+    /// Start after this revision or time (10m, 2026-01-31T12:00:00Z) instead of the oldest one
+    #[arg(long, value_name = "REV|TIME")]
+    from: Option<Point>,
+    /// Print the time and user of each change after its revision
+    #[arg(long)]
+    long: bool,
 }
 
 /// Runs the command and returns the exit code.
@@ -45,12 +50,13 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
     let hint = hint.or_else(|| Some(prefix_hint(&watch)?.replace("`synod watch", "`synod history")));
     let range = match watched(watch) {
-        Ok((range, _)) => range.with_previous(),
+        Ok((range, _)) => range,
         Err(error) => return refuse(&error),
     };
     let mut client = global.client()?;
-    let mut history = match client.revision() {
-        Ok(end) => History { global, after: args.from.unwrap_or(0), end, printed: 0 },
+    let after = args.from.map_or(Ok(0), |from| revision_of(&mut client, from, false));
+    let mut history = match after.and_then(|after| Ok((after, client.revision()?))) {
+        Ok((after, end)) => History { global, is_long: args.long, after, end, printed: 0 },
         Err(error) => return show_error(global, error),
     };
     if history.after > history.end {
@@ -72,6 +78,7 @@ pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8>
 /// The changes after one revision and up to another.
 struct History<'a> {
     global: &'a Global,
+    is_long: bool,
     after: u64,
     end: u64,
     printed: u64,
@@ -82,8 +89,11 @@ impl History<'_> {
     fn print_from_oldest(&mut self, client: &mut Client, range: &Range, attempts_max: u64) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
-            let watch = client.watch(range.clone(), Some(self.after))?;
-            match self.print(client, watch) {
+            let read = each_change(self.global, client, range.clone(), (self.after, self.end), |change| {
+                self.printed += 1;
+                print_all(&change.lines(self.global.output, self.is_long))
+            });
+            match read {
                 Err(Error::NotDone(failure)) if self.printed == 0 && attempt < attempts_max => {
                     let oldest = failure.oldest_revision().ok_or(Error::NotDone(failure))?.min(self.end);
                     self.after = oldest + (self.end - oldest) / ATTEMPTS_MAX * attempt;
@@ -93,39 +103,43 @@ impl History<'_> {
             }
         }
     }
+}
 
-    fn print(&mut self, client: &Client, mut watch: Watch) -> Result<(), Error> {
-        while watch.revision() < self.end {
-            if client.is_interrupted() {
-                return Err(Error::Io(io::ErrorKind::Interrupted.into()));
-            }
-            if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= self.end) {
-                lines(&change, self.global.output).and_then(|lines| print_all(&lines)).map_err(Error::Io)?;
-                self.printed += 1;
-            } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > self.global.timeout) {
-                return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1 }));
+/// Visits the changes of a range after one revision and up to another, with their previous values.
+pub(super) fn each_change(
+    global: &Global,
+    client: &mut Client,
+    range: Range,
+    (after, end): (u64, u64),
+    mut visit: impl FnMut(Change) -> io::Result<()>,
+) -> Result<(), Error> {
+    let mut watch = client.watch(range.with_previous().with_details(), Some(after))?;
+    while watch.revision() < end {
+        if client.is_interrupted() {
+            return Err(Error::Io(io::ErrorKind::Interrupted.into()));
+        }
+        if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= end) {
+            Change::decode(&change, true).and_then(&mut visit).map_err(Error::Io)?;
+        } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > global.timeout) {
+            return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1 }));
+        }
+    }
+    Ok(())
+}
+
+/// The revision that a point stands for. `is_stale`: one node's own state may decide.
+pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: bool) -> Result<u64, Error> {
+    match point {
+        Point::Revision(revision) => Ok(revision),
+        Point::Time(moment) if !is_stale => client.revision_at(moment),
+        Point::Time(moment) => {
+            match client.call(RequestOp::QueryStale { query: Query::RevisionAt(moment), at_least: Slot::ZERO })? {
+                Served::StaleDone { done, .. } => Ok(done.revision),
+                Served::Compacted { after } => Err(Error::NotDone(Failure::compacted(after))),
+                _ => Err(Error::Io(io::Error::other("the answer to a query is not a page"))),
             }
         }
-        Ok(())
     }
-}
-
-pub(super) fn transition(change: &KeyChange) -> io::Result<Transition> {
-    change.transition().ok_or_else(|| io::Error::other("the node has sent a change without its previous value"))
-}
-
-/// A change of a watch with previous values. In text, `REVISION<tab>was<tab>KEY<tab>VALUE` precedes it if the key existed.
-pub(super) fn lines(change: &KeyChange, output: Output) -> io::Result<Vec<u8>> {
-    let Transition { change, created, previous, .. } = transition(change)?;
-    if output == Output::Json {
-        let mut object = render::typed_change_json(&change);
-        object["created"] = created.into();
-        object["previous"] = previous.as_ref().map(render::typed_entry_json).into();
-        return Ok(line(&object));
-    }
-    let head = format!("{}\twas\t", change.revision - 1).into_bytes();
-    let was = previous.map(|entry| [head, text::entry_line(&entry.key, Some(entry.typed_value()))].concat());
-    Ok([was.unwrap_or_default(), text::change_line(&change)].concat())
 }
 
 /// Runs the request of a `get` at a revision. That is always a query, but one key is shown as without `--at`.

@@ -24,7 +24,12 @@ use synod_proto::kv::{Range, RangeContent};
 ///
 /// # Errors
 /// The operating system failed this process, or the list cannot be written.
-pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
+pub(super) fn run(
+    global: &Global,
+    client: &mut Client,
+    command: DataCommand,
+    (more, at): (&MoreFlags, Option<u64>),
+) -> io::Result<u8> {
     let prefix = prefix_of(&command);
     let range = match range_of(command) {
         Ok(range) => range.with_types(),
@@ -34,11 +39,11 @@ pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand, mo
     let read = match (&more.delimiter, range.limit) {
         (Some(delimiter), _) => {
             let folders = Folders::new(prefix.len(), Bytes::copy_from_slice(delimiter.as_bytes()));
-            read_level(client, Level::new(range, folders), more.at, &mut lines)?
+            read_level(client, Level::new(range, folders), at, &mut lines)?
         }
-        (None, 0) => lines.spool.read(client, range, more.at, |entry| lines.form.render(entry))?,
+        (None, 0) => lines.spool.read(client, range, at, |entry| lines.form.render(entry))?,
         // Changes may remove keys, and then others count. That needs the keys in memory, which the limit bounds.
-        (None, _) => read_some(client, range, more.at, &mut lines)?,
+        (None, _) => read_some(client, range, at, &mut lines)?,
     };
     let code = match read {
         Ok(revision) => {

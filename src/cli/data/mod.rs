@@ -3,8 +3,9 @@
 //! * `files`: arguments that name files. `flags`: those that only the command line has. `text`: replies as text.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
-//! * `history`: past changes and values.
+//! * `history`: past changes and values. `changes`: how `history` and `watch` show a change.
 
+mod changes;
 mod files;
 mod flags;
 pub(super) mod history;
@@ -17,7 +18,7 @@ pub(super) mod stat;
 mod text;
 mod watch;
 
-pub(super) use flags::{MoreFlags, parse_revision};
+pub(super) use flags::MoreFlags;
 
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
@@ -28,7 +29,7 @@ use synod_client::{Cause, End, Failure, Options, WriteId};
 use synod_command::text::escape;
 use synod_command::{DataCommand, Form, LeaseCommand, ParseError, Part, Reply, Verb, render};
 use synod_node::console::{print, print_error, report};
-use synod_proto::kv::Answer;
+use synod_proto::kv::{Answer, Point};
 use synod_proto::units::months_warning;
 use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 
@@ -48,8 +49,27 @@ pub(super) fn run_with(
     command: &DataCommand,
     more: &MoreFlags,
 ) -> io::Result<u8> {
+    let mut command = command.clone();
+    // The command language knows only revisions, so a time stays outside until it is resolved.
+    let since = match &mut command {
+        DataCommand::Watch { from: Some(word), .. } => match String::from_utf8_lossy(word).parse() {
+            Ok(Point::Revision(_)) => None,
+            Ok(time) => {
+                *word = "0".into();
+                Some(time)
+            }
+            Err(why) => return refuse(&ParseError::usage(format!("--from: {why}"))),
+        },
+        _ => None,
+    };
     match prepare(global, command) {
-        Ok(command) => run_prepared(global, client, command, more),
+        Ok(command) => {
+            let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
+            match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
+                Ok(at) => run_prepared(global, client, command, (more, at)),
+                Err(error) => show_error(global, error),
+            }
+        }
         Err(error) => {
             print_error(&error);
             Ok(exit::USAGE)
@@ -58,8 +78,7 @@ pub(super) fn run_with(
 }
 
 /// Reads the files that the arguments name, and checks all arguments.
-fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String> {
-    let mut command = command.clone();
+fn prepare(global: &Global, mut command: DataCommand) -> Result<DataCommand, String> {
     if !global.literal {
         files::fetch_values(&mut command)?;
     }
@@ -74,24 +93,33 @@ fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String
     Ok(command)
 }
 
-fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
+/// `at`: the revision of `--at`, or of a watch's `--from` with a time.
+fn run_prepared(
+    global: &Global,
+    client: &mut Client,
+    mut command: DataCommand,
+    (more, at): (&MoreFlags, Option<u64>),
+) -> io::Result<u8> {
+    if let (DataCommand::Watch { from, .. }, Some(revision)) = (&mut command, at) {
+        *from = Some(revision.to_string().into());
+    }
     if command.verb() == Verb::Lease {
         let random = Options::random()?.seed;
         command.name_lease(|| random);
     }
     match command {
-        DataCommand::List { count: true, .. } => list::count(global, client, command, more.at),
-        DataCommand::List { .. } => list::run(global, client, command, more),
+        DataCommand::List { count: true, .. } => list::count(global, client, command, at),
+        DataCommand::List { .. } => list::run(global, client, command, (more, at)),
         DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
-        DataCommand::Watch { .. } => watch::run(global, client, command, more.prev),
+        DataCommand::Watch { .. } => watch::run(global, client, command, more),
         DataCommand::Lease { command: LeaseCommand::KeepAlive { id, once: false } } => lease::keep(global, client, &id),
         DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
             lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
         }
         command => {
             let hint = prefix_hint(&command).filter(|_| !global.literal);
-            let code = match (command.into_request(), more.at) {
+            let code = match (command.into_request(), at) {
                 (Ok((op, form)), Some(revision)) => history::get(global, client, (op, &form), revision)?,
                 (Ok((op, form)), None) => run_request(global, client, op, &form)?,
                 (Err(error), _) => return refuse(&error),
@@ -201,7 +229,7 @@ pub(super) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
 }
 
 /// Shows why a call of the library has failed, and returns the exit code.
-fn show_error(global: &Global, error: Error) -> io::Result<u8> {
+pub(super) fn show_error(global: &Global, error: Error) -> io::Result<u8> {
     let end = match error {
         Error::NotDone(failure) => End::NotDone(failure),
         Error::Unknown(failure) => End::Unknown(failure),

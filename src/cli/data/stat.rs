@@ -1,5 +1,6 @@
 //! `synod stat`: all that is known of a key, except its value.
 
+use super::changes::{malformed, with_provenance};
 use super::{line, refuse, show_error, show_reply};
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
@@ -12,14 +13,15 @@ use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
 use synod_command::{DataCommand, Form, render};
 use synod_node::console::{print, print_error};
-use synod_proto::kv::{Answer, Done, Entry, LeaseQuery, Query, Range, TypedValue};
+use synod_proto::kv::{Answer, Details, Done, Entry, LeaseQuery, Query, Range, TypedValue};
 use synod_proto::units::format_time_left;
 use synod_proto::wire::{Code, RequestOp, Served};
 
-/// Print the type, size, versions, TTL and lease of KEY; exit with 1 if it is absent
+/// Print the type, size, versions, TTL, lease and last change of KEY; exit with 1 if it is absent
 ///
 /// `version` is the revision of the key's last change, as `cas --version` expects it, and `created` that of its creation.
-/// Only a string has `bytes`, and only a key with a lease has `lease`.
+/// Only a string has `bytes`, and only a key with a lease has `lease`. `changed` is the time of the last change, and `user`
+/// its author, if the cluster has users.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct StatArgs {
     /// 1 to 1024 bytes
@@ -33,7 +35,7 @@ pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
         return refuse(&error);
     }
     let mut client = global.client()?;
-    let (done, entry) = match read(&mut client, Query::Range(Range::of_key(key).with_types())) {
+    let (done, entry) = match read(&mut client, Query::Range(Range::of_key(key).with_details())) {
         Ok(read) => read,
         Err(error) => return show_error(global, error),
     };
@@ -44,13 +46,14 @@ pub(in crate::cli) fn run(global: &Global, args: &StatArgs) -> io::Result<u8> {
         }
         return print(&output).map(|()| code);
     };
-    let lease = match lease_of(&mut client, &entry) {
+    let (details, entry) = entry.split_details().ok_or_else(malformed)?;
+    let lease = match lease_of(&mut client, &entry, &details) {
         Ok(lease) => lease,
         Err(error) => return show_error(global, error),
     };
     print(&match global.output {
-        Output::Text => text(&entry, lease),
-        Output::Json => line(&json(&entry, lease, done.revision)),
+        Output::Text => text(&entry, lease, &details),
+        Output::Json => line(&with_provenance(json(&entry, lease, done.revision), &details)),
     })?;
     Ok(exit::DONE)
 }
@@ -69,9 +72,10 @@ fn read(client: &mut Client, query: Query) -> Result<(Done, Option<Entry>), Erro
     }
 }
 
-fn lease_of(client: &mut Client, entry: &Entry) -> Result<Option<Bytes>, Error> {
-    if entry.ttl_ms.is_none() {
-        return Ok(None);
+/// An older node sends no details, so it is asked for the lease.
+fn lease_of(client: &mut Client, entry: &Entry, details: &Details) -> Result<Option<Bytes>, Error> {
+    if entry.ttl_ms.is_none() || details.expires.is_some() {
+        return Ok(details.lease().cloned());
     }
     match read(client, LeaseQuery::OfKeys(vec![entry.key.clone()]).into()) {
         Ok((_, lease)) => Ok(lease.map(|lease| lease.value.value)),
@@ -81,7 +85,7 @@ fn lease_of(client: &mut Client, entry: &Entry) -> Result<Option<Bytes>, Error> 
     }
 }
 
-fn text(entry: &Entry, lease: Option<Bytes>) -> Vec<u8> {
+fn text(entry: &Entry, lease: Option<Bytes>, details: &Details) -> Vec<u8> {
     let value = entry.typed_value();
     let mut text = format!("type {}\n", value.type_name());
     if let TypedValue::String(value) = value {
@@ -89,8 +93,14 @@ fn text(entry: &Entry, lease: Option<Bytes>) -> Vec<u8> {
     }
     let ttl = entry.ttl_ms.map_or("never".into(), format_time_left);
     text += &format!("version {}\ncreated {}\nttl {ttl}\n", entry.value.version, entry.value.created);
-    let lease = lease.map(|id| [b"lease ", &*render::field(&id), b"\n"].concat());
-    [text.into_bytes(), lease.unwrap_or_default()].concat()
+    let provenance = details.provenance.as_ref();
+    let changed = provenance.map_or("unknown: written before protocol version 5".into(), |it| it.time());
+    let user = provenance.and_then(|it| it.user.as_deref()).map(str::as_bytes);
+    let mut text = text.into_bytes();
+    for (name, value) in [("lease", lease.as_deref()), ("changed", Some(changed.as_bytes())), ("user", user)] {
+        text.extend(value.into_iter().flat_map(|value| [name.as_bytes(), b" ", &render::field(value), b"\n"].concat()));
+    }
+    text
 }
 
 fn json(entry: &Entry, lease: Option<Bytes>, revision: u64) -> Value {

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use synod_command::{LeaseReply, Reply, Shape, render};
 use synod_node::console::{counted, print_error};
-use synod_proto::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
+use synod_proto::kv::{ActionAnswer, Answer, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
 use synod_proto::units::format_time_left;
 use synod_proto::wire::Served;
 
@@ -154,13 +154,6 @@ pub(super) fn entry_line(key: &[u8], value: Option<TypedValue>) -> Vec<u8> {
         Some(TypedValue::Collection(name)) => [&*key, b"\t\t(", name.as_bytes(), b")\n"].concat(),
         None => [&*key, b"\n"].concat(),
     }
-}
-
-/// `REVISION<tab>put<tab>KEY<tab>VALUE`, or `REVISION<tab>del<tab>KEY`. The value comes last, since shells join empty
-/// fields with the next one.
-pub(super) fn change_line(change: &KeyChange) -> Vec<u8> {
-    let head = format!("{}\t{}\t", change.revision, render::change_name(change));
-    [head.into_bytes(), entry_line(&change.key, change.typed_value())].concat()
 }
 
 fn value_text(value: &[u8], is_raw: bool) -> Vec<u8> {

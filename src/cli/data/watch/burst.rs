@@ -14,13 +14,11 @@ pub(super) struct Burst {
     pub(super) last: KeyChange,
     pub(super) count: u64,
     pub(super) first_revision: u64,
-    /// With `--prev`, once `last` is decoded: the version that it replaced, or 0.
-    pub(super) previous_version: Option<u64>,
 }
 
 impl Burst {
     pub(super) fn of(change: KeyChange) -> Burst {
-        Burst { first_revision: change.revision, last: change, count: 1, previous_version: None }
+        Burst { first_revision: change.revision, last: change, count: 1 }
     }
 
     pub(super) fn add(&mut self, change: KeyChange) {

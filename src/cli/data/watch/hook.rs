@@ -3,7 +3,7 @@
 //! It finds the change in its environment, and the value on its standard input, too, since an environment takes neither
 //! zero bytes nor long values. It runs as a [`job`], so that it does not outlive the watch.
 
-use super::burst::Burst;
+use crate::cli::data::changes::Change;
 use crate::cli::job::{self, Limit};
 use crate::cli::{Global, exit};
 use bytes::Bytes;
@@ -52,10 +52,10 @@ impl Hook<'_> {
         })
     }
 
-    /// Runs the command for the last change of a burst. If it fails, returns the exit code that passes this on.
-    pub(super) fn run(&self, burst: &Burst) -> Option<u8> {
-        let change = &burst.last;
-        let (what, code) = match self.status(burst) {
+    /// Runs the command for the last of `count` changes. If it fails, returns the exit code that passes this on.
+    pub(super) fn run(&self, last: &Change, count: u64) -> Option<u8> {
+        let change = &last.change;
+        let (what, code) = match self.status(last, count) {
             Ok(status) if status.success() => return None,
             Ok(status) if status.signal() == Some(SIGINT) => return Some(exit::INTERRUPTED),
             Ok(status) => (format!("ended with {status}"), exit::of_process(status)),
@@ -71,15 +71,23 @@ impl Hook<'_> {
     }
 
     /// Runs the job. A signal meanwhile ends the job first, and then this process.
-    fn status(&self, burst: &Burst) -> io::Result<ExitStatus> {
+    fn status(&self, last: &Change, count: u64) -> io::Result<ExitStatus> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).envs(self.global.variables());
-        command.env("SYNOD_CHANGES", burst.count.to_string());
-        let (change, collection) = untagged(&burst.last);
+        command.env("SYNOD_CHANGES", count.to_string());
+        let (change, collection) = untagged(&last.change);
         let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));
         set_variable(&mut command, "SYNOD_TYPE", type_name.map(str::as_bytes), "");
-        let previous = burst.previous_version.map(|version| version.to_string());
-        set_variable(&mut command, "SYNOD_PREVIOUS_VERSION", previous.as_deref().map(str::as_bytes), "");
+        let previous = last.before.as_ref().map(|it| it.previous.as_ref().map_or(0, |(_, entry)| entry.value.version));
+        let provenance = last.details.provenance.as_ref();
+        for (name, value) in [
+            ("SYNOD_PREVIOUS_VERSION", previous.map(|version| version.to_string())),
+            ("SYNOD_CHANGE_TIME", provenance.map(|it| it.time())),
+            ("SYNOD_CHANGE_USER", provenance.and_then(|it| it.user.clone())),
+            ("SYNOD_CHANGE_CAUSE", provenance.map(|it| it.cause.name().into())),
+        ] {
+            set_variable(&mut command, name, value.as_deref().map(str::as_bytes), "");
+        }
         let stdin = describe(&change, &mut command)?;
 
         let signals = &mut *self.signals.borrow_mut();

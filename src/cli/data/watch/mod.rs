@@ -3,14 +3,15 @@
 //! * `backlog`: changes that were received and wait. `hook`: the command that runs for each change.
 //! * `present`: the keys for `--initial`. `burst`: the changes that `--debounce` takes as one.
 //!
-//! Values keep their type tags until a change is shown.
+//! Values keep their details and type tags until a change is shown.
 
 mod backlog;
 mod burst;
 mod hook;
 mod present;
 
-use super::{history, refuse, show_error, text};
+use super::changes::Change;
+use super::{MoreFlags, refuse, show_error};
 use crate::cli::{Global, Output, exit, inherit};
 use backlog::Backlog;
 use burst::Burst;
@@ -21,7 +22,7 @@ use std::time::Duration;
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error, Watch};
 use synod_command::request::watched;
-use synod_command::{DataCommand, ParseError, render};
+use synod_command::{DataCommand, ParseError};
 use synod_node::console::{is_output_closed, print_all, print_error};
 use synod_proto::kv::{KeyChange, Range};
 use synod_proto::units::parse_positive_duration;
@@ -47,6 +48,7 @@ struct Sink<'a> {
     action: Action<'a>,
     /// `--prev`: each change is an encoded transition.
     has_previous: bool,
+    is_long: bool,
 }
 
 enum Action<'a> {
@@ -59,12 +61,7 @@ enum Action<'a> {
 ///
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
-pub(super) fn run(
-    global: &Global,
-    client: &mut Client,
-    mut command: DataCommand,
-    has_previous: bool,
-) -> io::Result<u8> {
+pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> io::Result<u8> {
     let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
         return refuse(&ParseError::usage("this is no watch"));
     };
@@ -87,8 +84,8 @@ pub(super) fn run(
         Ok((range, None)) => (range, Start::Now),
         Err(error) => return refuse(&error),
     };
-    let sink = Sink { action, has_previous };
-    match begin(client, if has_previous { range.with_previous() } else { range.with_types() }, start) {
+    let sink = Sink { action, has_previous: more.prev, is_long: more.long };
+    match begin(client, if more.prev { range.with_previous() } else { range }.with_details(), start) {
         Ok(Ok((present, watch))) => {
             inherit::report(global); // a watch usually ends by a signal
             sink.follow(global, client, present, watch)
@@ -219,21 +216,10 @@ impl Sink<'_> {
 
     /// Handles one change, or one burst. Returns an exit code if it was the last one.
     fn take(&self, burst: &Burst) -> io::Result<Option<u8>> {
-        let change = &burst.last;
+        let change = Change::decode(&burst.last, self.has_previous)?;
         let line = match &self.action {
-            Action::Run(hook, _) if self.has_previous => {
-                let transition = history::transition(change)?;
-                let previous_version = transition.previous.map_or(0, |entry| entry.value.version);
-                return Ok(hook.run(&Burst {
-                    last: transition.change,
-                    previous_version: Some(previous_version),
-                    ..*burst
-                }));
-            }
-            Action::Run(hook, _) => return Ok(hook.run(burst)),
-            Action::Print(output) if self.has_previous => history::lines(change, *output)?,
-            Action::Print(Output::Text) => text::change_line(change),
-            Action::Print(Output::Json) => super::line(&render::typed_change_json(change)),
+            Action::Run(hook, _) => return Ok(hook.run(&change, burst.count)),
+            Action::Print(output) => change.lines(*output, self.is_long),
         };
         match print_all(&line) {
             Ok(()) => Ok(None),

@@ -45,7 +45,7 @@ const post = (path, body) => call(path, {}, { method: "POST", headers: { "Conten
 /** `expiresAt` is on the clock of `performance.now()`. */
 const entryOf = (row) => ({
   key: bytesOf(row, "key"), value: bytesOf(row, "value"), lease: bytesOf(row, "lease"), type: row.type, version: row.version,
-  created: row.created, expiresAt: row.ttl_ms === undefined ? null : performance.now() + row.ttl_ms,
+  created: row.created, expiresAt: row.ttl_ms === undefined ? null : performance.now() + row.ttl_ms, time: row.time, user: row.user,
 });
 
 /** One page: `entries`, the `folders` at a delimiter, and where the `next` page starts, if there is one. */

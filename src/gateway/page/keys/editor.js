@@ -78,10 +78,11 @@ function showForms() {
 
 const linkTo = (bytes, onclick) => make("button", { type: "button", class: "link-button", onclick }, shorten(escaped(bytes), 200));
 
-function factsOf({ type, value, version, created, expiresAt, lease }) {
+function factsOf({ type, value, version, created, expiresAt, lease, time, user }) {
   return [
     ["type", value === undefined ? type : `${type}, ${counted(value.length, "byte")}`],
     ["version", `${version}, created at ${created}`],
+    ["changed", `${timeText(time)}${user === undefined ? "" : ` by ${user}`}`],
     ["TTL", expiresAt === null ? "none" : `${timeLeft(expiresAt - performance.now())} left`],
     ...(lease === undefined ? [] : [["lease", linkTo(lease, () => inspectLease(lease))]]),
   ];

@@ -1,6 +1,7 @@
 //! GET, PUT and DELETE of one key. A key's `ETag` is its version.
 
 use super::arguments::{Arguments, decimal};
+use super::at::At;
 use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
 use super::json::Object;
 use super::response::{ApiError, Response};
@@ -8,30 +9,33 @@ use super::txn::Expiry;
 use bytes::Bytes;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
-    Action, ActionAnswer, Answer, Condition, Done, LeaseQuery, Op, Query, Range, RangeContent, Test, Ttl, Txn,
-    TypedValue,
+    Action, ActionAnswer, Answer, Condition, Details, Done, Op, Query, Range, Test, Ttl, Txn, TypedValue,
 };
-use synod_proto::versions::Capability;
-use synod_proto::wire::{Code, RequestOp};
+use synod_proto::wire::RequestOp;
 
 /// A key as responses show it.
 #[derive(Debug)]
 pub(super) struct Item {
     pub(super) entry: Entry,
+    details: Details,
     /// The Redis type of a collection, which has no value. `None`: it is a string.
     collection: Option<&'static str>,
 }
 
 impl Item {
-    /// `is_tagged`: the entry is from a range with [`RangeContent::Tagged`].
-    pub(super) fn new(mut entry: Entry, is_tagged: bool) -> Item {
+    /// `entry` has its type.
+    pub(super) fn new(details: Details, mut entry: Entry) -> Item {
         let mut collection = None;
-        match is_tagged.then(|| entry.typed_value()) {
-            Some(TypedValue::String(value)) => entry.value.value = value,
-            Some(TypedValue::Collection(name)) => collection = Some(name),
-            None => {}
+        match entry.typed_value() {
+            TypedValue::String(value) => entry.value.value = value,
+            TypedValue::Collection(name) => collection = Some(name),
         }
-        Item { entry, collection }
+        Item { entry, details, collection }
+    }
+
+    /// An entry of a range with details.
+    pub(super) fn of(entry: &Entry) -> Result<Item, ApiError> {
+        entry.split_details().map(|(details, entry)| Item::new(details, entry)).ok_or_else(ApiError::unexpected)
     }
 
     pub(super) fn write(&self, object: &mut Object<'_>, has_value: bool) {
@@ -44,6 +48,19 @@ impl Item {
         object.value("version", &value.version);
         object.value("created", &value.created);
         object.optional("ttl_ms", *ttl_ms);
+        if let Some(lease) = self.details.lease() {
+            object.bytes("lease", lease);
+        }
+        write_provenance(object, &self.details);
+    }
+}
+
+/// Writes `time` and `user`, as far as they are known.
+pub(super) fn write_provenance(object: &mut Object<'_>, details: &Details) {
+    let Some(provenance) = &details.provenance else { return };
+    object.value("time", &provenance.time());
+    if let Some(user) = &provenance.user {
+        object.value("user", user);
     }
 }
 
@@ -111,21 +128,9 @@ struct Get {
     key: Bytes,
     is_raw: bool,
     freshness: Freshness,
-    at: Option<u64>,
+    at: At,
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
-    has_leases: bool,
-    step: GetStep,
-}
-
-/// The read that is under way. Most keys need only the first.
-#[derive(Debug)]
-enum GetStep {
-    Value,
-    /// The key holds a collection.
-    Type,
-    /// The key has a TTL, which may be that of a lease. With the revision of its read.
-    Lease(Box<(Item, u64)>),
 }
 
 pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
@@ -134,65 +139,49 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
         key: key_of(arguments)?,
         is_raw: arguments.flag("raw")?,
         freshness: Freshness::of(arguments.flag("stale")?),
-        at: arguments.number("at")?,
+        at: At::of(arguments, "at")?,
         if_match,
         if_none_match,
-        has_leases: false,
-        step: GetStep::Value,
     }))
 }
 
+impl Get {
+    fn read(&self) -> Progress {
+        let query = match self.is_raw {
+            true => Query::Keys(vec![self.key.clone()]),
+            false => Query::Range(Range::of_key(self.key.clone()).with_details()),
+        };
+        Progress::read(query.at(self.at.revision()), self.freshness)
+    }
+}
+
 impl Call for Get {
-    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        self.has_leases = Capability::Leases.is_in(facts.version);
-        Ok(Progress::read(Query::Keys(vec![self.key.clone()]).at(self.at), self.freshness))
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        Ok(self.at.lookup(self.freshness).unwrap_or_else(|| self.read()))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
-        let entry = page_of(done.answer)?.entries.pop();
-        if let GetStep::Lease(found) = &self.step {
-            let lease = entry.map(|entry| entry.value.value);
-            return Ok(Progress::Respond(shown(&found.0, lease, found.1)));
+        if self.at.receive(&done) {
+            return Ok(self.read());
         }
-        let entry = entry.ok_or_else(|| ApiError::not_found().at(done.revision))?;
-        let item = Item::new(entry, matches!(self.step, GetStep::Type));
-        let version = item.entry.value.version;
+        let entry = page_of(done.answer)?.entries.pop().ok_or_else(|| ApiError::not_found().at(done.revision))?;
+        let version = entry.value.version;
         if self.if_match.as_ref().is_some_and(|tags| !tags.contain(version)) {
             return Err(ApiError::precondition_failed().at(done.revision));
         }
         let response = if self.if_none_match.as_ref().is_some_and(|tags| tags.contain(version)) {
-            Response::not_modified().with_version(version)
+            Response::not_modified()
         } else if self.is_raw {
-            Response::raw(item.entry.value.value).with_version(version)
-        } else if item.entry.ttl_ms.is_some() && self.has_leases {
-            self.step = GetStep::Lease(Box::new((item, done.revision)));
-            let query = LeaseQuery::OfKeys(vec![self.key.clone()]);
-            return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
+            Response::raw(entry.value.value)
         } else {
-            shown(&item, None, done.revision)
+            let item = Item::of(&entry)?;
+            Response::json(|object| {
+                item.write(object, true);
+                object.value("revision", &done.revision);
+            })
         };
-        Ok(Progress::Respond(response))
+        Ok(Progress::Respond(response.with_version(version)))
     }
-
-    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
-        if code != Code::WrongType || self.is_raw || !matches!(self.step, GetStep::Value) {
-            return Err(ApiError::of_code(code, detail));
-        }
-        self.step = GetStep::Type;
-        let range = Range { content: RangeContent::Tagged, ..Range::of_key(self.key.clone()) };
-        Ok(Progress::read(Query::Range(range).at(self.at), self.freshness))
-    }
-}
-
-fn shown(item: &Item, lease: Option<Bytes>, revision: u64) -> Response {
-    let response = Response::json(|object| {
-        item.write(object, true);
-        if let Some(lease) = lease {
-            object.bytes("lease", &lease);
-        }
-        object.value("revision", &revision);
-    });
-    response.with_version(item.entry.value.version)
 }
 
 /// A PUT or a DELETE.

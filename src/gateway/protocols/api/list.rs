@@ -6,6 +6,7 @@
 //! A search takes several reads too. It passes over names without their values, and reads types and values only from a match on.
 
 use super::arguments::Arguments;
+use super::at::At;
 use super::call::{Call, Facts, Freshness, Progress, page_of};
 use super::keys::Item;
 use super::response::{ApiError, Response};
@@ -37,7 +38,7 @@ struct List {
     limit: usize,
     has_values: bool,
     freshness: Freshness,
-    at: Option<u64>,
+    at: At,
     items: Vec<Item>,
     groups: Vec<Bytes>,
     /// Keys so far, if they are only counted.
@@ -75,7 +76,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         }
         Some(_) => RangeContent::Keys,
         None if is_counting => RangeContent::Count,
-        None => RangeContent::Tagged,
+        None => RangeContent::Details,
     };
     Ok(Box::new(List {
         range: Range { content, reverse, ..arguments.range() },
@@ -88,7 +89,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         limit: limit_of(arguments)?,
         has_values: !arguments.flag("keys_only")?,
         freshness: Freshness::of(arguments.flag("stale")?),
-        at: arguments.number("at")?,
+        at: At::of(arguments, "at")?,
         items: Vec::new(),
         groups: Vec::new(),
         counted: 0,
@@ -101,15 +102,18 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 
 impl Call for List {
     fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        Ok(self.read())
+        Ok(self.at.lookup(self.freshness).unwrap_or_else(|| self.read()))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        if self.at.receive(&done) {
+            return Ok(self.read());
+        }
         let page = page_of(done.answer)?;
         let revision = *self.revision.get_or_insert(done.revision);
         self.freshness = Freshness::AtLeast(done.slot);
         self.read_bytes += page.memory_bytes();
-        let next = self.take(page);
+        let next = self.take(page)?;
         let is_full = self.len() == self.limit
             || self.kept_bytes >= PAGE_BYTES
             || self.reads == READS_MAX
@@ -143,14 +147,14 @@ impl List {
             None if self.search.is_none() => self.limit + 1,
             _ => SHORT_READ_KEYS + 1,
         } as u32;
-        Progress::read(Query::Range(self.range.clone()).at(self.at), self.freshness)
+        Progress::read(Query::Range(self.range.clone()).at(self.at.revision()), self.freshness)
     }
 
     /// Adds what a read has returned. Returns where the range continues.
-    fn take(&mut self, mut page: Page) -> Option<Bytes> {
+    fn take(&mut self, mut page: Page) -> Result<Option<Bytes>, ApiError> {
         if self.is_counting() {
             self.counted += page.count;
-            return page.next;
+            return Ok(page.next);
         }
         if page.entries.len() == self.range.limit as usize {
             let beyond = page.entries.pop();
@@ -162,16 +166,16 @@ impl List {
         {
             let passed = page.entries.iter().take_while(|entry| !search.matches(&entry.key)).count();
             search.searched += passed as u64;
-            let Some(first_match) = page.entries.get(passed) else { return page.next };
-            self.range.content = RangeContent::Tagged;
-            return Some(first_match.key.clone());
+            let Some(first_match) = page.entries.get(passed) else { return Ok(page.next) };
+            self.range.content = RangeContent::Details;
+            return Ok(Some(first_match.key.clone()));
         }
         for entry in page.entries {
             if self.folders.is_listed(&entry.key) {
                 continue;
             }
             if self.len() == self.limit {
-                return Some(entry.key);
+                return Ok(Some(entry.key));
             }
             if let Some(search) = &mut self.search {
                 search.searched += 1;
@@ -180,7 +184,7 @@ impl List {
                 }
             }
             let mut item = match self.folders.child(entry) {
-                Child::Key(entry) => Item::new(entry, true),
+                Child::Key(entry) => Item::of(&entry)?,
                 Child::Folder(group) => {
                     self.kept_bytes += group.len();
                     self.groups.push(group);
@@ -193,7 +197,7 @@ impl List {
             self.kept_bytes += item.entry.key.len() + item.entry.value.value.len();
             self.items.push(item);
         }
-        self.folders.skip(page.next?, &self.range)
+        Ok(page.next.and_then(|next| self.folders.skip(next, &self.range)))
     }
 
     fn response(&self, next: Option<Bytes>, revision: u64) -> Response {

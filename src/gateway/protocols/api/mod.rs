@@ -13,6 +13,7 @@
 //! without asking first. GET changes nothing, and every POST must be JSON (`api-post-is-json`). No value is served as HTML.
 
 mod arguments;
+mod at;
 mod body;
 mod call;
 mod elements;
@@ -63,8 +64,9 @@ use request::Head;
 use response::{ApiError, Delivery, Response};
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::details::DETAILS_BYTES_MAX;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
-use synod_proto::kv::{KeyChange, LeaseQuery, Query, Range, RangeContent};
+use synod_proto::kv::{KeyChange, Query, Range, RangeContent};
 use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -537,7 +539,9 @@ fn reply_bytes(context: &Context<'_>, node: Option<&Node<'_>>, op: &RequestOp) -
             keys.iter().map(entry_bytes).sum()
         }
         (Some(Query::Range(range)), _) if range.content == RangeContent::Count => SMALL_ANSWER_BYTES,
-        (Some(Query::Leases(LeaseQuery::OfKeys(keys))), _) => keys.len() * SMALL_ANSWER_BYTES,
+        (Some(Query::Range(range)), Some(node)) if range.is_one_key() => {
+            ANSWER_HEAD_BYTES + DETAILS_BYTES_MAX + range.start.len() + node.machine.state().value_bytes(&range.start)
+        }
         _ => answer_size(op).bytes_max(),
     }
 }

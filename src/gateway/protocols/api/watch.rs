@@ -7,23 +7,28 @@
 //! resume before the last of them.
 
 use super::arguments::{Arguments, decimal};
+use super::at::At;
 use super::call::{Call, Facts, Freshness, Progress};
 use super::json::Object;
-use super::keys::Item;
+use super::keys::{Item, write_provenance};
 use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
 use crate::context::Context;
 use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
 use synod_client::tasks::scan::{Scan, Update};
-use synod_proto::kv::{Done, KeyChange, KeyChanges, Page, Query, Range, RangeContent, TypedValue};
+use synod_proto::kv::{
+    DetailedTransition, Details, Done, KeyChange, KeyChanges, Page, Query, Range, RangeContent, TypedValue,
+};
 use synod_proto::wire::{Outcome, RequestOp, Served};
 
 /// A watch before its stream: a linearizable read finds the present revision, which this node alone may not know.
 #[derive(Debug)]
 struct Start {
     range: Range,
-    after: Option<u64>,
+    after: At,
+    /// Overrides `after`.
+    last_id: Option<u64>,
     is_initial: bool,
 }
 
@@ -38,13 +43,13 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
     };
     range.content = match arguments.flag("keys_only")? {
         true => RangeContent::Keys,
-        false => RangeContent::Tagged,
+        false => RangeContent::Details,
     };
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
-    let (after, is_initial) = (arguments.number("after")?, arguments.flag("initial")?);
-    if is_initial && after.is_some() {
+    let (after, is_initial) = (At::of(arguments, "after")?, arguments.flag("initial")?);
+    if is_initial && after.is_given() {
         return Err(ApiError::bad_request("initial cannot be combined with after"));
     }
     if arguments.flag("prev")? {
@@ -53,7 +58,7 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
         }
         range = range.with_previous();
     }
-    Ok(Box::new(Start { range, after: last_id.or(after), is_initial: is_initial && last_id.is_none() }))
+    Ok(Box::new(Start { range, after, last_id, is_initial: is_initial && last_id.is_none() }))
 }
 
 impl Call for Start {
@@ -61,12 +66,16 @@ impl Call for Start {
         if self.is_initial {
             return Ok(Progress::Watch { range: self.range.clone(), after: None });
         }
+        if let Some(lookup) = self.after.lookup(Freshness::Linearizable).filter(|_| self.last_id.is_none()) {
+            return Ok(lookup);
+        }
         let range = Range { limit: 1, content: RangeContent::Count, ..self.range.clone() };
         Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
-        let after = self.after.unwrap_or(done.revision);
+        self.after.receive(&done);
+        let after = self.last_id.or(self.after.revision()).unwrap_or(done.revision);
         if after > done.revision {
             return Err(ApiError::compacted("this cluster has not reached that revision").at(done.revision));
         }
@@ -104,7 +113,7 @@ impl Stream {
     }
 
     fn has_previous(&self) -> bool {
-        self.range.content == RangeContent::Transitions
+        self.range.content.has_previous()
     }
 
     /// The read of the next current values. `None`: the changes follow.
@@ -211,8 +220,18 @@ impl Stream {
     }
 
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
-        let transition = self.has_previous().then(|| change.transition()).flatten();
-        let change = transition.as_ref().map_or(change, |transition| &transition.change);
+        let (mut details, mut change, mut before) = (Details::default(), change.clone(), None);
+        if self.has_previous()
+            && let Some(DetailedTransition { transition, details: of_change, previous, .. }) =
+                change.detailed_transition()
+        {
+            before = Some((transition.created, transition.previous.map(|entry| Item::new(previous, entry))));
+            (details, change) = (of_change, transition.change);
+        } else if self.range.content == RangeContent::Details
+            && let Some(split) = change.split_details()
+        {
+            (details, change) = split;
+        }
         object.value("change", if change.value.is_some() { "put" } else { "delete" });
         object.bytes("key", &change.key);
         match change.typed_value().filter(|_| self.range.content != RangeContent::Keys) {
@@ -224,10 +243,14 @@ impl Stream {
             }
             None => {}
         }
-        if let Some(transition) = transition {
-            object.optional("created", transition.created);
-            if let Some(previous) = transition.previous {
-                object.object("previous", |object| Item::new(previous, true).write(object, true));
+        write_provenance(object, &details);
+        if let Some(provenance) = details.provenance {
+            object.value("cause", provenance.cause.name());
+        }
+        if let Some((created, previous)) = before {
+            object.optional("created", created);
+            if let Some(previous) = previous {
+                object.object("previous", |object| previous.write(object, true));
             }
         }
     }

@@ -1,0 +1,104 @@
+//! A change as `history` and `watch` show it, with its time and user.
+
+use super::{line, text};
+use crate::cli::Output;
+use serde_json::Value;
+use std::io;
+use synod_command::render;
+use synod_proto::kv::details::format_date;
+use synod_proto::kv::{ChangeCause, DetailedTransition, Details, Entry, Expires, KeyChange, Provenance};
+
+/// A change of a watch with details.
+pub(super) struct Change {
+    /// With its type.
+    pub(super) change: KeyChange,
+    pub(super) details: Details,
+    /// `None`: the watch has no previous values.
+    pub(super) before: Option<Before>,
+}
+
+/// What a watch with previous values adds.
+pub(super) struct Before {
+    created: Option<u64>,
+    /// `None`: the key was absent.
+    pub(super) previous: Option<(Details, Entry)>,
+}
+
+pub(super) fn malformed() -> io::Error {
+    io::Error::other("the node has sent a key or change without its details")
+}
+
+impl Change {
+    pub(super) fn decode(change: &KeyChange, has_previous: bool) -> io::Result<Change> {
+        if !has_previous {
+            let (details, change) = change.split_details().ok_or_else(malformed)?;
+            return Ok(Change { change, details, before: None });
+        }
+        let DetailedTransition { transition, details, previous, .. } =
+            change.detailed_transition().ok_or_else(malformed)?;
+        let before =
+            Before { created: transition.created, previous: transition.previous.map(|entry| (previous, entry)) };
+        Ok(Change { change: transition.change, details, before: Some(before) })
+    }
+
+    /// In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a previous value. `is_long`: each revision is
+    /// followed by the time and user that belong to the line's value.
+    pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {
+        let Change { change, details, before } = self;
+        let previous = before.as_ref().and_then(|before| before.previous.as_ref());
+        if output == Output::Json {
+            let mut object = with_provenance(render::typed_change_json(change), details);
+            if let Some(before) = before {
+                object["created"] = before.created.into();
+                object["previous"] = previous.map(previous_json).into();
+            }
+            return line(&object);
+        }
+        let head = |revision: u64, details: &Details, name: &str| {
+            let provenance = details.provenance.as_ref();
+            let (time, user) = provenance.map_or(("unknown".into(), "-".into()), |it| (it.time(), user_column(it)));
+            match is_long {
+                true => format!("{revision}\t{time}\t{user}\t{name}\t").into_bytes(),
+                false => format!("{revision}\t{name}\t").into_bytes(),
+            }
+        };
+        let mut lines = Vec::new();
+        if let Some((details, entry)) = previous {
+            lines.extend(head(change.revision - 1, details, "was"));
+            lines.extend(text::entry_line(&entry.key, Some(entry.typed_value())));
+        }
+        lines.extend(head(change.revision, details, render::change_name(change)));
+        lines.extend(text::entry_line(&change.key, change.typed_value()));
+        lines
+    }
+}
+
+fn user_column(provenance: &Provenance) -> String {
+    let user =
+        provenance.user.as_deref().map(|user| String::from_utf8_lossy(&render::field(user.as_bytes())).into_owned());
+    match (provenance.cause, user) {
+        (ChangeCause::Write, user) => user.unwrap_or("-".into()),
+        (ChangeCause::Expiry, _) => "(expiry)".into(),
+        (ChangeCause::LeaseEnd, user) => user.unwrap_or_default() + "(lease_end)",
+    }
+}
+
+/// Adds `time`, `user` and `cause`. Each is null if it is not known.
+pub(super) fn with_provenance(mut object: Value, details: &Details) -> Value {
+    let provenance = details.provenance.as_ref();
+    object["time"] = provenance.map(Provenance::time).into();
+    object["user"] = provenance.and_then(|it| it.user.as_deref()).into();
+    object["cause"] = provenance.map(|it| it.cause.name()).into();
+    object
+}
+
+fn previous_json((details, entry): &(Details, Entry)) -> Value {
+    let mut object = with_provenance(render::typed_entry_json(entry), details);
+    if let Some(Expires::At(unix_ms)) = details.expires {
+        object["expires"] = format_date(unix_ms).into();
+    }
+    if let (Some(id), Value::Object(fields)) = (details.lease(), &mut object) {
+        render::put_bytes(fields, "lease", id);
+    }
+    object
+}
