@@ -53,6 +53,7 @@ mod stalls;
 mod tls;
 mod tour;
 mod two_clusters;
+mod undo;
 mod users;
 mod watch;
 mod workloads;

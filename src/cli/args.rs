@@ -4,7 +4,7 @@
 //! Not here: the layout of the help (`help`), and hints for wrong lines (`mistakes`).
 
 use super::check::CheckArgs;
-use super::data::{self, MoreFlags, history, stat};
+use super::data::{self, MoreFlags, history, stat, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
@@ -27,7 +27,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         Verb::all().map(Verb::name).partition(|name| *name == Verb::FinishUpgrade.name());
     let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
     [
-        ("Data", [data, names("stat history lock export import")].concat()),
+        ("Data", [data, names("stat history undo lock export import")].concat()),
         ("Diagnostics", names("status ready top trace explain doctor verify debug bundle")),
         ("Administration", [names("init members backup restore salvage inspect certs user"), admin].concat()),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
@@ -64,6 +64,7 @@ pub(super) enum Command {
     Data(DataCommand),
     Stat(stat::StatArgs),
     History(history::HistoryArgs),
+    Undo(undo::UndoArgs),
     Lock(lock::LockArgs),
     Debug(debug::DebugArgs),
     /// Show the status of all nodes: role, ballot, slots, revision, lag and faults

@@ -3,7 +3,7 @@
 //! * `files`: arguments that name files. `flags`: those that only the command line has. `text`: replies as text.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
-//! * `history`: past changes and values. `changes`: how `history` and `watch` show a change.
+//! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
 
 mod changes;
 mod files;
@@ -16,6 +16,7 @@ mod settle;
 pub(super) mod spool;
 pub(super) mod stat;
 mod text;
+pub(super) mod undo;
 mod watch;
 
 pub(super) use flags::MoreFlags;
@@ -23,7 +24,7 @@ pub(super) use flags::MoreFlags;
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
 use serde_json::{Value, json};
-use std::io;
+use std::io::{self, BufRead, Write};
 use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End, Failure, Options, WriteId};
 use synod_command::text::escape;
@@ -150,6 +151,16 @@ pub(super) fn pattern_hint(prefix: &[u8]) -> Option<String> {
 /// Explains why no key was found, if the prefix looks like a pattern.
 fn explain_no_key(prefix: &[u8]) {
     pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
+}
+
+/// Asks at the terminal.
+fn confirm(question: &str) -> io::Result<bool> {
+    let mut stderr = io::stderr().lock();
+    write!(stderr, "{question} [y/N] ")?;
+    stderr.flush()?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 fn refuse(error: &ParseError) -> io::Result<u8> {

@@ -1,19 +1,21 @@
 //! `synod del --prefix`: removes many keys, after asking.
 
-use super::{explain_no_key, run_all, show_failure};
+use super::undo::Revisions;
+use super::{confirm, explain_no_key, run_all, show_failure};
+use crate::cli::global::cluster_flags;
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use serde_json::json;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use synod_client::End;
 use synod_client::blocking::Client;
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::tasks::removal::Removal;
-use synod_command::render::quote;
-use synod_node::console::{counted, print_error, report};
-use synod_proto::kv::{Answer, Done, Query, Range, RangeContent};
+use synod_command::render::{field, quote};
+use synod_node::console::{counted, print_error, print_note, report};
+use synod_proto::kv::{ActionAnswer, Answer, Done, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
@@ -46,7 +48,14 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         }
     }
     let mut removal = Removal::new(range);
-    let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| Ok(removal.receive(served)));
+    let mut revisions = Vec::new();
+    let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| {
+        // A transaction that removes nothing is answered with the revision of another client's write.
+        if let Served::Done(Done { revision, answer: Answer::Txn(txn), .. }) = &served {
+            revisions.extend(txn.answers.contains(&ActionAnswer::Done).then_some(*revision));
+        }
+        Ok(removal.receive(served))
+    });
     let removed = removal.removed();
     let code = match ended {
         Ok(Ok(())) => {
@@ -73,6 +82,9 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     };
     if code != exit::DONE && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
+    }
+    if !revisions.is_empty() && io::stdout().is_terminal() {
+        suggest_undo(global, &prefix, &revisions);
     }
     Ok(code)
 }
@@ -103,10 +115,14 @@ fn is_wanted(keys: u64, prefix: &[u8], samples: &[Bytes]) -> io::Result<bool> {
     if !samples.is_empty() && keys > samples.len() as u64 {
         writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
     }
-    let keys = counted(keys, "key");
-    write!(stderr, "Remove {keys} that begin with {}? [y/N] ", quote(prefix))?;
-    stderr.flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    confirm(&format!("Remove {} that begin with {}?", counted(keys, "key"), quote(prefix)))
+}
+
+/// Prints the command that brings the keys back. With the prefix, it needs no right to other keys.
+fn suggest_undo(global: &Global, prefix: &[u8], revisions: &[u64]) {
+    let mut words = vec!["synod undo".into(), Revisions::list(revisions)];
+    let printable = std::str::from_utf8(prefix).ok().filter(|_| field(prefix) == prefix);
+    words.extend(printable.and_then(|prefix| Some(format!("--prefix {}", shlex::try_quote(prefix).ok()?))));
+    words.extend(cluster_flags(global));
+    print_note(format_args!("to take it back: {}", words.join(" ")));
 }

@@ -1,0 +1,201 @@
+//! What an undo does with each key, decided from the history alone.
+//!
+//! `undo-overwrites-nothing-unasked`: A key that was changed outside the undone revisions is left alone, and every write
+//! requires the version that the plan has seen. A key that already has its old state needs no write, so a repeat is safe.
+
+use crate::cli::data::changes::Change;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_command::render::quote;
+use synod_proto::kv::details::format_date;
+use synod_proto::kv::{Action, ChangeCause, Condition, Details, Expires, Range, Test, Ttl, TypedValue, lock, query};
+
+/// Two dates of expiry count as the same within this time, in milliseconds. A leader change moves them a little.
+const SAME_EXPIRY_MS: u64 = 5_000;
+/// A longer value is shown by its size.
+const SHOWN_BYTES_MAX: usize = 60;
+
+/// The keys that the undone revisions have changed.
+#[derive(Default)]
+pub(super) struct Plan(BTreeMap<Bytes, Track>);
+
+/// A key that exists.
+struct State {
+    value: TypedValue,
+    version: u64,
+    expires: Option<Expires>,
+}
+
+struct Track {
+    /// Of the first undone change.
+    revision: u64,
+    /// Before that change; `None`: absent.
+    old: Option<State>,
+    /// After the last change that was seen.
+    current: Option<State>,
+    /// The first undone change was the end of a TTL or lease.
+    has_ended: bool,
+    /// The last write that is not undone, in words.
+    later: Option<String>,
+}
+
+/// What happens to one key.
+pub(super) struct Step {
+    pub(super) key: Bytes,
+    pub(super) verdict: Verdict,
+    /// For people.
+    pub(super) words: String,
+}
+
+pub(super) enum Verdict {
+    Write(Vec<Condition>, Action),
+    /// It would be gone without the mistake too, or is a lock.
+    Leave,
+    /// It is not restored, although it should be.
+    Skip,
+}
+
+impl Step {
+    pub(super) fn name(&self) -> &'static str {
+        match &self.verdict {
+            Verdict::Write(_, Action::Del { .. }) => "delete",
+            Verdict::Write(..) => "restore",
+            Verdict::Leave => "leave",
+            Verdict::Skip => "skip",
+        }
+    }
+}
+
+impl Plan {
+    /// Takes the next change of the history.
+    pub(super) fn add(&mut self, Change { change, details, before }: Change, is_undone: bool) {
+        let is_write = details.provenance.as_ref().is_none_or(|it| it.cause == ChangeCause::Write);
+        if is_undone && !self.0.contains_key(&change.key) {
+            let old = before.and_then(|before| before.previous).map(|(details, entry)| State {
+                value: entry.typed_value(),
+                version: entry.value.version,
+                expires: details.expires,
+            });
+            self.0.insert(
+                change.key.clone(),
+                Track { revision: change.revision, old, current: None, has_ended: !is_write, later: None },
+            );
+        }
+        let Some(track) = self.0.get_mut(&change.key) else { return };
+        // A key that expires after the mistake does so because of it.
+        if !is_undone && is_write {
+            track.later = Some(describe_change(change.revision, &details));
+        }
+        track.current =
+            change.typed_value().map(|value| State { value, version: change.revision, expires: details.expires });
+    }
+
+    /// The smallest range with all keys; `None`: there are none.
+    pub(super) fn range(&self) -> Option<Range> {
+        let (first, last) = self.0.keys().next().zip(self.0.keys().next_back())?;
+        Some(Range { start: first.clone(), end: query::next_key(last), ..Range::default() })
+    }
+
+    /// The old value that expires last by a TTL of its own: its key, a revision that has it, and its date.
+    pub(super) fn last_expiry(&self) -> Option<(Bytes, u64, u64)> {
+        let dates = self.0.iter().filter_map(|(key, track)| match track.old.as_ref()?.expires {
+            Some(Expires::At(unix_ms)) => Some((key.clone(), track.revision - 1, unix_ms)),
+            _ => None,
+        });
+        dates.max_by_key(|(.., unix_ms)| *unix_ms)
+    }
+
+    /// Keys that need nothing have no step. `is_forced`: later changes are overwritten. `names_revisions`: the user has
+    /// chosen these very changes, and not a point before them.
+    pub(super) fn steps(self, now_ms: u64, is_forced: bool, names_revisions: bool) -> Vec<Step> {
+        let step = |(key, track): (Bytes, Track)| {
+            let (verdict, words) = track.decide(&key, now_ms, is_forced, names_revisions)?;
+            Some(Step { key, verdict, words })
+        };
+        self.0.into_iter().filter_map(step).collect()
+    }
+}
+
+impl Track {
+    fn decide(self, key: &Bytes, now_ms: u64, is_forced: bool, names_revisions: bool) -> Option<(Verdict, String)> {
+        let Track { old, current, has_ended, later, .. } = self;
+        if is_same(old.as_ref(), current.as_ref()) {
+            return None;
+        }
+        let is_lock = [lock::PREFIX, lock::QUEUE_PREFIX].iter().any(|prefix| key.starts_with(prefix.as_bytes()));
+        let expires = |state: &State| state.expires != Some(Expires::Never);
+        if is_lock && old.iter().chain(&current).any(expires) {
+            return Some((Verdict::Leave, "only its holder may take or release a lock".into()));
+        }
+        let gone = match old.as_ref().and_then(|old| old.expires.as_ref()) {
+            Some(Expires::At(unix_ms)) if *unix_ms <= now_ms => {
+                Some(format!("its TTL ended at {}", format_date(*unix_ms)))
+            }
+            Some(Expires::WithEndedLease(id)) => Some(format!("its lease {} has ended", quote(id))),
+            _ => None,
+        };
+        let (write, words) = match (old, gone) {
+            (_, Some(why)) if current.is_none() => {
+                return Some((if has_ended && names_revisions { Verdict::Skip } else { Verdict::Leave }, why));
+            }
+            (_, Some(why)) => (Action::del(key.clone()), why),
+            (None, None) => (Action::del(key.clone()), "it did not exist".into()),
+            (Some(old), None) => match old.restoration(key.clone()) {
+                Ok(restoration) => restoration,
+                Err(why) => return Some((Verdict::Skip, why)),
+            },
+        };
+        let words = match later {
+            Some(later) if !is_forced => return Some((Verdict::Skip, format!("{later}; --force overwrites that"))),
+            Some(later) => format!("{words}; {later}"),
+            None => words,
+        };
+        let test = current.map_or(Test::Absent, |current| Test::Version(current.version));
+        let mut conditions = vec![Condition { key: key.clone(), test }];
+        if let Action::PutWithLease { lease, .. } = &write {
+            conditions.push(Condition { key: lease.clone(), test: Test::Lease });
+        }
+        Some((Verdict::Write(conditions, write), words))
+    }
+}
+
+impl State {
+    /// The write that brings this state back, and its description; or why there is none.
+    fn restoration(self, key: Bytes) -> Result<(Action, String), String> {
+        let value = match self.value {
+            TypedValue::String(value) => value,
+            TypedValue::Collection(name) => {
+                return Err(format!("it was a {name}, and the history keeps no elements; restore it from a backup"));
+            }
+        };
+        let shown = if value.len() <= SHOWN_BYTES_MAX { quote(&value) } else { format!("{} bytes", value.len()) };
+        let words = format!("{shown} of version {}", self.version);
+        Ok(match self.expires {
+            Some(Expires::Never) => (Action::Put { key, value, ttl: Ttl::Never }, words),
+            Some(Expires::At(unix_ms)) => {
+                (Action::Put { key, value, ttl: Ttl::At(unix_ms) }, format!("{words}, until {}", format_date(unix_ms)))
+            }
+            Some(Expires::WithLease(lease) | Expires::WithEndedLease(lease)) => {
+                let words = format!("{words}, with the lease {}", quote(&lease));
+                (Action::PutWithLease { key, value, lease }, words)
+            }
+            None => return Err("the node runs an older release, whose history has no TTLs; see `export --at`".into()),
+        })
+    }
+}
+
+fn is_same(old: Option<&State>, current: Option<&State>) -> bool {
+    let Some((old, current)) = old.zip(current) else { return old.is_none() && current.is_none() };
+    let expires_alike = match (&old.expires, &current.expires) {
+        (Some(Expires::At(one)), Some(Expires::At(other))) => one.abs_diff(*other) <= SAME_EXPIRY_MS,
+        (one, other) => one.is_some() && one == other,
+    };
+    matches!(old.value, TypedValue::String(_)) && old.value == current.value && expires_alike
+}
+
+fn describe_change(revision: u64, details: &Details) -> String {
+    let provenance = details.provenance.as_ref();
+    let user = provenance.and_then(|it| it.user.as_ref()).map(|user| format!(" by {}", quote(user.as_bytes())));
+    let time = provenance.map(|it| format!(" at {}", it.time()));
+    format!("it was changed again in revision {revision}{}{}", user.unwrap_or_default(), time.unwrap_or_default())
+}
