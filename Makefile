@@ -32,6 +32,7 @@
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-recipes [PYTHON=python3]                 the recipes in Python and Node.js, and the API behind nginx, while nodes are killed
+##   make test-generated                                clients from openapi-python-client and openapi-typescript run every route
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
@@ -74,10 +75,12 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
+# Generators of clients for the HTTP API.
+GENERATORS = $(CURDIR)/target/generators
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
-	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
+	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
@@ -164,7 +167,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -189,6 +192,16 @@ test-members:
 
 test-recipes:
 	$(TEST) --test all recipes:: -- --ignored --test-threads=4
+
+test-generated: $(GENERATORS)/installed
+	GENERATORS=$(GENERATORS) $(TEST) --test all api::generated:: -- --ignored
+
+$(GENERATORS)/installed: tests/api/generated/requirements.txt tests/api/generated/package.json
+	python3 -m venv $(GENERATORS)/python
+	$(GENERATORS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/api/generated/requirements.txt
+	cp tests/api/generated/package.json $(GENERATORS)
+	npm install --prefix $(GENERATORS) --cache $(GENERATORS)/cache --no-audit --no-fund --no-package-lock --ignore-scripts
+	touch $@
 
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture

@@ -30,14 +30,20 @@ pub(super) fn at_one_node(api: &mut Api<'_>) {
         assert_eq!((&waits["held"], waits.get("token")), (&json!(false), None));
     }
     assert_eq!(api.post(JOB, &[], &json!({ "lease": first, "holder": "renamed" })).ok()["token"], held["token"]);
+    let tries = grant(api, 600_000);
+    let attempt = json!({ "lease": tries, "keep_place": false });
+    assert_eq!(api.post(JOB, &[], &attempt).ok()["held"], false);
     assert_eq!(api.get("/v1/keys?prefix=lock-queue/job/&count_only").ok()["count"], 2);
 
     revoke(api, &first);
     assert_eq!(api.post(JOB, &[], &claim(&first)).error(), "404 no_lease");
     assert_eq!(api.post(JOB, &[], &claim(&second)).ok()["held"], false, "the lock is free, and another is ahead");
+    assert_eq!(api.post(JOB, &[], &attempt).ok()["held"], false, "a try passes no waiter");
     revoke(api, &gives_up);
     assert!(api.post(JOB, &[], &claim(&second)).ok()["token"].as_u64() > held["token"].as_u64());
     revoke(api, &second);
+    assert_eq!(api.post(JOB, &[], &attempt).ok()["held"], true);
+    revoke(api, &tries);
     api.post("/v1/txn", &[], &json!({ "then": [{ "op": "grant", "lease": "lock/job/1", "ttl_ms": 2999 }] })).ok();
     let brief = api.post(JOB, &[], &claim("lock/job/1")).error();
     assert!(brief == "400 bad_request" || brief == "404 no_lease", "{brief}");

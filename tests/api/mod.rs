@@ -4,6 +4,7 @@
 
 mod browsing;
 mod client;
+mod generated;
 mod history;
 mod locks;
 mod schema;
@@ -112,6 +113,12 @@ fn conditions(api: &mut Api<'_>) {
     api.send("DELETE /v1/keys/zero", &[], "").ok();
     assert_eq!([(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status), [200, 412]);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
+    let version = api.put("/v1/keys/listed", "").ok()["version"].take();
+    let (one, both) = (format!("If-None-Match: \"{version}\""), format!("If-Match: \"999999\", \"{version}\""));
+    assert_eq!(api.send("GET /v1/keys/listed", &["If-None-Match: \"999999\"", &one], "").status, 304);
+    let mut put =
+        |name: &str| api.send("PUT /v1/keys/listed", &[&both, &format!("Idempotency-Key: {name}")], "").status;
+    assert_eq!(["first", "first", "second"].map(&mut put), [200, 200, 412]);
     let mut changed_tag = |line: &str, name: &str| api.send(line, &[&format!("{name}: \"1-gzip, a\"")], "");
     assert!(changed_tag("GET /v1/keys/color", "If-None-Match").headers["date"].ends_with(" GMT"));
     assert_eq!(changed_tag("GET /v1/keys/color", "If-None-Match").status, 200);

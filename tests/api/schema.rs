@@ -122,7 +122,7 @@ impl Document {
                 "not" => !self.accepts(rule, value),
                 "anyOf" => fitting() > 0,
                 "oneOf" => fitting() == 1,
-                "items" | "description" | "format" | "default" | "nullable" => true,
+                "items" | "description" | "format" | "nullable" => true,
                 other => panic!("this test does not know {other}"),
             }
         })
@@ -160,12 +160,14 @@ fn type_of(value: &Value) -> &'static str {
     }
 }
 
-/// Code generators make a 32-bit field of an integer without a format, and an identifier of each property's name.
+/// Code generators make a 32-bit field of an integer without a format, and an identifier of each property's name. They send
+/// a default with every request, even with those that refuse the field.
 #[test]
 fn every_integer_has_a_format_and_every_property_a_name_in_letters() {
     let document = Document::new();
     let mut rest = vec![&document.root];
     while let Some(value) = rest.pop() {
+        assert!(value.get("type").is_none() || value.get("default").is_none(), "{value}");
         assert!(value["type"] != "integer" || value["format"].is_string(), "{value}");
         for (name, _) in entries(&value["properties"]) {
             assert!(name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_'), "{name}");
@@ -180,7 +182,7 @@ fn the_schemas_and_the_server_accept_the_same_combinations_of_fields() {
     let samples = json!({
         "key": "k", "key_base64": "aw==", "value": "v", "value_base64": "dg==", "lease": "lock/a/1", "exists": true,
         "lease_base64": "bG9jay9hLzE=", "version": 1, "number": { "ge": 1 }, "ttl_ms": 1, "keep_ttl": true, "by": 1,
-        "holder": "h", "wait_ms": 1,
+        "holder": "h", "wait_ms": 1, "keep_place": false,
     });
     let schemas = &document.root["components"]["schemas"];
     let verbs = schemas["Action"]["properties"]["op"]["enum"].as_array().unwrap();

@@ -45,7 +45,7 @@ impl PartialName {
             return Err(ApiError::bad_request(message));
         }
         let [if_match, if_none_match] =
-            [head.headers.if_match, head.headers.if_none_match].map(Option::unwrap_or_default);
+            [&head.headers.if_match, &head.headers.if_none_match].map(|tags| tags.as_deref().unwrap_or_default());
         let parts = [head.method, head.path, head.query, if_match, if_none_match];
         Ok(Some(PartialName { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }

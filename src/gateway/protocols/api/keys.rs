@@ -9,7 +9,7 @@ use super::txn::Expiry;
 use bytes::Bytes;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
-    Action, ActionAnswer, Answer, Condition, Details, Done, Op, Query, Range, Test, Ttl, Txn, TypedValue,
+    Action, ActionAnswer, Answer, Condition, Details, Done, Op, Query, Range, RangeContent, Test, Ttl, Txn, TypedValue,
 };
 use synod_proto::wire::RequestOp;
 
@@ -103,8 +103,8 @@ impl Tags {
 
     fn of(arguments: &Arguments<'_>) -> Result<[Option<Tags>; 2], ApiError> {
         Ok([
-            Tags::parse("If-Match", arguments.headers.if_match)?,
-            Tags::parse("If-None-Match", arguments.headers.if_none_match)?,
+            Tags::parse("If-Match", arguments.headers.if_match.as_deref())?,
+            Tags::parse("If-None-Match", arguments.headers.if_none_match.as_deref())?,
         ])
     }
 
@@ -191,6 +191,9 @@ struct Write {
     conditions: Vec<Condition>,
     /// That of a PUT. `None`: it is a DELETE.
     expiry: Option<Expiry>,
+    /// The versions of an `If-Match` with several. A condition names only one, so a read finds out which.
+    choices: Option<Vec<u64>>,
+    value: Bytes,
 }
 
 pub(super) fn put(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
@@ -205,11 +208,15 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 
 fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
     let (key, [if_match, if_none_match]) = (key_of(arguments)?, Tags::of(arguments)?);
+    let mut choices = None;
     let matches = match if_match {
         None => None,
         Some(Tags::Any) => Some(Test::Exists),
         Some(Tags::Versions(versions)) if versions.len() == 1 => Some(Test::of_version(versions[0])),
-        Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes one ETag in If-Match")),
+        Some(Tags::Versions(versions)) => {
+            choices = Some(versions);
+            None
+        }
     };
     let is_absent = match if_none_match {
         None => None,
@@ -218,13 +225,13 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
     };
     let condition = |test| Condition { key: key.clone(), test };
     let conditions = matches.into_iter().chain(is_absent).map(condition).collect();
-    Ok(Box::new(Write { key, conditions, expiry }))
+    Ok(Box::new(Write { key, conditions, expiry, choices, value: Bytes::new() }))
 }
 
-impl Call for Write {
-    fn begin(&mut self, value: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+impl Write {
+    fn send(&mut self) -> Progress {
         let (key, conditions) = (std::mem::take(&mut self.key), std::mem::take(&mut self.conditions));
-        let want_previous = false;
+        let (value, want_previous) = (std::mem::take(&mut self.value), false);
         let op = match self.expiry.clone() {
             None if conditions.is_empty() => Op::Del { key, want_previous },
             Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => {
@@ -235,13 +242,31 @@ impl Call for Write {
                     Some(expiry) => expiry.put(key, value),
                     None => Action::Del { key },
                 };
-                return Ok(Progress::txn(Txn { conditions, ..Txn::of(action) }));
+                return Progress::txn(Txn { conditions, ..Txn::of(action) });
             }
         };
-        Ok(Progress::Ask(RequestOp::Write(op)))
+        Progress::Ask(RequestOp::Write(op))
+    }
+}
+
+impl Call for Write {
+    fn begin(&mut self, value: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        self.value = value;
+        if self.choices.is_none() {
+            return Ok(self.send());
+        }
+        let range = Range { content: RangeContent::Keys, ..Range::of_key(self.key.clone()) };
+        Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        if let Some(choices) = self.choices.take() {
+            let current = page_of(done.answer)?.entries.pop().map_or(0, |entry| entry.value.version);
+            // Even without a match, the write is sent: a repeat under an idempotency key must get the first answer.
+            let version = if choices.contains(&current) { current } else { NO_VERSION };
+            self.conditions.push(Condition { key: self.key.clone(), test: Test::of_version(version) });
+            return Ok(self.send());
+        }
         let revision = done.revision;
         let is_absent = match done.answer {
             Answer::Written { .. } => false,

@@ -32,6 +32,7 @@ struct LockBody {
     lease_base64: Option<String>,
     holder: Option<String>,
     wait_ms: Option<u64>,
+    keep_place: Option<bool>,
 }
 
 /// What a request asks for.
@@ -40,6 +41,8 @@ pub(super) struct Wanted {
     lease: Bytes,
     holder: String,
     wait: Duration,
+    /// Without the lock, the request gives up its place in the queue.
+    leaves: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +51,8 @@ struct Acquire {
     wanted: Wanted,
     /// `None`: the first operation is under way. It renews the lease, which shows its TTL, and reads the lock.
     claim: Option<Claim>,
+    /// The last operation gives up the place.
+    is_leaving: bool,
     ttl: Duration,
     /// When the wait ends.
     until: Time,
@@ -78,7 +83,9 @@ pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
         (holder, _) if holder.len() > HOLDER_BYTES_MAX => {
             Err(ApiError::bad_request(format!("holder has at most {HOLDER_BYTES_MAX} bytes")))
         }
-        (holder, wait_ms @ ..=WAIT_MS_MAX) => Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms) }),
+        (holder, wait_ms @ ..=WAIT_MS_MAX) => {
+            Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms), leaves: body.keep_place == Some(false) })
+        }
         _ => Err(ApiError::bad_request(format!("wait_ms is at most {WAIT_MS_MAX}: repeat the request to wait longer"))),
     }
 }
@@ -106,6 +113,9 @@ impl Call for Acquire {
                 return Err(ApiError::of_action(*error).at(done.revision));
             }
         }
+        if self.is_leaving {
+            return Ok(self.respond(None));
+        }
         let Some(claim) = &mut self.claim else {
             return self.on_renewed(answers, now);
         };
@@ -116,7 +126,7 @@ impl Call for Acquire {
     /// A user without the right to the queue competes without it. After any other failure, another node may do better.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new() });
-        let claim = self.claim.as_mut().filter(|_| code == Code::Forbidden);
+        let claim = self.claim.as_mut().filter(|_| code == Code::Forbidden && !self.is_leaving);
         match claim.map(|claim| claim.receive(self.sent, self.sent, end)) {
             Some(Ok(())) => self.next(self.sent),
             _ => Err(ApiError::of_code(code, detail)),
@@ -169,7 +179,11 @@ impl Acquire {
                 return Err(ApiError::of_code(Code::Busy, "the queue of the lock could not be read in time".into()));
             }
             Step::Run(op) => Progress::Ask(op),
-            Step::Wait { .. } if now >= self.until => self.respond(None),
+            Step::Wait { .. } if now >= self.until => {
+                let leave = claim.leave().filter(|_| self.wanted.leaves);
+                self.is_leaving = leave.is_some();
+                leave.map_or_else(|| self.respond(None), Progress::Ask)
+            }
             Step::Wait { after, until } => Progress::AwaitRemoval {
                 key: claim.watched().clone(),
                 after: after.unwrap_or(self.revision),

@@ -438,7 +438,7 @@ impl ApiSession {
     fn follow(&mut self, context: &mut Context<'_>, next: Next) {
         match (next, &mut self.phase) {
             (Next::Ask(id, mut request), Phase::Running(running)) => {
-                if let Some(name) = running.name {
+                if let Some(name) = running.name.filter(|_| running.is_write) {
                     name.apply(&mut request);
                 }
                 context.admit(id, request, Cost::reserving(running.reply_bytes));

@@ -8,6 +8,7 @@ use super::response::{ApiError, Delivery, EventSource};
 use crate::access::{Identity, SecretHash};
 use crate::protocols::http::head::{self, HeadError, Hosts, NO_HEADERS, Target};
 use httparse::Header;
+use std::borrow::Cow;
 
 /// A complete head.
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub(super) struct Head<'a> {
     pub(super) expects_continue: bool,
 }
 
-/// The headers that the API reads. Each may occur once.
+/// The headers that the API reads. Each may occur once, except those that are lists.
 #[derive(Debug, Default)]
 pub(super) struct Headers<'a> {
     authorization: Option<&'a str>,
@@ -39,8 +40,8 @@ pub(super) struct Headers<'a> {
     accepts_events: bool,
     pub(super) content_type: Option<&'a str>,
     pub(super) content_encoding: Option<&'a str>,
-    pub(super) if_match: Option<&'a str>,
-    pub(super) if_none_match: Option<&'a str>,
+    pub(super) if_match: Option<Cow<'a, str>>,
+    pub(super) if_none_match: Option<Cow<'a, str>>,
     pub(super) idempotency_key: Option<&'a str>,
     pub(super) last_event_id: Option<&'a str>,
 }
@@ -99,6 +100,10 @@ impl<'a> Headers<'a> {
         let mut headers = Headers::default();
         for Header { name, value } in all {
             let is = |known: &str| name.eq_ignore_ascii_case(known);
+            let text = || match std::str::from_utf8(value) {
+                Ok(text) => Ok(text.trim_ascii()),
+                Err(_) => Err(ApiError::bad_request(format!("the header {name} is not UTF-8"))),
+            };
             let place = match () {
                 () if is("authorization") => &mut headers.authorization,
                 () if is("content-length") => &mut headers.content_length,
@@ -109,8 +114,12 @@ impl<'a> Headers<'a> {
                 () if is("transfer-encoding") => &mut headers.transfer_encoding,
                 () if is("expect") => &mut headers.expect,
                 () if is("sec-fetch-site") => &mut headers.fetch_site,
-                () if is("if-match") => &mut headers.if_match,
-                () if is("if-none-match") => &mut headers.if_none_match,
+                () if is("if-match") || is("if-none-match") => {
+                    let list = if is("if-match") { &mut headers.if_match } else { &mut headers.if_none_match };
+                    let tags = text()?;
+                    *list = Some(list.take().map_or(tags.into(), |before| format!("{before}, {tags}").into()));
+                    continue;
+                }
                 () if is("idempotency-key") => &mut headers.idempotency_key,
                 () if is("last-event-id") => &mut headers.last_event_id,
                 () if is("connection") => {
@@ -126,10 +135,7 @@ impl<'a> Headers<'a> {
                 }
                 () => continue,
             };
-            let Ok(value) = std::str::from_utf8(value) else {
-                return Err(ApiError::bad_request(format!("the header {name} is not UTF-8")));
-            };
-            if place.replace(value.trim_ascii()).is_some() {
+            if place.replace(text()?).is_some() {
                 return Err(ApiError::bad_request(format!("the header {name} is repeated")));
             }
         }

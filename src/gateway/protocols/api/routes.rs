@@ -82,7 +82,10 @@ impl Route {
 
     fn check_headers(&self, head: &Head<'_>) -> Result<(), ApiError> {
         let headers = &head.headers;
-        if !self.is_conditional && self.method != "GET" && headers.if_match.or(headers.if_none_match).is_some() {
+        if !self.is_conditional
+            && self.method != "GET"
+            && (headers.if_match.is_some() || headers.if_none_match.is_some())
+        {
             let message = "If-Match and If-None-Match apply only to /v1/keys/KEY: use the conditions of a transaction";
             return Err(ApiError::bad_request(message));
         }

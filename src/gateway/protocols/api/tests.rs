@@ -115,7 +115,7 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (request("DELETE /v1/keys/k", "", "v"), 400, "takes no body"),
         (request("DELETE /v1/leases/l", "If-Match: 5\r\n", ""), 400, "apply only to"),
         (put("If-Match: blue\r\n"), 400, "If-Match must be"),
-        (put("If-Match: 1, 2\r\n"), 400, "one ETag"),
+        (put("If-Match: 1\r\nIf-Match: *\r\n"), 400, "If-Match must be"),
         (put("Idempotency-Key: \r\n"), 400, "1 to 255 bytes"),
         (put("Content-Encoding: gzip\r\n"), 415, "Content-Encoding"),
         (put("Content-Length: 1\r\n"), 400, "Content-Length is repeated"),
