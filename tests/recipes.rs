@@ -345,12 +345,46 @@ fn only_a_valid_users_file_with_an_admin_is_installed() {
     scene.wait_until("the file is replaced", |scene| scene.read("users") == second);
 }
 
+#[test]
+fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
+    let mut scene = Scene::new(Language::Shell);
+    let (mut client, file) = (scene.client(), scene.directory.path().join("log"));
+    client.put("a", "1").expect("the cluster answers");
+    let first = scene.start("audit log");
+    scene.wait_until("the present key is written", |scene| scene.read("log").ends_with('\n'));
+    let both = synod::kv::Txn::default().then(["b", "c"].map(|key| synod::kv::Action::put(key, "1")));
+    client.txn(both).expect("the cluster answers");
+    scene.wait_until("both changes are written", |scene| scene.read("log").matches("}\n").count() == 3);
+    scene.kill(first);
+
+    let whole = scene.read("log");
+    fs::write(&file, &whole[..whole.len() - 10]).expect("written");
+    client.del("a").expect("the cluster answers");
+    let second = scene.start("audit log");
+    scene.wait_until("the deletion is written", |scene| scene.read("log").contains("\"del\""));
+    scene.kill(second);
+    let log = scene.read("log");
+    let lines = log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+    let keys = lines.filter(|line| line["time"].is_string()).map(|line| line["key"].clone());
+    assert_eq!(Vec::from_iter(keys), ["a", "b", "c", "a"], "{log}");
+
+    // Each append counts with the whole value, so this exceeds what the nodes remember.
+    client.put("large", vec![0; 1_000_000]).expect("the cluster answers");
+    for _ in 0..40 {
+        let append = synod::kv::Action::Append { key: "large".into(), suffix: "x".into() };
+        client.txn(synod::kv::Txn::of(append)).expect("the cluster answers");
+    }
+    let third = scene.start("audit log");
+    assert_eq!(scene.wait_for_exit(third), Some(1));
+    assert!(scene.read(&format!("{third}.err")).contains("compacted"));
+}
+
 /// Only `traefik.sh` has no scenario.
 #[test]
 fn the_scenarios_know_every_file() {
     let started = ["publish", "configure", "register", "discover", "campaign", "nightly", "enqueue", "work"];
     let started = started.iter().flat_map(|name| ["sh", "py", "mjs"].map(|extension| format!("{name}.{extension}")));
-    let others = ["lead.sh", "users.sh", "traefik.sh", "synod.py", "synod.mjs"];
+    let others = ["lead.sh", "audit.sh", "users.sh", "traefik.sh", "synod.py", "synod.mjs"];
     let mut expected: Vec<String> = started.chain(others.map(String::from)).collect();
     expected.sort();
     assert_eq!(files().into_keys().collect::<Vec<_>>(), expected);

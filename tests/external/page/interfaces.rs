@@ -6,6 +6,7 @@
 use super::browser::Browser;
 use super::keys::{API, rows_are};
 use crate::support::process::Process;
+use crate::support::redis::Redis;
 use crate::support::run::{Run, read_to};
 use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
 use std::collections::BTreeSet;
@@ -15,11 +16,12 @@ use std::time::Duration;
 use synod::client::blocking::{self, LockOptions};
 use synod::client::{Options, asynchronous};
 use synod::kv::{Action, Condition, Expect, Range, Ttl, Txn};
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// For each row: the words that the result shows, or with `!` does not show; and the lines of [`state`] that go and come.
-const EXPECTED: [(&str, &str, &str); 27] = [
+const EXPECTED: [(&str, &str, &str); 28] = [
     ("read", "blue", ""),
     ("show versions", "REV CURRENT", ""),
     ("write", "", "-app/n=41 +app/n=7"),
@@ -39,6 +41,7 @@ const EXPECTED: [(&str, &str, &str); 27] = [
     ("watch with previous values", "red blue", ""),
     ("recent history", "red blue", ""),
     ("read at a revision", "red !blue", ""),
+    ("read at a time", "blue !red", ""),
     ("list at a revision", "n !host", ""),
     ("grant a lease", "", "+lease:1h,0"),
     ("write with a lease", "", "-lease:2h,1 +lease:2h,2 +new=7,2h"),
@@ -159,6 +162,10 @@ macro_rules! call {
             "list_level" => text(&$client.list_level("app/", "/")$($($wait)+)?.unwrap()),
             "count" => text(&$client.count(app)$($($wait)+)?.unwrap()),
             "get_at" => text(&$client.get_at("color", $at.old)$($($wait)+)?.unwrap()),
+            "revision_at" => {
+                let revision = $client.revision_at(Duration::ZERO)$($($wait)+)?.unwrap();
+                text(&$client.get_at("color", revision)$($($wait)+)?.unwrap())
+            }
             "scan_at" => text(&$client.scan_at(app, $at.version)$($($wait)+)?.unwrap()),
             "with_previous" => {
                 let mut watch = $client.watch(color.with_previous(), Some($at.old))$($($wait)+)?.unwrap();
@@ -229,7 +236,8 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
     let rows = Vec::from_iter(rows.map(|line| Vec::from_iter(line.split('|').skip(1).map(str::trim))));
     assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0])), EXPECTED.map(|(name, ..)| name));
 
-    let (cluster, mut browser) = (start_cluster(1, &API), Browser::start(&[]));
+    let (cluster, mut browser) =
+        (start_cluster(1, &[API, ["--redis-listen", REDIS_ADDRESS]].concat()), Browser::start(&[]));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut blocking = client(&cluster.addresses(), PATIENCE);
     let mut options = Options::random().unwrap();
@@ -238,7 +246,9 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
     let shown_in_browser = "document.getElementById('keys').innerText + ' ' + document.getElementById('value').value";
 
     for (row, (name, words, changes)) in rows.iter().zip(EXPECTED) {
-        for (interface, column) in [("synod", 1), ("HTTP", 2), ("blocking", 3), ("async", 3), ("browser", 4)] {
+        for (interface, column) in
+            [("synod", 1), ("HTTP", 2), ("blocking", 3), ("async", 3), ("browser", 4), ("Redis", 5)]
+        {
             if row[column].is_empty() {
                 continue;
             }
@@ -253,6 +263,10 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
                     output(&mut synod, &parts[1..].join("\n"), last_word)
                 }
                 "HTTP" => output(&mut curl(&cluster, &parts), "", last_word),
+                "Redis" => {
+                    let mut redis = Redis::connect(cluster.redis_address(1));
+                    parts.iter().map(|command| redis.ask(command) + " ").collect()
+                }
                 "blocking" => call!(blocking, parts[0], name, at),
                 "async" => runtime.block_on(async { call!(asynchronous, parts[0], name, at, .await) }),
                 _ => {

@@ -259,3 +259,21 @@ fn it_shows_who_holds_a_lock_who_waits_and_the_keys_of_a_lease() {
     ask(&mut cluster, "lease revoke web/1");
     wait_for_text(&mut browser, "lease", "has ended");
 }
+
+#[test]
+fn the_history_shows_times_and_restores_a_version_with_its_expiry() {
+    let (cluster, mut browser) = start(&API);
+    let synod = |line: &str| cluster.synod(line.split(' ')).run().ok().stdout;
+    synod("put color red --ttl 1h");
+    synod("put color blue");
+    click_row(&mut browser, "color");
+    wait_for_text(&mut browser, "key-facts", " UTC");
+    click(&mut browser, "show-changes");
+    wait_for_text(&mut browser, "changes", " UTC");
+    browser.eval("document.querySelector('#changes button').click()");
+    click(&mut browser, "confirm-yes");
+    wait_for_text(&mut browser, "outcome", "Restored as version 3");
+    assert_eq!(synod("get color"), "red\n");
+    assert!(synod("ttl color").starts_with("5"));
+    assert_eq!(browser.complaints(), [""; 0]);
+}
