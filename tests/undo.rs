@@ -80,3 +80,16 @@ fn a_prefix_returns_to_an_earlier_point_in_several_transactions() {
     synod("undo --prefix app/ --to 2 --yes").reports(0, "nothing to undo");
     synod("undo --key other --to 1h --yes").reports(0, "changed 1 key");
 }
+
+#[test]
+fn a_revision_that_exceeds_one_reply_of_a_watch_is_read_in_parts() {
+    let cluster = start_cluster(1, &["--history-bytes", "40MiB"]);
+    let synod = |line: &str| cluster.synod(line.split(' ')).run();
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    for key in ["a", "b", "c"] {
+        client.put(key, vec![0; 11 << 20]).expect("written");
+    }
+    synod("del a b c").ok();
+    let planned = synod("undo 4 --dry-run").reports(0, "this takes 3 transactions").stdout;
+    assert_eq!(actions(&planned), ["restore a", "restore b", "restore c"]);
+}

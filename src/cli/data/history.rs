@@ -3,18 +3,20 @@
 use super::changes::Change;
 use super::{pattern_hint, prefix_hint, refuse, run_pages, show_error, show_reply};
 use crate::cli::{Global, exit};
+use bytes::Bytes;
 use clap::Args;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
-use synod_client::blocking::{Client, Error};
+use synod_client::blocking::{Client, Error, Watch};
 use synod_client::{End, Failure};
 use synod_command::request::watched;
 use synod_command::{DataCommand, Form, ParseError};
 use synod_node::console::{counted, print, print_all, print_error, print_note};
 use synod_paxos::Slot;
-use synod_proto::kv::{Answer, Done, Point, Query, Range};
+use synod_proto::kv::{Answer, Done, Point, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Time between two checks whether the watch has passed the last revision.
@@ -44,8 +46,7 @@ pub(in crate::cli) struct HistoryArgs {
 
 /// Runs the command and returns the exit code.
 pub(in crate::cli) fn run(global: &Global, args: &HistoryArgs) -> io::Result<u8> {
-    let [key, prefix] =
-        [&args.key, &args.prefix].map(|word| word.clone().map(|word| bytes::Bytes::from(word.into_vec())));
+    let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let hint = prefix.as_deref().and_then(pattern_hint);
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
     let hint = hint.or_else(|| Some(prefix_hint(&watch)?.replace("`synod watch", "`synod history")));
@@ -89,7 +90,7 @@ impl History<'_> {
     fn print_from_oldest(&mut self, client: &mut Client, range: &Range, attempts_max: u64) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
-            let read = each_change(self.global, client, range.clone(), (self.after, self.end), |change| {
+            let read = each_change(self.global, client, range, (self.after, self.end), &mut |change| {
                 self.printed += 1;
                 print_all(&change.lines(self.global.output, self.is_long))
             });
@@ -109,22 +110,60 @@ impl History<'_> {
 pub(super) fn each_change(
     global: &Global,
     client: &mut Client,
-    range: Range,
-    (after, end): (u64, u64),
-    mut visit: impl FnMut(Change) -> io::Result<()>,
+    range: &Range,
+    (mut after, end): (u64, u64),
+    visit: &mut dyn FnMut(Change) -> io::Result<()>,
 ) -> Result<(), Error> {
-    let mut watch = client.watch(range.with_previous().with_details(), Some(after))?;
+    loop {
+        let mut watch = client.watch(range.clone().with_previous().with_details(), Some(after))?;
+        let Err(error) = follow(global, client, &mut watch, end, visit) else { return Ok(()) };
+        let Error::NotDone(failure) = &error else { return Err(error) };
+        let Some(large) = failure.oldest_revision() else { return Err(error) };
+        // A watch also ends as compacted at a revision that exceeds one reply. If the nodes can still show the revision
+        // before it, that was the reason, and each half of the keys is read by itself.
+        let span = (watch.revision(), large.min(end));
+        let middle = match &changed_keys(client, range, span)?[..] {
+            [] if large > end => return Ok(()),
+            [] | [_] => return Err(error),
+            keys => keys[keys.len() / 2].clone(),
+        };
+        for half in [Range { end: middle.clone(), ..range.clone() }, Range { start: middle, ..range.clone() }] {
+            each_change(global, client, &half, span, visit)?;
+        }
+        after = span.1;
+    }
+}
+
+fn follow(
+    global: &Global,
+    client: &Client,
+    watch: &mut Watch,
+    end: u64,
+    visit: &mut dyn FnMut(Change) -> io::Result<()>,
+) -> Result<(), Error> {
     while watch.revision() < end {
         if client.is_interrupted() {
             return Err(Error::Io(io::ErrorKind::Interrupted.into()));
         }
         if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= end) {
-            Change::decode(&change, true).and_then(&mut visit).map_err(Error::Io)?;
+            Change::decode(&change, true).and_then(&mut *visit).map_err(Error::Io)?;
         } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > global.timeout) {
             return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1 }));
         }
     }
     Ok(())
+}
+
+/// The keys of a range whose versions differ between two revisions, in order.
+fn changed_keys(client: &mut Client, range: &Range, (one, other): (u64, u64)) -> Result<Vec<Bytes>, Error> {
+    let mut versions = |revision| {
+        let names = client.scan_at(Range { content: RangeContent::Keys, ..range.clone() }, revision)?;
+        Ok::<_, Error>(BTreeSet::from_iter(names.entries.into_iter().map(|entry| (entry.key, entry.value.version))))
+    };
+    let (before, after) = (versions(one)?, versions(other)?);
+    let mut keys = Vec::from_iter(before.symmetric_difference(&after).map(|(key, _)| key.clone()));
+    keys.dedup();
+    Ok(keys)
 }
 
 /// The revision that a point stands for. `is_stale`: one node's own state may decide.

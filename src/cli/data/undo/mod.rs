@@ -136,13 +136,13 @@ fn read_steps(
         return Ok(Err(format!("revision {last} is in the future: the revision of the store is {end}")));
     }
     let mut plan = Plan::default();
-    each_change(global, client, range, (after, last), |change| {
+    each_change(global, client, &range, (after, last), &mut |change| {
         let is_undone = to.is_some() || args.revisions.iter().any(|it| it.contains(change.change.revision));
         plan.add(change, is_undone);
         Ok(())
     })?;
     if let Some(range) = plan.range().filter(|_| last < end) {
-        each_change(global, client, range, (last, end), |change| {
+        each_change(global, client, &range, (last, end), &mut |change| {
             plan.add(change, false);
             Ok(())
         })?;
