@@ -4,13 +4,14 @@
 
 mod browsing;
 mod client;
+mod generated;
 mod history;
 mod locks;
 mod schema;
 
 use crate::support::run::Run;
 use crate::support::{TestCluster, http_get, start_cluster};
-use client::Api;
+use client::{Api, without_times};
 use schema::Document;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -32,6 +33,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     browsing::elements(api, &cluster);
     browsing::searches(api);
     history::old_reads(api);
+    history::times(api, connect);
     lists(api);
     transactions(api);
     leases(api);
@@ -48,7 +50,8 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     api.send("DELETE /v1/keys?all", &[], "").ok();
     assert_eq!(api.get("/v1/keys?count_only").ok()["count"], 0);
     history::compacted(api, connect);
-    assert_eq!(document.unseen(), [""; 0]);
+    // This cluster has no users.
+    assert_eq!(document.unseen(), ["Entry.user", "Key.user", "Change.user"]);
 }
 
 fn keys(api: &mut Api<'_>) {
@@ -57,7 +60,7 @@ fn keys(api: &mut Api<'_>) {
     let expected = json!({
         "key": "color", "type": "string", "value": "blue", "version": version, "created": version, "revision": version
     });
-    assert_eq!((got.ok(), &got.headers["etag"]), (expected, &format!("\"{version}\"")));
+    assert_eq!((without_times(got.ok()), &got.headers["etag"]), (expected, &format!("\"{version}\"")));
     assert_eq!(api.get("/v1/keys/color?stale").ok()["value"], "blue");
     assert_eq!(api.get("/v1/keys/colour").error(), "404 not_found");
 
@@ -110,6 +113,12 @@ fn conditions(api: &mut Api<'_>) {
     api.send("DELETE /v1/keys/zero", &[], "").ok();
     assert_eq!([(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status), [200, 412]);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
+    let version = api.put("/v1/keys/listed", "").ok()["version"].take();
+    let (one, both) = (format!("If-None-Match: \"{version}\""), format!("If-Match: \"999999\", \"{version}\""));
+    assert_eq!(api.send("GET /v1/keys/listed", &["If-None-Match: \"999999\"", &one], "").status, 304);
+    let mut put =
+        |name: &str| api.send("PUT /v1/keys/listed", &[&both, &format!("Idempotency-Key: {name}")], "").status;
+    assert_eq!(["first", "first", "second"].map(&mut put), [200, 200, 412]);
     let mut changed_tag = |line: &str, name: &str| api.send(line, &[&format!("{name}: \"1-gzip, a\"")], "");
     assert!(changed_tag("GET /v1/keys/color", "If-None-Match").headers["date"].ends_with(" GMT"));
     assert_eq!(changed_tag("GET /v1/keys/color", "If-None-Match").status, 200);
@@ -270,8 +279,8 @@ fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let values = Vec::from_iter(events.iter().flat_map(|(.., data)| data["changes"].as_array().unwrap()));
     assert_eq!(values.len(), 1500);
     assert_eq!(
-        values[1499],
-        &json!({ "change": "put", "key": "p/c99", "value": "v".repeat(1000), "version": revision })
+        without_times(values[1499].clone()),
+        json!({ "change": "put", "key": "p/c99", "value": "v".repeat(1000), "version": revision })
     );
     resumed.send("GET /v1/watch?prefix=p/&initial", &[&format!("Last-Event-ID: {revision}")], "");
 
