@@ -198,7 +198,8 @@ pub(crate) mod modules {
             pub mod inline { pub use synod_gateway::redis::resp::inline::{Unbalanced, is_http, split}; }
             pub mod reader {
                 pub use synod_gateway::redis::resp::reader::{LINE_BYTES_MAX, ProtocolError, REQUEST_BYTES_MAX, Reader,
-                    Request, SpareLists};
+                    Request};
+                pub use synod_gateway::redis::run::SpareLists;
             }
             pub mod reply { pub use synod_gateway::redis::resp::reply::{OK, Protocol, Reply}; }
         }

@@ -8,6 +8,7 @@
 //! # Reading order
 //!
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them, with the node's [`options`].
+//!    With [`encoded`], the gateway writes units and reads outcomes in place.
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
 //! 3. [`spec`] describes a command, [`table`] finds it, and `commands` implements it, with one module for each type.
 //!    [`lua`] runs scripts.
@@ -26,6 +27,7 @@ pub mod context;
 mod cursors;
 pub mod database;
 pub mod dump;
+pub mod encoded;
 pub mod error;
 pub mod event;
 pub mod executor;

@@ -14,23 +14,24 @@
 //! Lists and byte strings begin with their length as a `u32`.
 
 use crate::database;
+use crate::encoded::Outcomes;
 use crate::reply::Protocol;
 use crate::rights::User;
 use bytes::Bytes;
 use synod_proto::wire::bytes::{DecodeError, Reader, Writer};
 
-const FORMAT: u8 = 1;
+pub(crate) const FORMAT: u8 = 1;
 const FORMAT_WITH_REPLY_LIMIT: u8 = 2;
 
-const UNIT_COMMAND: u8 = 1;
-const UNIT_TRANSACTION: u8 = 2;
+pub(crate) const UNIT_COMMAND: u8 = 1;
+pub(crate) const UNIT_TRANSACTION: u8 = 2;
 
-const OUTCOME_REPLY: u8 = 1;
-const OUTCOME_COMMITTED: u8 = 2;
-const OUTCOME_ABORTED: u8 = 3;
-const OUTCOME_BLOCKED: u8 = 4;
-const OUTCOME_NEEDS_SCRIPT: u8 = 5;
-const OUTCOME_NEEDS_SPACE: u8 = 6;
+pub(crate) const OUTCOME_REPLY: u8 = 1;
+pub(crate) const OUTCOME_COMMITTED: u8 = 2;
+pub(crate) const OUTCOME_ABORTED: u8 = 3;
+pub(crate) const OUTCOME_BLOCKED: u8 = 4;
+pub(crate) const OUTCOME_NEEDS_SCRIPT: u8 = 5;
+pub(crate) const OUTCOME_NEEDS_SPACE: u8 = 6;
 
 /// Consecutive requests of one connection, with all that is needed to run them at another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,7 +107,17 @@ impl RedisUnit {
 impl Program {
     /// The bytes that the engine carries.
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(20 + self.units.iter().map(RedisUnit::encoded_bytes).sum::<usize>());
+        let mut units = Vec::with_capacity(self.units.iter().map(RedisUnit::encoded_bytes).sum());
+        self.units.iter().for_each(|unit| put_unit(unit, &mut Writer::new(&mut units)));
+        self.encode_with(self.units.len(), &units)
+    }
+
+    /// The same with `count` units that are [encoded](crate::encoded) already, in place of its own.
+    pub fn encode_with(&self, count: usize, units: &[u8]) -> Bytes {
+        let of_prefixes = |prefixes: &[Bytes]| 4 + prefixes.iter().map(|prefix| 4 + prefix.len()).sum::<usize>();
+        let of_user = |user: &User| 4 + user.name.len() + of_prefixes(&user.readable) + of_prefixes(&user.writable);
+        let of_scripts: usize = self.scripts.iter().map(|(hash, text)| 8 + hash.len() + text.len()).sum();
+        let mut bytes = Vec::with_capacity(16 + self.user.as_ref().map_or(0, of_user) + of_scripts + units.len());
         let out = &mut Writer::new(&mut bytes);
         match self.reply_bytes_max {
             None => out.u8(FORMAT),
@@ -127,8 +138,8 @@ impl Program {
             put_string(hash, out);
             put_string(text, out);
         }
-        out.length32(self.units.len());
-        self.units.iter().for_each(|unit| put_unit(unit, out));
+        out.length32(count);
+        out.slice(units);
         bytes.into()
     }
 
@@ -220,24 +231,7 @@ impl Outcome {
 
     /// Reads what [`Outcome::append_to`] wrote.
     pub fn decode_all(bytes: &Bytes) -> Result<Vec<Outcome>, DecodeError> {
-        let from = &mut Reader::new(bytes);
-        match from.u8("format")? {
-            FORMAT => {}
-            byte => return Err(DecodeError::Unknown { field: "format", byte }),
-        }
-        let mut outcomes = Vec::new();
-        while from.left() > 0 {
-            outcomes.push(match from.u8("outcome")? {
-                OUTCOME_REPLY => Outcome::Reply(take_string(from)?),
-                OUTCOME_COMMITTED => Outcome::Committed(take_strings(from)?),
-                OUTCOME_ABORTED => Outcome::Aborted,
-                OUTCOME_BLOCKED => Outcome::Blocked(take_strings(from)?),
-                OUTCOME_NEEDS_SCRIPT => Outcome::NeedsScript(take_string(from)?),
-                OUTCOME_NEEDS_SPACE => Outcome::NeedsSpace(from.u32("reply bytes")?),
-                byte => return Err(DecodeError::Unknown { field: "outcome", byte }),
-            });
-        }
-        Ok(outcomes)
+        Outcomes::of(bytes)?.map(|outcome| Ok(outcome?.to_outcome(|string| bytes.slice_ref(string)))).collect()
     }
 }
 

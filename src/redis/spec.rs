@@ -70,9 +70,9 @@ pub const SUBCOMMAND_KEY: Keys = Keys::Range(2, 2, 1);
 
 /// A key that a request names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NamedKey<'a> {
+pub struct NamedKey<'a, W = Bytes> {
     /// The key as the client wrote it.
-    pub key: &'a Bytes,
+    pub key: &'a W,
     /// Whether the command may change it.
     pub is_written: bool,
 }
@@ -115,7 +115,7 @@ impl Spec {
     }
 
     /// The keys that a request with this row names. If its arguments are invalid, some may be missing.
-    pub fn keys<'a>(&self, words: &'a [Bytes]) -> Vec<NamedKey<'a>> {
+    pub fn keys<'a, W: AsRef<[u8]>>(&self, words: &'a [W]) -> Vec<NamedKey<'a, W>> {
         self.keys.find(words, self.is_write())
     }
 
@@ -151,16 +151,16 @@ impl Keys {
     }
 
     /// The keys among the words of a request. `is_write`: whether its command may have effects.
-    pub fn find<'a>(self, words: &'a [Bytes], is_write: bool) -> Vec<NamedKey<'a>> {
+    pub fn find<'a, W: AsRef<[u8]>>(self, words: &'a [W], is_write: bool) -> Vec<NamedKey<'a, W>> {
         let place = |at: i8| {
             if at < 0 { words.len().saturating_add_signed(at.into()) } else { at as usize }
         };
         let between = |first: i8, last: i8| words.get(place(first)..=place(last)).unwrap_or_default();
         let counted = |at: i8| {
-            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count)?).ok());
+            let count = words.get(place(at)).and_then(|count| usize::try_from(number::parse(count.as_ref())?).ok());
             count.and_then(|count| words.get(place(at) + 1..)?.get(..count)).unwrap_or_default()
         };
-        let named = |keys: &'a [Bytes], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
+        let named = |keys: &'a [W], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
         let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
         match self {
             Keys::Range(0, ..) => Vec::new(),
@@ -181,8 +181,13 @@ impl Keys {
 }
 
 /// The words after `option`. The search begins at `from`, and skips the values of the `others`.
-fn option_values<'a>(words: &'a [Bytes], mut from: usize, option: &str, others: &[(&str, usize)]) -> &'a [Bytes] {
-    while let Some(word) = words.get(from) {
+fn option_values<'a, W: AsRef<[u8]>>(
+    words: &'a [W],
+    mut from: usize,
+    option: &str,
+    others: &[(&str, usize)],
+) -> &'a [W] {
+    while let Some(word) = words.get(from).map(W::as_ref) {
         if is(word, option) {
             return &words[from + 1..];
         }

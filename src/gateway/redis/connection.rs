@@ -157,6 +157,10 @@ impl Session for RedisSession {
         await_input(&self.commands, context)
     }
 
+    fn needs_input(&self) -> bool {
+        self.commands.needs_input() && !self.commands.awaits_large_request()
+    }
+
     /// While a command waits, the rest of a pipeline is read ahead, so that the next batch is full. A blocked client is
     /// read so that the node notices when it closes.
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {

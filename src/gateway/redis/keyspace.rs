@@ -10,7 +10,7 @@
 use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
-use super::run::RedisCommand;
+use super::run::{RedisCommand, Route};
 use crate::access::Right;
 use bytes::Bytes;
 use fastrand::Rng;
@@ -104,7 +104,7 @@ pub struct Unexpected;
 
 /// Whether a command concerns all keys.
 pub fn is_paged(command: &RedisCommand) -> bool {
-    matches!(command.spec.name, "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan")
+    Route::of(command.spec) == Route::Paged
 }
 
 /// Calls `judge` for the right that such a command needs.

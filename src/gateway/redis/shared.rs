@@ -5,7 +5,6 @@ use super::keyspace::Cursors;
 use super::questions::Question;
 use super::request_memory::RequestMemory;
 use super::resp::Reply;
-use super::resp::reader::SpareLists;
 use super::run::Runner;
 use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
@@ -52,7 +51,6 @@ pub struct Shared {
     /// Connections that the owner must close now, and take out of here.
     pub killed: Vec<u64>,
     pub(crate) requests: RequestMemory,
-    pub(super) spare_lists: SpareLists,
     pub(super) subscribers: Subscribers,
     pub(super) waiters: Waiters,
     pub(super) slow_log: SlowLog,

@@ -2,11 +2,11 @@
 
 use super::{Command, ConnectionCommand, Parsed, Words, clients, connection, is, server, tracking};
 use crate::redis::error::Error;
-use crate::redis::run::RedisCommand;
+use crate::redis::run::{CommandRef, RedisCommand, Route};
 use Needs::{Channels, Nothing, Read, User};
 use bytes::Bytes;
 use std::sync::LazyLock;
-use synod_redis::spec::{ALL_KEYS, Keys, NO_KEY};
+use synod_redis::spec::{ALL_KEYS, Keys, NO_KEY, Spec as DataSpec};
 use synod_redis::table as data;
 
 /// A row of the table.
@@ -44,6 +44,10 @@ pub enum Request {
     /// A data command, whose arguments are checked when it runs.
     Data(RedisCommand),
 }
+
+/// The data command that a connection has sent last. The next one is often the same.
+#[derive(Debug, Default)]
+pub(crate) struct LastRow(Option<(&'static DataSpec, Route)>);
 
 /// What COMMAND shows of a command of either table.
 #[derive(Clone, Debug)]
@@ -168,24 +172,42 @@ const fn spec(
 /// # Errors
 /// The command is unknown, or has too few or too many words. That also ends a transaction.
 pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
-    let not_data = match data::find(&words) {
-        Ok(spec) if !is_shared(spec.name) => {
-            return Ok(Request::Data(RedisCommand { spec, words, script: None }));
+    let spec = match find(&words) {
+        Ok(Some(spec)) => spec,
+        not_own => {
+            let not_data = match data::find(&words) {
+                Ok(spec) if !is_shared(spec.name) => {
+                    return Ok(Request::Data(RedisCommand { spec, words, script: None }));
+                }
+                other => other.err(),
+            };
+            return unlisted(&words, not_own.err().or(not_data).unwrap_or_else(|| Error::unknown_command(&words)));
         }
-        other => other.err(),
     };
-    let found =
-        find(&words).and_then(|spec| spec.ok_or_else(|| not_data.unwrap_or_else(|| Error::unknown_command(&words))));
-    let spec = match found {
-        Ok(spec) => spec,
-        Err(error) => return unlisted(&words, error),
-    };
-    let minimum = usize::from(spec.arity.unsigned_abs());
-    if words.len() < minimum || spec.arity > 0 && words.len() > minimum {
+    if !fits_arity(spec.arity, words.len()) {
         return Err(Error::arity(spec.name));
     }
     let parsed = (spec.parse)(&words[if spec.name.contains('|') { 2 } else { 1 }..]);
     Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
+}
+
+#[inline]
+fn fits_arity(arity: i8, words: usize) -> bool {
+    if arity < 0 { words >= usize::from(arity.unsigned_abs()) } else { words == arity as usize }
+}
+
+impl LastRow {
+    /// The data command that [`parse`] would return. `None`: it is none, or has a subcommand.
+    #[inline]
+    pub(crate) fn find<'a>(&mut self, words: &'a [&'a [u8]]) -> Option<CommandRef<'a>> {
+        let (spec, route) = self.0.filter(|(spec, _)| is(words[0], spec.name)).or_else(|| self.look_up(words[0]))?;
+        fits_arity(spec.arity, words.len()).then(|| CommandRef::new(spec, route, words))
+    }
+
+    fn look_up(&mut self, name: &[u8]) -> Option<(&'static DataSpec, Route)> {
+        let spec = data::by_name(name).filter(|spec| !name.contains(&b'|') && !is_shared(spec.name))?;
+        Some(*self.0.insert((spec, Route::of(spec))))
+    }
 }
 
 /// Whether a command is in the other table only for scripts and transactions.
@@ -257,7 +279,7 @@ impl Description {
         Description { name, arity, flags, keys, group, summary }
     }
 
-    fn of_data(spec: &synod_redis::spec::Spec) -> Description {
+    fn of_data(spec: &DataSpec) -> Description {
         let (keys, (_, has_movable_keys)) = (spec.keys, spec.keys.positions());
         let flags = [
             ("write", spec.is_write()),
@@ -282,6 +304,10 @@ mod tests {
         for &Description { name, arity, .. } in descriptions() {
             let mut words: Vec<Bytes> = name.split('|').map(|word| word.to_uppercase().into()).collect();
             words.resize(arity.unsigned_abs().into(), "1".into());
+            let lent: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
+            let found = LastRow::default().find(&lent).map(|command| command.spec.name);
+            let is_data = by_name(name.as_bytes()).is_none() && !name.contains('|');
+            assert_eq!(found, is_data.then_some(name));
             match parse(words) {
                 Ok(Request::Own(spec, _)) => assert_eq!(spec.name, name),
                 Ok(Request::Data(command)) => assert!(command.spec.name == name && by_name(name.as_bytes()).is_none()),

@@ -2,6 +2,8 @@
 //!
 //! A request is an array of byte strings, or a line of text. Lengths are checked before memory is allocated for them, and
 //! a request that is too large is read away without being kept, so that the connection can go on.
+//!
+//! A short request that has arrived whole can be read in place. [`Reader::next`] reads any request, and collects its words.
 
 use super::inline;
 use crate::redis::number;
@@ -21,9 +23,10 @@ const STRANGER_WORDS_MAX: i64 = 10;
 const STRANGER_WORD_BYTES_MAX: i64 = 16 * 1024;
 /// Maximum words for which memory is allocated before they arrive.
 const RESERVED_WORDS_MAX: i64 = 32;
-/// Maximum number and capacity of the [`SpareLists`]: 1 MiB in all.
-const SPARE_LISTS_MAX: usize = 4096;
-const SPARE_WORDS_MAX: usize = 8;
+/// Limits of a request that is read in place. It always stays below [`REQUEST_BYTES_MAX`].
+pub(crate) const WHOLE_WORDS_MAX: usize = 32;
+const SHORT_NUMBER_MAX: usize = 99_999;
+const _: () = assert!(WHOLE_WORDS_MAX * (size_of::<Bytes>() + SHORT_NUMBER_MAX) < REQUEST_BYTES_MAX);
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,20 +69,6 @@ pub struct Reader {
     is_too_large: bool,
     /// Whether the client has yet to show who it is.
     pub is_stranger: bool,
-}
-
-/// Empty lists for the words of requests. Pipelines hold more of them at once than the allocator keeps at hand.
-#[derive(Debug, Default)]
-pub struct SpareLists(Vec<Vec<Bytes>>);
-
-impl SpareLists {
-    /// Drops the words, and keeps their list unless it is long or there are enough.
-    pub(crate) fn put(&mut self, mut words: Vec<Bytes>) {
-        if words.capacity() <= SPARE_WORDS_MAX && self.0.len() < SPARE_LISTS_MAX {
-            words.clear();
-            self.0.push(words);
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -148,11 +137,25 @@ impl Reader {
         }
     }
 
-    /// Before a request, takes a list from `spares` for its words.
-    pub(crate) fn reuse(&mut self, spares: &mut SpareLists) {
-        if self.words.capacity() == 0 {
-            self.words = spares.0.pop().unwrap_or_default();
+    /// Takes the next request from the input if it is a short array, and all of it has arrived. Returns its words, at least one.
+    #[inline]
+    pub(crate) fn whole<'a, 'w>(
+        &self,
+        input: &mut &'a [u8],
+        words: &'w mut [&'a [u8]; WHOLE_WORDS_MAX],
+    ) -> Option<&'w [&'a [u8]]> {
+        if self.is_stranger || self.is_within_request() {
+            return None;
         }
+        let (count, mut rest) = short_number(input, b'*').filter(|(count, _)| *count > 0)?;
+        let words = words.get_mut(..count)?;
+        for word in &mut *words {
+            let (length, after) = short_number(rest, b'$')?;
+            (*word, rest) = after.split_at_checked(length)?;
+            rest = rest.get(2..)?; // Redis does not look at these two bytes, either
+        }
+        *input = rest;
+        Some(words)
     }
 
     /// Lets the current request and later ones take this much memory.
@@ -235,21 +238,28 @@ impl Reader {
     }
 }
 
+/// The number on a line that begins with `kind`, and the input behind that line. `None`: there is no such line, or its number is
+/// not plainly written or above [`SHORT_NUMBER_MAX`].
+#[inline]
+fn short_number(input: &[u8], kind: u8) -> Option<(usize, &[u8])> {
+    let (mut number, mut rest) = match input {
+        [first, digit @ b'0'..=b'9', rest @ ..] if *first == kind => (usize::from(digit & 15), rest),
+        _ => return None,
+    };
+    loop {
+        match rest {
+            [b'\r', _, after @ ..] => return Some((number, after)),
+            [digit @ b'0'..=b'9', after @ ..] if (1..=SHORT_NUMBER_MAX / 10).contains(&number) => {
+                (number, rest) = (number * 10 + usize::from(digit & 15), after);
+            }
+            _ => return None,
+        }
+    }
+}
+
 /// Takes a line with a number after its first byte. The inner `None`: it is no number.
 #[inline]
 fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<Option<i64>>, ProtocolError> {
-    // Fast path for lengths of one or two digits.
-    let short = match input[..] {
-        [b'*' | b'$', ones @ b'0'..=b'9', b'\r', _, ..] => Some((4, ones - b'0')),
-        [b'*' | b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
-            Some((5, (tens - b'0') * 10 + (ones - b'0')))
-        }
-        _ => None,
-    };
-    if let Some((line_bytes, number)) = short {
-        input.advance(line_bytes);
-        return Ok(Some(Some(number.into())));
-    }
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\r') else {
         return match input.len() > LINE_BYTES_MAX {
@@ -363,6 +373,8 @@ mod tests {
             [("*11\r\n", ProtocolError::StrangersWordCount), ("*1\r\n$16385\r\n", ProtocolError::StrangersWordLength)]
         {
             let stranger = Reader { is_stranger: true, ..Reader::default() };
+            let whole = [&b"*11\r\n"[..], &b"$0\r\n\r\n".repeat(11)].concat();
+            assert_eq!(stranger.whole(&mut &whole[..], &mut [&[][..]; WHOLE_WORDS_MAX]), None);
             assert_eq!(read(stranger, input.as_bytes(), 1000), (vec![], Some(expected)));
         }
     }
@@ -380,6 +392,20 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_request_that_is_read_in_place_has_the_same_words_and_length(
+            input in "\\*[0-3]{1,2}\r\n([$*](0?[0-2]|-1|)\r[\nx][a\r]{0,2}\r\n){0,4}",
+        ) {
+            let (mut rest, mut words) = (input.as_bytes(), [&[][..]; WHOLE_WORDS_MAX]);
+            let whole = Reader::default().whole(&mut rest, &mut words);
+            prop_assert!(whole.is_some() || rest == input.as_bytes());
+            if let Some(words) = whole {
+                let mut buffer = BytesMut::from(input.as_bytes());
+                let expected = Request::Words(words.iter().copied().map(Bytes::copy_from_slice).collect());
+                prop_assert_eq!((Reader::default().next(&mut buffer), &buffer[..]), (Ok(Some(expected)), rest));
+            }
+        }
+
         #[test]
         fn words_arrive_as_they_were_sent(sent: Vec<Vec<u8>>, piece in 1_usize..50) {
             let mut input = format!("*{}\r\n", sent.len()).into_bytes();

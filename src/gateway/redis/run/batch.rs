@@ -10,20 +10,22 @@
 //! connection reserves that memory. The leader undoes a unit with a longer reply and reports its size, and the next request
 //! names that. So no reply of a unit that took effect is ever dropped.
 
+use super::command::CommandRef;
+use super::ends::Ends;
 use super::native::Native;
 use super::runner::Runner;
+use super::units::{Queued, Units, Watched};
 use super::version2;
 use crate::monitor::unit_limits::Refusal;
-use crate::redis::resp::reader::SpareLists;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_proto::kv::{Answer, Done, Op};
 use synod_proto::wire::{Code, Outcome, RefusalCause, RequestOp, Served};
+use synod_redis::encoded::{OutcomeRef, Outcomes};
 use synod_redis::error::{self, Error};
-use synod_redis::program::{self, Body, Program, RedisUnit};
-use synod_redis::reply::{Protocol, Reply};
+use synod_redis::program::Program;
+use synod_redis::reply::Protocol;
 use synod_redis::rights::User;
-use synod_redis::spec::Spec;
 
 /// Maximum bytes and units of a batch, unless it has only one unit.
 const BYTES_MAX: usize = 1 << 20;
@@ -33,36 +35,12 @@ const RESENT_FACTOR: usize = 32;
 /// The reply that a first request reserves, if the buffers can spare it. Bytes.
 const FIRST_REPLY_BYTES: usize = 64 << 10;
 
-/// A request that is in the table of data commands.
-#[derive(Clone, Debug)]
-pub struct RedisCommand {
-    /// Its row.
-    pub spec: &'static Spec,
-    /// Its words, with the name.
-    pub words: Vec<Bytes>,
-    /// The text of the script whose hash is the second word.
-    pub script: Option<Bytes>,
-}
-
-/// A key whose change prevents a transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
-    /// The stored key.
-    pub key: Bytes,
-    /// The revision of the store when the watch began.
-    pub revision: u64,
-    /// The key's version then, if it existed. Only a cluster without programs needs this.
-    pub version: Option<u64>,
-}
-
 /// Units that run one after another.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// The units that have not ended, and the scripts that they call.
+    units: Units,
+    /// The head of their program. It has scripts only if they are sent, and units only for `version2`.
     program: Program,
-    /// For each unit, whether it may write.
-    writes: Vec<bool>,
-    bytes: usize,
     /// The number of units in the current request.
     part: usize,
     /// A limit for `part`, after a request was too large or has met other writes.
@@ -70,7 +48,7 @@ pub struct Batch {
     /// A limit for the next request alone, so that a long batch is not encoded again for each of its units.
     resent_max: Option<usize>,
     is_one_command: bool,
-    /// The executor has asked for a script.
+    /// The executor has asked for a script. The texts can be long, so they are sent only on request.
     sends_scripts: bool,
     /// The memory that the node can spare for a reply of unknown size. `None`: the leader may not understand a limit.
     spare_bytes: Option<usize>,
@@ -86,8 +64,6 @@ pub struct Batch {
     has_changed_keys: bool,
     /// The names of the units that have ended at a limit, until their errors are written.
     refused: VecDeque<String>,
-    /// The number of first units that have ended, and wait for [`Batch::release`].
-    ended: usize,
 }
 
 /// The request that is in flight.
@@ -99,22 +75,13 @@ enum Request {
     Version2,
 }
 
-/// How a unit ended.
-#[derive(Debug, PartialEq)]
-pub enum Ended {
-    /// With this reply.
-    Reply(Reply),
-    /// As an executor reports it.
-    Program(program::Outcome),
-}
-
 /// What a batch needs next.
-#[derive(Debug, PartialEq)]
-pub enum Next {
-    /// The outcome of this request, for [`Batch::receive`].
+#[derive(Debug)]
+pub(crate) enum BatchStep {
+    /// The outcome of this request, for [`Batch::on_outcome`].
     Ask(RequestOp),
-    /// The first units have ended, and [`Batch::release`] must follow. If there are more, [`Batch::begin`] continues with them.
-    Ended(Vec<Ended>),
+    /// The first units have ended. If there are more, [`Batch::ask`] continues with them.
+    Ended(Ends),
     /// The request for the first [`Batch::part`] units has failed.
     Failed(Failure),
 }
@@ -167,41 +134,10 @@ impl Failure {
     }
 }
 
-impl Ended {
-    fn is_at_limit(&self) -> bool {
-        let error = match self {
-            Ended::Reply(Reply::Error(error)) => Some(error.0.as_bytes()),
-            Ended::Program(program::Outcome::Reply(reply)) => reply.strip_prefix(b"-"),
-            _ => None,
-        };
-        error.and_then(Refusal::flag_of).is_some()
-    }
-}
-
-/// How an operator knows a unit. Arguments may be secret, so it has none.
-fn name_of(unit: &RedisUnit) -> String {
-    let words = match &unit.body {
-        Body::Command(words) => words,
-        Body::Transaction { commands, .. } => return format!("a transaction of {} commands", commands.len()),
-    };
-    match (synod_redis::table::find(words).map_or("", |spec| spec.name), words.get(1)) {
-        ("eval" | "eval_ro", Some(text)) => format!("script {}", synod_redis::lua::sha1_hex(text)),
-        ("evalsha" | "evalsha_ro", Some(hash)) => format!("script {}", hash[..hash.len().min(40)].escape_ascii()),
-        (name, _) => name.to_uppercase(),
-    }
-}
-
-impl RedisCommand {
-    /// About its memory, and at least the bytes that it adds to a program.
-    pub fn bytes(&self) -> usize {
-        self.words.iter().map(|word| size_of::<Bytes>() + word.len()).sum()
-    }
-}
-
 impl Batch {
     /// Whether all units have ended.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty()
+        self.units.list.is_empty()
     }
 
     /// The number of units in the last request.
@@ -211,34 +147,18 @@ impl Batch {
 
     /// Whether a unit of this size may join.
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.writes.len() < UNITS_MAX && self.bytes + bytes <= BYTES_MAX
+        self.units.list.len() < UNITS_MAX && self.units.bytes + bytes <= BYTES_MAX
     }
 
     /// Adds a command.
-    pub fn push(&mut self, db: u8, command: RedisCommand) {
-        self.writes.push(command.spec.is_write());
-        let body = Body::Command(self.take_words(command));
-        self.program.units.push(RedisUnit { db, body });
+    #[inline]
+    pub(crate) fn add(&mut self, db: u8, command: &CommandRef<'_>) {
+        self.units.push(db, command);
     }
 
     /// Adds a transaction that runs only if the watched keys have not changed.
-    pub fn push_transaction(&mut self, db: u8, commands: Vec<RedisCommand>, watched: &[Watched]) {
-        self.writes.push(commands.iter().any(|command| command.spec.is_write()));
-        let body = Body::Transaction {
-            watched: watched.iter().map(|watched| (watched.key.clone(), watched.revision)).collect(),
-            commands: commands.into_iter().map(|command| self.take_words(command)).collect(),
-        };
-        self.program.units.push(RedisUnit { db, body });
-    }
-
-    fn take_words(&mut self, command: RedisCommand) -> Vec<Bytes> {
-        self.bytes += command.bytes();
-        let scripts = &mut self.program.scripts;
-        if let Some(text) = command.script.filter(|_| scripts.iter().all(|(hash, _)| *hash != command.words[1])) {
-            self.bytes += text.len();
-            scripts.push((command.words[1].clone(), text));
-        }
-        command.words
+    pub(crate) fn add_transaction(&mut self, db: u8, commands: Queued, watched: &[Watched]) {
+        self.units.push_transaction(db, commands, watched);
     }
 
     /// The units are the steps of one command. Each gets its own request, and a refusal ends them all.
@@ -267,24 +187,10 @@ impl Batch {
         self.needed_bytes > 0
     }
 
-    /// Drops the units that have ended.
-    pub fn release(&mut self, spares: &mut SpareLists) {
-        for unit in self.program.units.drain(..std::mem::take(&mut self.ended)) {
-            if let Body::Command(words) = unit.body {
-                spares.put(words);
-            }
-        }
-    }
-
     /// Forgets all units, and keeps the memory of a short batch.
     pub fn clear(&mut self) {
-        let (mut units, mut writes) = (std::mem::take(&mut self.program.units), std::mem::take(&mut self.writes));
-        *self = Batch::default();
-        if units.capacity() <= 16 {
-            units.clear();
-            writes.clear();
-            (self.program.units, self.writes) = (units, writes);
-        }
+        self.units.clear();
+        *self = Batch { units: std::mem::take(&mut self.units), ..Batch::default() };
     }
 
     /// Whether a command has changed a watched key, or has seen another version of it.
@@ -294,7 +200,7 @@ impl Batch {
 
     /// Bytes of values in memory.
     pub fn held_bytes(&self) -> usize {
-        self.bytes + self.version2.as_ref().map_or(0, |state| state.read_bytes)
+        self.units.bytes + self.version2.as_ref().map_or(0, |state| state.read_bytes)
     }
 
     /// Whether units have ended that may have changed keys.
@@ -308,46 +214,47 @@ impl Batch {
     }
 
     /// The request for the next units, of which there is at least one.
-    pub fn begin(&mut self, unix_ms: u64) -> Next {
+    pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
+        self.units.seal();
         let limits = [self.part_max, self.resent_max.take()];
-        self.part = limits.into_iter().flatten().fold(self.writes.len(), usize::min);
+        self.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
         self.program.reply_bytes_max = None;
         let is_observed = self.version2.as_ref().is_some_and(version2::State::has_watched_keys);
         if !self.avoids_native
             && !is_observed
-            && let Some((native, op)) = Native::of(&self.program.units[..self.part])
+            && let Some(native) = Native::of_all(&self.units, self.part)
         {
             self.request = Request::Native(native);
-            return Next::Ask(op);
+            return BatchStep::Ask(native.request(&self.units, self.part));
+        }
+        if self.sends_scripts || self.version2.is_some() {
+            self.program.scripts.clone_from(&self.units.scripts.0);
         }
         if let Some(state) = &mut self.version2 {
-            let Some((part, op)) = state.begin(&self.program.units[..self.part], unix_ms) else {
-                return self.end(vec![Ended::Reply(version2::TOO_MUCH.into())]);
+            let encoded = Program::default().encode_with(self.part, self.units.first(self.part));
+            self.program.units = Program::decode(&encoded).expect("this node has encoded it").units;
+            let Some((part, op)) = state.begin(&self.program.units, unix_ms) else {
+                return self.refuse(version2::TOO_MUCH);
             };
             return self.ask_version2(part, op, unix_ms);
         }
         self.request = Request::Program;
-        if !self.writes[..self.part].contains(&true) {
-            return Next::Ask(RequestOp::ReadProgram(self.encode()));
+        if !self.units.may_write(self.part) {
+            return BatchStep::Ask(RequestOp::ReadProgram(self.encode()));
         }
         let wanted = FIRST_REPLY_BYTES.max(2 * self.last_reply_bytes);
         let limit = self.spare_bytes.map(|spare| wanted.min(spare).max(self.needed_bytes));
         self.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
-        Next::Ask(RequestOp::Write(Op::Program(self.encode())))
+        BatchStep::Ask(RequestOp::Write(Op::Program(self.encode())))
     }
 
-    /// The program of the current part. It has the texts of scripts only on request, because they can be long.
-    fn encode(&mut self) -> Bytes {
-        let later = self.program.units.split_off(self.part);
-        let held_back = (!self.sends_scripts).then(|| std::mem::take(&mut self.program.scripts));
-        let encoded = self.program.encode();
-        self.program.units.extend(later);
-        self.program.scripts.extend(held_back.into_iter().flatten());
-        encoded
+    /// The program of the current part.
+    fn encode(&self) -> Bytes {
+        self.program.encode_with(self.part, self.units.first(self.part))
     }
 
     /// Handles the outcome of the last request.
-    pub fn receive(&mut self, outcome: Outcome, runner: &mut Runner, unix_ms: u64) -> Next {
+    pub(crate) fn on_outcome(&mut self, outcome: Outcome, runner: &mut Runner, unix_ms: u64) -> BatchStep {
         let request = std::mem::take(&mut self.request);
         let answer = match Failure::check(outcome) {
             Ok(done) => done.answer,
@@ -355,96 +262,125 @@ impl Batch {
             Err(Failure { code: Code::WrongType, .. }) if !matches!(request, Request::Program) => {
                 // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
                 (self.avoids_native, self.version2) = (true, None);
-                return self.begin(unix_ms);
+                return self.ask(unix_ms);
             }
             Err(failure) => return self.on_failure(failure, unix_ms),
         };
         match (request, answer) {
-            (Request::Program, Answer::Program(reply)) => self.on_reply(&reply, unix_ms),
+            (Request::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
             // Only the reply says how many of the units have run.
-            (Request::Program, Answer::ReplyLost) if self.part > 1 => Next::Failed(Failure::unexpected(Code::Other)),
+            (Request::Program, Answer::ReplyLost) if self.part > 1 => {
+                BatchStep::Failed(Failure::unexpected(Code::Other))
+            }
             (Request::Program, Answer::ReplyLost) => {
                 let text =
                     "ERR the command ran, but its reply was too large for the log and was lost in a leader change";
-                self.end(vec![Ended::Reply(Error::new(text).into())])
+                self.refuse(Error::new(text))
             }
             (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {
                 self.avoids_native = true; // two pages would be two reads
-                self.begin(unix_ms)
+                self.ask(unix_ms)
             }
-            (Request::Native(native), answer) => match native.replies(&self.program.units[..self.part], answer) {
-                Some(replies) => self.end(replies),
-                None => Next::Failed(Failure::unexpected(Code::Other)),
+            (Request::Native(native), answer) => match native.replies(&self.units, self.part, answer) {
+                Some(ends) => {
+                    self.has_changed_keys |= native == Native::Set;
+                    self.end(ends)
+                }
+                None => BatchStep::Failed(Failure::unexpected(Code::Other)),
             },
             (Request::Version2, answer) => self.on_version2(answer, runner, unix_ms),
-            (Request::Program, _) => Next::Failed(Failure::unexpected(Code::Other)),
+            (Request::Program, _) => BatchStep::Failed(Failure::unexpected(Code::Other)),
         }
     }
 
     /// A final refusal may be due to one unit, so the units of the request are tried in smaller groups.
-    fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> Next {
+    fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> BatchStep {
         match failure.final_error().filter(|_| !self.is_one_command) {
-            None => Next::Failed(failure),
-            Some(_) if self.shrink() => self.begin(unix_ms),
+            None => BatchStep::Failed(failure),
+            Some(_) if self.shrink() => self.ask(unix_ms),
             Some(error) => {
-                self.writes[0] = false; // it has changed no key
-                let next = self.end(vec![Ended::Reply(error.into())]);
+                self.units.list[0].may_write = false; // it has changed no key
+                let next = self.refuse(error);
                 self.part_max = Some(1); // the next unit is likely to be refused too
                 next
             }
         }
     }
 
-    fn on_reply(&mut self, reply: &Bytes, unix_ms: u64) -> Next {
-        let outcomes = program::Outcome::decode_all(reply).ok();
-        let Some(mut outcomes) = outcomes.filter(|outcomes| (1..=self.part).contains(&outcomes.len())) else {
-            return Next::Failed(Failure::unexpected(Code::Other));
+    fn on_reply(&mut self, reply: Bytes, unix_ms: u64) -> BatchStep {
+        let Some((mut count, last)) = self.check_reply(&reply) else {
+            return BatchStep::Failed(Failure::unexpected(Code::Other));
         };
         self.last_reply_bytes = reply.len();
-        if let [program::Outcome::NeedsSpace(bytes)] = outcomes[..] {
-            self.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
-            outcomes.clear();
-        } else if matches!(outcomes.last(), Some(program::Outcome::NeedsScript(_))) && !self.sends_scripts {
-            self.sends_scripts = true;
-            outcomes.pop();
-        } else if outcomes.len() < self.part {
-            self.resent_max = Some(RESENT_FACTOR * outcomes.len());
+        match last {
+            OutcomeRef::NeedsSpace(bytes) if count == 1 => {
+                self.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
+                count = 0;
+            }
+            OutcomeRef::NeedsScript(_) if !self.sends_scripts => (self.sends_scripts, count) = (true, count - 1),
+            _ if count < self.part => self.resent_max = Some(RESENT_FACTOR * count),
+            _ => {}
         }
-        match outcomes.is_empty() {
-            true => self.begin(unix_ms),
-            false => self.end(outcomes.into_iter().map(Ended::Program).collect()),
+        if count == 0 {
+            return self.ask(unix_ms);
+        }
+        self.has_changed_keys |= self.units.may_write(count - usize::from(matches!(last, OutcomeRef::Blocked(_))));
+        self.end(Ends::Program(reply, count))
+    }
+
+    /// The number of outcomes in the reply of a program, and the last of them. `None`: it is no reply to the current part.
+    fn check_reply<'a>(&mut self, reply: &'a [u8]) -> Option<(usize, OutcomeRef<'a>)> {
+        let mut last = None;
+        for (place, outcome) in Outcomes::of(reply).ok()?.enumerate() {
+            let outcome = outcome.ok().filter(|_| place < self.part)?;
+            if let OutcomeRef::Reply([b'-', error @ ..]) = outcome {
+                self.note_limit(place, error);
+            }
+            last = Some((place + 1, outcome));
+        }
+        last
+    }
+
+    /// Keeps the name of the unit at this place, if its error is that of a limit.
+    fn note_limit(&mut self, place: usize, error: &[u8]) {
+        if Refusal::flag_of(error).is_some() {
+            self.refused.push_back(self.units.name(place));
         }
     }
 
-    fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> Next {
+    fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> BatchStep {
         (self.part, self.request) = (part, Request::Version2);
-        if op.is_large() { self.on_too_large(unix_ms) } else { Next::Ask(op) }
+        if op.is_large() { self.on_too_large(unix_ms) } else { BatchStep::Ask(op) }
     }
 
-    fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> Next {
+    fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> BatchStep {
         let state = self.version2.as_mut().expect("it has made the request");
         match state.receive(answer, (&self.program, self.part), runner) {
             version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
-            version2::Step::Ended(ended) => self.end(ended),
+            version2::Step::Ended(outcomes) => {
+                let mut reply = Vec::new();
+                outcomes.iter().for_each(|outcome| outcome.append_to(&mut reply));
+                self.on_reply(reply.into(), unix_ms)
+            }
             version2::Step::Conflict => {
                 self.shrink(); // fewer commands at once meet fewer other writes
-                self.begin(unix_ms)
+                self.ask(unix_ms)
             }
-            version2::Step::TooLong if self.shrink() => self.begin(unix_ms),
-            version2::Step::TooLong => self.end(vec![Ended::Reply(error::REPLY_TOO_LONG.into())]),
-            version2::Step::Unexpected => Next::Failed(Failure::unexpected(Code::Other)),
+            version2::Step::TooLong if self.shrink() => self.ask(unix_ms),
+            version2::Step::TooLong => self.refuse(error::REPLY_TOO_LONG),
+            version2::Step::Unexpected => BatchStep::Failed(Failure::unexpected(Code::Other)),
         }
     }
 
-    fn on_too_large(&mut self, unix_ms: u64) -> Next {
+    fn on_too_large(&mut self, unix_ms: u64) -> BatchStep {
         if self.shrink() {
-            return self.begin(unix_ms);
+            return self.ask(unix_ms);
         }
         let error = match self.version2 {
             Some(_) => version2::TOO_MUCH,
             None => Error::new("ERR nothing was done: the request or its reply is too large"),
         };
-        self.end(vec![Ended::Reply(error.into())])
+        self.refuse(error)
     }
 
     /// Lets fewer units run at once. Returns `false` if that is impossible.
@@ -455,24 +391,28 @@ impl Batch {
         self.part > 1
     }
 
-    fn end(&mut self, ended: Vec<Ended>) -> Next {
-        let has_run = |ended: &Ended| !matches!(ended, Ended::Program(program::Outcome::Blocked(_)));
-        let mut writes = self.writes.drain(..ended.len()).zip(&ended);
-        self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
-        let refused = self.program.units.iter().zip(&ended).filter(|(_, ended)| ended.is_at_limit());
-        self.refused.extend(refused.map(|(unit, _)| name_of(unit)));
-        (self.ended, self.needed_bytes) = (ended.len(), 0);
-        drop(writes);
+    /// Ends the first unit with an error.
+    fn refuse(&mut self, error: Error) -> BatchStep {
+        self.has_changed_keys |= self.units.may_write(1);
+        self.note_limit(0, error.0.as_bytes());
+        self.end(Ends::Same(error.into(), 1))
+    }
+
+    fn end(&mut self, ends: Ends) -> BatchStep {
+        self.units.remove(ends.count());
+        self.needed_bytes = 0;
         if !self.is_one_command {
             self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));
         }
-        Next::Ended(ended)
+        BatchStep::Ended(ends)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::redis::run::RedisCommand;
+    use synod_redis::program;
 
     #[test]
     fn a_long_batch_is_not_sent_again_for_each_unit_that_runs_alone() {
@@ -484,8 +424,7 @@ mod tests {
             batch.begin(0);
             let mut reply = Vec::new();
             (0..ran).for_each(|_| program::Outcome::Aborted.append_to(&mut reply));
-            batch.on_reply(&reply.into(), 0);
-            batch.release(&mut SpareLists::default());
+            batch.on_reply(reply.into(), 0);
             batch.part()
         });
         assert_eq!(sent, [1_000, 32, 32, 966]);

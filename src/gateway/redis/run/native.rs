@@ -1,91 +1,97 @@
-//! Plain GET and SET as native requests, which need no executor.
+//! The form of a request whose units are all GET, or all SET without options. It needs no executor.
 
-use super::Ended;
+use super::command::{CommandRef, Route};
+use super::ends::Ends;
+use super::units::Units;
 use bytes::Bytes;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Action, Answer, Op, Query, Ttl, Txn};
 use synod_proto::wire::RequestOp;
-use synod_redis::database;
-use synod_redis::program::{Body, RedisUnit};
 use synod_redis::reply::{OK, Reply};
-use synod_redis::spec::is;
+use synod_redis::{database, encoded};
 
-/// What all units of a native request are.
-#[derive(Clone, Copy, Debug)]
+/// What a unit is as a part of a native request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Native {
-    Gets,
-    Sets,
+    Get,
+    Set,
 }
 
 impl Native {
-    /// The request for units that are all GET, or all SET without options.
-    pub(super) fn of(units: &[RedisUnit]) -> Option<(Native, RequestOp)> {
-        let put = |(key, value)| Action::Put { key, value, ttl: Ttl::Never };
-        if let [unit] = units {
-            let put = |(key, value)| Op::Put { key, value, if_absent: false, want_previous: false };
-            let read = get(unit).map(|key| (Native::Gets, RequestOp::Get { key }));
-            return read.or_else(|| Some((Native::Sets, RequestOp::Write(put(set(unit)?)))));
+    #[inline]
+    pub(super) fn of(db: u8, command: &CommandRef<'_>) -> Option<Native> {
+        match (command.route, command.words) {
+            (Route::Get, [_, key]) if can_exist(db, key) => Some(Native::Get),
+            (Route::Set, [_, key, _]) if can_exist(db, key) => Some(Native::Set),
+            _ => None,
         }
-        if let Some(keys) = all(units, get) {
-            return Some((Native::Gets, RequestOp::Query(Query::Keys(keys))));
-        }
-        let then = all(units, |unit| set(unit).map(put))?;
-        Some((Native::Sets, RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))))
     }
 
-    /// One reply for each unit. `None`: the answer belongs to another kind of request.
-    pub(super) fn replies(self, units: &[RedisUnit], answer: Answer) -> Option<Vec<Ended>> {
+    /// What all of the first `count` units are.
+    pub(super) fn of_all(units: &Units, count: usize) -> Option<Native> {
+        let (first, others) = units.list[..count].split_first()?;
+        first.native.filter(|_| others.iter().all(|unit| unit.native == first.native))
+    }
+
+    /// The request for the first `count` units.
+    pub(super) fn request(self, units: &Units, count: usize) -> RequestOp {
+        let key = |db, name: &[u8]| match db {
+            0 => units.sealed.slice_ref(name),
+            db => [database::prefix(db), name].concat().into(),
+        };
+        let mut all = units.iter(count).map(|(unit, bytes)| {
+            let (name, value) = arguments(bytes);
+            (key(unit.db, name), value)
+        });
+        let value = |value: &[u8]| units.sealed.slice_ref(value);
+        let only = if count == 1 { all.next() } else { None };
+        match (self, only) {
+            (Native::Get, Some((key, _))) => RequestOp::Get { key },
+            (Native::Get, None) => RequestOp::Query(Query::Keys(all.map(|(key, _)| key).collect())),
+            (Native::Set, Some((key, bytes))) => {
+                RequestOp::Write(Op::Put { key, value: value(bytes), if_absent: false, want_previous: false })
+            }
+            (Native::Set, None) => {
+                let then = all.map(|(key, bytes)| Action::Put { key, value: value(bytes), ttl: Ttl::Never }).collect();
+                RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))
+            }
+        }
+    }
+
+    /// The replies of the first `count` units. `None`: the answer belongs to another kind of request.
+    pub(super) fn replies(self, units: &Units, count: usize, answer: Answer) -> Option<Ends> {
         Some(match (self, answer) {
-            (Native::Gets, Answer::Found(found)) => vec![Ended::Reply(Reply::Bulk(found.value))],
-            (Native::Gets, Answer::NotFound) => vec![Ended::Reply(Reply::Null)],
-            (Native::Gets, Answer::Page(page)) => {
+            (Native::Get, Answer::Found(found)) => Ends::Same(Reply::Bulk(found.value), 1),
+            (Native::Get, Answer::NotFound) => Ends::Same(Reply::Null, 1),
+            (Native::Get, Answer::Page(page)) => {
                 // The entries are in the order of the keys, without those that are absent.
                 let mut entries = page.entries.into_iter().peekable();
-                let value = |unit| {
-                    let key = get(unit)?;
-                    Some(entries.next_if(|entry| entry.key == key)?.value.value)
-                };
-                units.iter().map(value).map(Reply::optional).map(Ended::Reply).collect()
+                let values = units.iter(count).map(|(unit, bytes)| {
+                    let is_key = |key: &Bytes| key.strip_prefix(database::prefix(unit.db)) == Some(arguments(bytes).0);
+                    Some(entries.next_if(|entry| is_key(&entry.key))?.value.value)
+                });
+                Ends::Values(values.collect())
             }
-            (Native::Sets, Answer::Written { .. } | Answer::Txn(_)) => units.iter().map(|_| Ended::Reply(OK)).collect(),
+            (Native::Set, Answer::Written { .. } | Answer::Txn(_)) => Ends::Same(OK, count),
             _ => return None,
         })
     }
 }
 
-/// What `convert` makes of each unit, in one allocation.
-fn all<T>(units: &[RedisUnit], convert: impl Fn(&RedisUnit) -> Option<T>) -> Option<Vec<T>> {
-    let mut converted = Vec::new();
-    for unit in units {
-        let item = convert(unit)?;
-        converted.reserve_exact(units.len() - converted.len());
-        converted.push(item);
-    }
-    Some(converted)
+/// The key of a GET or SET, and the value of a SET.
+#[inline]
+fn arguments(unit: &[u8]) -> (&[u8], &[u8]) {
+    let mut words = encoded::words_of(unit);
+    words.next();
+    (words.next().unwrap_or_default(), words.next().unwrap_or_default())
+}
+
+#[inline]
+fn can_exist(db: u8, name: &[u8]) -> bool {
+    !name.is_empty() && database::prefix(db).len() + name.len() <= KEY_BYTES_MAX
 }
 
 /// The stored key, if the store can have it.
 pub(super) fn valid_key(db: u8, name: &Bytes) -> Option<Bytes> {
-    Some(database::stored_key(db, name)).filter(|key| !name.is_empty() && key.len() <= KEY_BYTES_MAX)
-}
-
-fn words(unit: &RedisUnit) -> &[Bytes] {
-    match &unit.body {
-        Body::Command(words) => words,
-        Body::Transaction { .. } => &[],
-    }
-}
-
-fn get(unit: &RedisUnit) -> Option<Bytes> {
-    match words(unit) {
-        [name, key] if is(name, "get") => valid_key(unit.db, key),
-        _ => None,
-    }
-}
-
-fn set(unit: &RedisUnit) -> Option<(Bytes, Bytes)> {
-    match words(unit) {
-        [name, key, value] if is(name, "set") => Some((valid_key(unit.db, key)?, value.clone())),
-        _ => None,
-    }
+    can_exist(db, name).then(|| database::stored_key(db, name))
 }

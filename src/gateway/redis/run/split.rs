@@ -1,6 +1,6 @@
 //! MGET, DEL and EXISTS with more keys than one unit can take. They run in steps, each of which is atomic.
 
-use super::{Ended, RedisCommand};
+use super::{CommandRef, Ended, RedisCommand, Route};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_redis::error;
@@ -25,12 +25,18 @@ pub struct Split {
 }
 
 impl Split {
+    /// Whether a command has so many keys that it may need steps.
+    #[inline]
+    pub(crate) fn may_concern(command: &CommandRef<'_>) -> bool {
+        command.route == Route::Divisible && command.words.len() > 1 + KEYS_MAX
+    }
+
     /// The steps of a command that needs some.
     pub fn of(command: &RedisCommand, has_programs: bool) -> Option<(Split, Vec<RedisCommand>)> {
         let (name, keys) = command.words.split_first()?;
         let fits = keys.len() <= KEYS_MAX
             || has_programs && keys.len() <= PROGRAM_KEYS_MAX && command.bytes() <= PROGRAM_BYTES_MAX;
-        if fits || !["mget", "del", "unlink", "exists", "touch"].contains(&command.spec.name) {
+        if fits || Route::of(command.spec) != Route::Divisible {
             return None;
         }
         let step = |keys| RedisCommand {

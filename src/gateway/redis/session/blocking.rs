@@ -11,7 +11,7 @@ use super::data::Pending;
 use super::{Ask, Context, Session, Work};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
-use crate::redis::run::RedisCommand;
+use crate::redis::run::{CommandRef, RedisCommand, Route};
 use crate::redis::shared::Shared;
 use crate::redis::waiters::{self, Trial, Verdict};
 use bytes::Bytes;
@@ -54,9 +54,10 @@ enum Phase {
 }
 
 /// Whether a command may wait if it runs on its own.
-pub(super) fn may_block(command: &RedisCommand) -> bool {
+#[inline]
+pub(super) fn may_block(command: &CommandRef<'_>) -> bool {
     let has_option = || command.words.iter().any(|word| is(word, "BLOCK"));
-    command.spec.is_blocking() && (!command.spec.name.starts_with("xread") || has_option())
+    command.route == Route::Blocking && (!command.spec.name.starts_with("xread") || has_option())
 }
 
 impl Blocked {
@@ -169,7 +170,7 @@ impl Session {
     fn attempt(&mut self, context: &mut Context<'_>) -> Option<Ask> {
         let blocked = self.blocked.as_mut()?;
         (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
-        self.batch.push(self.db, blocked.command.clone());
+        blocked.command.lend(|command| self.batch.add(self.db, &command));
         self.pending.push_back(Pending::Attempt);
         self.begin_batch(context)
     }

@@ -3,16 +3,21 @@
 use super::transaction::Slot;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
 use crate::redis::channels::Topic;
+use crate::redis::command::ConnectionCommand;
 use crate::redis::error::{self, Error};
-use crate::redis::keyspace::{self, Task};
+use crate::redis::keyspace::Task;
 use crate::redis::resp::Reply;
-use crate::redis::run::{Ended, Failure, Next, RedisCommand, Split};
+use crate::redis::run::{BatchStep, CommandRef, Ended, EndedRef, Failure, Route, Split};
+use bytes::Bytes;
 use synod_proto::wire::{Code, Outcome, Served};
+use synod_redis::encoded::OutcomeRef;
 use synod_redis::program;
 use synod_redis::subscribers::Kind;
 
 /// Maximum number of replies that wait for one batch, including each QUEUED.
 const PENDING_MAX: usize = 8192;
+
+const WRONG_REPLY: Error = error::fixed("ERR the leader sent the reply to another request");
 
 /// A reply that is not written yet, because its unit or an earlier one has not ended.
 #[derive(Debug)]
@@ -39,18 +44,23 @@ impl Pending {
 }
 
 /// The channel, if the command is PUBLISH or SPUBLISH.
-pub(super) fn published(command: &RedisCommand) -> Option<Topic> {
-    let kind = match command.spec.name {
-        "publish" => Kind::Channel,
-        "spublish" => Kind::Shard,
-        _ => return None,
-    };
-    Some(Topic { kind, name: command.words[1].clone() })
+#[inline]
+pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
+    (command.route == Route::Publish).then(|| {
+        let kind = if command.spec.name == "publish" { Kind::Channel } else { Kind::Shard };
+        Topic { kind, name: Bytes::copy_from_slice(command.words[1]) }
+    })
 }
 
 /// The reply to PUBLISH, unless that has failed.
 pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) -> Option<Reply> {
     reply.starts_with(b":").then(|| Reply::count(context.shared.subscribers.receivers(channel)))
+}
+
+/// Whether a command shares its requests with no other.
+#[inline]
+fn runs_alone(command: &CommandRef<'_>) -> bool {
+    command.route == Route::Paged || blocking::may_block(command) || Split::may_concern(command)
 }
 
 impl Session {
@@ -63,43 +73,59 @@ impl Session {
         self.pending.len() < PENDING_MAX
     }
 
-    pub(super) fn data_joins_batch(&self, command: &RedisCommand, context: &Context<'_>) -> bool {
-        self.batch.has_room(self.request_bytes)
-            && !keyspace::is_paged(command)
-            && !blocking::may_block(command)
-            && Split::of(command, context.node.has_programs()).is_none()
+    #[inline]
+    pub(super) fn data_joins_batch(&self, command: &CommandRef<'_>) -> bool {
+        self.batch.has_room(command.bytes) && !runs_alone(command)
     }
 
-    pub(super) fn run_data(&mut self, mut command: RedisCommand, context: &mut Context<'_>) -> Option<Ask> {
-        let has_programs = context.node.has_programs();
-        if let Err(error) = scripts::resolve(&mut command, context) {
-            return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
+    #[inline]
+    pub(super) fn run_data(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
+        if command.route != Route::Script {
+            return self.run_resolved(command, context);
         }
-        if let Some(tracking) = &mut self.tracking
-            && self.transaction.is_none()
-            && !blocking::may_block(&command)
-        {
-            tracking.on_command(&command, self.db, context);
-        }
+        let resolved = scripts::resolve(command, context, |command, context| self.run_resolved(command, context));
+        resolved.unwrap_or_else(|error| self.run(ConnectionCommand::Invalid(error).into(), context))
+    }
+
+    #[inline]
+    fn run_resolved(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
         if self.transaction.is_some() {
             self.queue_data(command, context);
-        } else if keyspace::is_paged(&command) {
-            match Task::new(&command, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
+            return None;
+        }
+        if let Some(tracking) = &mut self.tracking
+            && !blocking::may_block(command)
+        {
+            tracking.on_command(&command.keep(), self.db, context);
+        }
+        if runs_alone(command) {
+            return self.run_alone(command, context);
+        }
+        self.pending.push_back(published(command).map_or(Pending::Command, Pending::Publish));
+        self.batch.add(self.db, command);
+        None
+    }
+
+    #[cold]
+    fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
+        let (kept, has_programs) = (command.keep(), context.node.has_programs());
+        if command.route == Route::Blocking {
+            return self.block(kept, context);
+        } else if command.route == Route::Paged {
+            match Task::new(&kept, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
             }
-        } else if blocking::may_block(&command) {
-            return self.block(command, context);
-        } else if let Some((split, steps)) = Split::of(&command, has_programs) {
+            return None;
+        } else if let Some((split, steps)) = Split::of(&kept, has_programs) {
             self.pending.push_back(Pending::Split(Box::new(split)));
-            steps.into_iter().for_each(|step| self.batch.push(self.db, step));
+            steps.iter().for_each(|step| step.lend(|step| self.batch.add(self.db, &step)));
             self.batch.run_singly();
-            return self.begin_batch(context);
         } else {
-            self.pending.push_back(published(&command).map_or(Pending::Command, Pending::Publish));
-            self.batch.push(self.db, command);
+            self.pending.push_back(Pending::Command);
+            self.batch.add(self.db, command);
         }
-        None
+        self.begin_batch(context)
     }
 
     pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
@@ -107,7 +133,7 @@ impl Session {
         self.batch.prepare(self.protocol, context.grants(), watched);
         self.batch.set_spare_bytes(context.spare_reply_bytes());
         self.deadline = context.service_time() + context.shared.timeout();
-        let next = self.batch.begin(context.unix_ms());
+        let next = self.batch.ask(context.unix_ms());
         self.go_on(next, context)
     }
 
@@ -120,27 +146,26 @@ impl Session {
         }
         self.batch.set_spare_bytes(context.spare_reply_bytes());
         let unix_ms = context.unix_ms();
-        let next = self.batch.receive(outcome, &mut context.shared.runner, unix_ms);
+        let next = self.batch.on_outcome(outcome, &mut context.shared.runner, unix_ms);
         self.go_on(next, context)
     }
 
-    fn go_on(&mut self, mut next: Next, context: &mut Context<'_>) -> Option<Ask> {
+    fn go_on(&mut self, mut next: BatchStep, context: &mut Context<'_>) -> Option<Ask> {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());
             match next {
-                Next::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
-                Next::Ask(op) => {
+                BatchStep::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
+                BatchStep::Ask(op) => {
                     let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
                     self.deadline = context.service_time() + timeout;
                     self.work = Work::Batch;
                     return Some(Ask::Cluster { op, timeout });
                 }
-                Next::Failed(failure) => break failure,
-                Next::Ended(ended) => {
-                    self.batch.release(&mut context.shared.spare_lists);
+                BatchStep::Failed(failure) => break failure,
+                BatchStep::Ended(ends) => {
                     self.is_watch_broken |= self.batch.saw_watched_change() && !self.watched.is_empty();
                     self.pipeline.has_changed_keys |= self.batch.has_changed_keys();
-                    ended.into_iter().for_each(|ended| self.end_unit(ended, context));
+                    ends.for_each(|ended| self.end_unit(ended, context));
                 }
             }
             if self.batch.is_empty() {
@@ -153,7 +178,7 @@ impl Session {
             }
             // Each part has its own time.
             self.deadline = context.service_time() + context.shared.timeout();
-            next = self.batch.begin(context.unix_ms());
+            next = self.batch.ask(context.unix_ms());
         };
         let lacks_space = failure.code == Code::Busy && !failure.is_unknown && self.batch.needs_space();
         if lacks_space && self.wait_for_space(context) {
@@ -188,30 +213,11 @@ impl Session {
     }
 
     /// Writes the reply of the first unit, and those that have waited only for it.
-    fn end_unit(&mut self, ended: Ended, context: &mut Context<'_>) {
-        match (self.pending.pop_front(), ended) {
-            (Some(Pending::Split(mut split)), ended) => match split.add(ended) {
-                Some(whole) => self.write_ended(whole, context),
-                None => self.pending.push_front(Pending::Split(split)),
-            },
-            (Some(Pending::Attempt), Ended::Program(program::Outcome::Blocked(words))) => {
-                self.wait_again(words, context)
-            }
-            (Some(Pending::Attempt), ended) => {
-                self.end_block(context.shared);
-                self.write_ended(ended, context);
-            }
-            (Some(Pending::Transaction(slots)), Ended::Program(program::Outcome::Committed(replies))) => {
-                let reply = self.committed(slots, replies, context);
-                self.write(&reply, context);
-            }
-            (Some(Pending::Publish(channel)), Ended::Program(program::Outcome::Reply(reply))) => {
-                match receivers(&channel, &reply, context) {
-                    Some(count) => self.write(&count, context),
-                    None => self.write_encoded(&reply, context),
-                }
-            }
-            (_, ended) => self.write_ended(ended, context),
+    #[inline]
+    fn end_unit(&mut self, ended: EndedRef<'_>, context: &mut Context<'_>) {
+        match self.pending.pop_front().expect("every unit has a reply that is due") {
+            Pending::Command => self.write_ended(ended, context),
+            pending => self.end_other_unit(pending, ended, context),
         }
         while let Some(Pending::Ready(_)) = self.pending.front()
             && let Some(Pending::Ready(reply)) = self.pending.pop_front()
@@ -220,17 +226,46 @@ impl Session {
         }
     }
 
-    fn write_ended(&mut self, ended: Ended, context: &mut Context<'_>) {
-        let reply = match ended {
-            Ended::Reply(reply) => reply,
-            Ended::Program(program::Outcome::Reply(reply)) => return self.write_encoded(&reply, context),
-            Ended::Program(program::Outcome::Aborted | program::Outcome::Blocked(_)) => Reply::NullArray,
-            Ended::Program(program::Outcome::NeedsScript(_)) => error::NO_SCRIPT.into(),
-            Ended::Program(program::Outcome::Committed(_) | program::Outcome::NeedsSpace(_)) => {
-                Error::new("ERR the leader sent the reply to another request").into()
+    fn end_other_unit(&mut self, pending: Pending, ended: EndedRef<'_>, context: &mut Context<'_>) {
+        match (pending, ended) {
+            (Pending::Split(mut split), ended) => match split.add(ended.keep()) {
+                Some(Ended::Reply(reply)) => self.write(&reply, context),
+                Some(Ended::Program(program::Outcome::Reply(error))) => self.write_encoded(&error, context),
+                Some(Ended::Program(_)) => self.write(&WRONG_REPLY.into(), context),
+                None => self.pending.push_front(Pending::Split(split)),
+            },
+            (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
+                self.wait_again(words.map(Bytes::copy_from_slice).collect(), context)
             }
-        };
-        self.write(&reply, context);
+            (Pending::Attempt, ended) => {
+                self.end_block(context.shared);
+                self.write_ended(ended, context);
+            }
+            (Pending::Transaction(slots), EndedRef::Program(OutcomeRef::Committed(replies))) => {
+                let reply = self.committed(slots, replies, context);
+                self.write(&reply, context);
+            }
+            (Pending::Publish(channel), EndedRef::Program(OutcomeRef::Reply(reply))) => {
+                match receivers(&channel, reply, context) {
+                    Some(count) => self.write(&count, context),
+                    None => self.write_encoded(reply, context),
+                }
+            }
+            (_, ended) => self.write_ended(ended, context),
+        }
+    }
+
+    #[inline]
+    fn write_ended(&mut self, ended: EndedRef<'_>, context: &mut Context<'_>) {
+        match ended {
+            EndedRef::Reply(reply) => self.write(reply, context),
+            EndedRef::Program(OutcomeRef::Reply(reply)) => self.write_encoded(reply, context),
+            EndedRef::Program(OutcomeRef::Aborted | OutcomeRef::Blocked(_)) => self.write(&Reply::NullArray, context),
+            EndedRef::Program(OutcomeRef::NeedsScript(_)) => self.write(&error::NO_SCRIPT.into(), context),
+            EndedRef::Program(OutcomeRef::Committed(_) | OutcomeRef::NeedsSpace(_)) => {
+                self.write(&WRONG_REPLY.into(), context)
+            }
+        }
     }
 
     fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {

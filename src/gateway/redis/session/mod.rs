@@ -4,6 +4,7 @@
 //! request is in flight at a time, so commands run in the order in which they were sent. Consecutive data commands and
 //! transactions run together as one batch.
 //!
+//! * `input`: from bytes to requests.
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
 //! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
 //! * `tracking`: the keys that the client has cached.
@@ -19,6 +20,7 @@ mod context;
 mod data;
 mod failure;
 mod info;
+mod input;
 mod other_ports;
 mod pubsub;
 mod rights;
@@ -34,28 +36,29 @@ pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{ClientInfo, Context, Facts, Node};
 
 use super::channels::Topic;
-use super::command::table::{self, Spec};
+use super::command::table::LastRow;
 use super::command::{Command, ConnectionCommand, ReplyMode, TrackingCommand};
-use super::error::{self, Error};
+use super::error::Error;
 use super::keyspace::Task;
 use super::questions::Question;
 use super::request_memory::Reservation;
 use super::resp::reader::REQUEST_BYTES_MAX;
-use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-use super::run::{Batch, Failure, RedisCommand, Watched};
+use super::resp::{Protocol, ProtocolError, Reader, Reply};
+use super::run::{Batch, Failure, Watched};
 use super::shared::Signal;
 use super::subscribers::Position;
 use crate::monitor::unit_limits::Refusal;
 use blocking::Blocked;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use data::Pending;
 use failure::Pipeline;
+use input::{Item, OwnedItem};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 use subscriptions::Subscriptions;
 use synod_paxos::time::Time;
-use synod_proto::kv::command::{SMALL_VALUE_BYTES_MAX, VALID_MS_MAX};
+use synod_proto::kv::command::VALID_MS_MAX;
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use synod_redis::subscribers::Kind;
@@ -95,6 +98,7 @@ pub struct Session {
     /// The name and time of the last command.
     last: (&'static str, Time),
     reader: Reader,
+    last_row: LastRow,
     /// The most bytes of messages that one turn has delivered since the client last had read everything.
     burst_bytes: usize,
     protocol: Protocol,
@@ -113,11 +117,13 @@ pub struct Session {
     has_failed_watch: bool,
     /// A WATCH has met a collection. So the cluster runs programs, even if this node has not applied the upgrade.
     has_met_collection: bool,
+    /// Whether the cluster has all commands, as of the last [`Session::receive`].
+    is_upgraded: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
     reservation: Reservation,
     /// A request that was read, and waits for the end of the ones before it or for its preparation.
-    ahead: Option<Item>,
+    ahead: Option<OwnedItem>,
     prepared: Prepared,
     /// The units that have not ended, and the replies that are due for them and between them.
     batch: Batch,
@@ -130,15 +136,12 @@ pub struct Session {
     has_ended: bool,
 }
 
-/// A request that was read.
-#[derive(Debug)]
-enum Item {
-    Command(&'static Spec, Command),
-    Data(RedisCommand),
-    /// It is answered with this error.
-    Refused(Error),
-    /// The connection ends.
-    Broken(ProtocolError),
+/// What must be done before a request can run.
+enum Preparation {
+    /// This node must apply all that is chosen.
+    CatchUp,
+    /// It must ask its peers for the script with this hash.
+    Script(Bytes),
 }
 
 /// What has been done for the next request before it runs.
@@ -173,6 +176,7 @@ impl Session {
             begun: now,
             last: ("NULL", now),
             reader: Reader::default(),
+            last_row: LastRow::default(),
             protocol: Protocol::default(),
             reply_mode: ReplyMode::default(),
             db: 0,
@@ -186,6 +190,7 @@ impl Session {
             is_watch_broken: false,
             has_failed_watch: false,
             has_met_collection: false,
+            is_upgraded: false,
             request_bytes: 0,
             reservation: Reservation::default(),
             ahead: None,
@@ -279,28 +284,6 @@ impl Session {
         rests
     }
 
-    /// Runs commands from the input until one must wait, or the input has no whole one.
-    pub fn receive(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Ask> {
-        self.reader.is_stranger = context.needs_login();
-        let mut ask = None;
-        while ask.is_none() && !self.has_ended && !self.is_waiting() {
-            // A full batch runs first, so that a connection holds only one large request.
-            let may_read = self.batch.has_room(0);
-            ask = match self.ahead.take().or_else(|| may_read.then(|| self.next_item(input, context))?) {
-                Some(item) if self.batch.is_empty() || self.joins_batch(&item, context) => {
-                    self.prepare_and_run(item, context)
-                }
-                None if self.batch.is_empty() => break,
-                next => {
-                    self.ahead = next;
-                    self.begin_batch(context)
-                }
-            };
-        }
-        self.count_commands(context.shared);
-        ask
-    }
-
     /// Handles the outcome of the last request. Returns the next one, if it follows from that. If not, the session goes on
     /// with [`Session::receive`].
     pub fn on_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
@@ -371,77 +354,27 @@ impl Session {
         shared.requests.update(&mut self.reservation, 0);
     }
 
-    fn next_item(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Item> {
-        let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
-        self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
-        // A spare list can be longer than what a transaction counts for its command.
-        if !input.is_empty() && self.transaction.is_none() {
-            self.reader.reuse(&mut context.shared.spare_lists);
+    /// Runs a request, or keeps it for later if the batch or its own preparation must end first.
+    #[inline]
+    fn take(&mut self, item: Item<'_>, context: &mut Context<'_>) -> Option<Ask> {
+        let preparation = self.preparation(&item, context);
+        if !self.batch.is_empty() && (preparation.is_some() || !self.joins_batch(&item)) {
+            self.ahead = Some(item.keep());
+            return self.begin_batch(context);
         }
-        let words = match self.reader.next(input).transpose()? {
-            Ok(Request::Words(words)) => words,
-            Ok(Request::TooLarge) => {
-                // It uses up CLIENT CACHING like any other command.
-                if let Some(tracking) = &mut self.tracking {
-                    tracking.is_exception &= self.transaction.is_some();
-                }
-                let refusal =
-                    |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
-                return Some(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)));
-            }
-            Err(error) => return Some(Item::Broken(error)),
-        };
-        context.shared.counts.commands += 1;
-        self.prepared = Prepared::default();
-        self.request_bytes = words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
-        let item = Item::of(words);
-        // CLIENT CACHING holds for one command or transaction.
-        if let Some(tracking) = &mut self.tracking {
-            tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
-        }
-        self.last = (item.name(), context.now);
-        Some(item)
-    }
-
-    /// Whether a request can be handled before the batch has run.
-    fn joins_batch(&self, item: &Item, context: &mut Context<'_>) -> bool {
-        self.has_room_in_batch()
-            && self.preparation(item, context).is_none()
-            && match item {
-                Item::Refused(_) => true,
-                Item::Broken(_) => false,
-                Item::Data(command) => self.transaction.is_some() || self.data_joins_batch(command, context),
-                Item::Command(_, Command::Transaction(command)) => self.transaction_joins_batch(command),
-                Item::Command(_, Command::Connection(ConnectionCommand::Tracking(TrackingCommand::Caching(_)))) => true,
-                Item::Command(_, command) => self.transaction.is_some() && !answers::is_immediate(command),
-            }
-    }
-
-    /// What must be done before a request can run.
-    fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
-        match self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
-            true => Some(Work::CatchUp),
-            false => {
-                let missing = self.prepared.asked.next_missing(item.script_hashes()?, context.shared);
-                missing.map(|hash| Work::Peers(Question::Script(hash)))
-            }
-        }
-    }
-
-    fn prepare_and_run(&mut self, item: Item, context: &mut Context<'_>) -> Option<Ask> {
         if let Some(error) = self.refusal(&item, context) {
-            self.refuse(&item, error, context);
+            self.refuse(item.name(), error, context);
             return None;
         }
-        if let Some(work) = self.preparation(&item, context) {
-            self.ahead = Some(item);
-            return Some(match work {
-                Work::Peers(question) => self.ask_peers(question),
-                _ => self.catch_up(context),
+        if let Some(preparation) = preparation {
+            self.ahead = Some(item.keep());
+            return Some(match preparation {
+                Preparation::CatchUp => self.catch_up(context),
+                Preparation::Script(hash) => self.ask_peers(Question::Script(hash)),
             });
         }
         if let Some(error) = self.upgrade_refusal(&item, context) {
-            self.refuse(&item, error, context);
+            self.refuse(item.name(), error, context);
             return None;
         }
         match item {
@@ -458,8 +391,33 @@ impl Session {
         }
     }
 
-    fn refuse(&mut self, item: &Item, error: Error, context: &mut Context<'_>) {
-        self.has_failed_watch |= item.name() == "watch" && self.transaction.is_none();
+    /// Whether a request can be handled before the batch has run.
+    #[inline]
+    fn joins_batch(&self, item: &Item<'_>) -> bool {
+        self.has_room_in_batch()
+            && match item {
+                Item::Refused(_) => true,
+                Item::Broken(_) => false,
+                Item::Data(command) => self.transaction.is_some() || self.data_joins_batch(command),
+                Item::Command(_, Command::Transaction(command)) => self.transaction_joins_batch(command),
+                Item::Command(_, Command::Connection(ConnectionCommand::Tracking(TrackingCommand::Caching(_)))) => true,
+                Item::Command(_, command) => self.transaction.is_some() && !answers::is_immediate(command),
+            }
+    }
+
+    #[inline]
+    fn preparation(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Preparation> {
+        if self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
+            Some(Preparation::CatchUp)
+        } else if item.is_plain_data() {
+            None
+        } else {
+            self.prepared.asked.next_missing(item.script_hashes(), context.shared).map(Preparation::Script)
+        }
+    }
+
+    fn refuse(&mut self, name: &str, error: Error, context: &mut Context<'_>) {
+        self.has_failed_watch |= name == "watch" && self.transaction.is_none();
         self.break_transaction();
         self.reply(&error.into(), context);
     }
@@ -512,7 +470,7 @@ impl Session {
                 let (error, _) = self.fail(&failure, context.now);
                 let was_blocked = self.end_block(context.shared);
                 match self.ahead.take_if(|_| !was_blocked) {
-                    Some(item) => self.refuse(&item, error, context),
+                    Some(item) => self.refuse(item.name(), error, context),
                     None => self.reply(&error.into(), context),
                 }
             }
@@ -566,36 +524,6 @@ impl Session {
         }
         if mode == ReplyMode::On {
             self.reply(&super::resp::reply::OK, context);
-        }
-    }
-}
-
-impl Item {
-    fn of(words: Vec<Bytes>) -> Item {
-        let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
-        match table::parse(words) {
-            // The connection or the node may keep these words, such as a client's name, without counting them.
-            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::TOO_LONG),
-            Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
-            Ok(table::Request::Data(command)) => Item::Data(command),
-            Err(error) => Item::Refused(error),
-        }
-    }
-
-    /// The hashes that EVALSHA or SCRIPT EXISTS names; `None` for other requests.
-    fn script_hashes(&self) -> Option<&[Bytes]> {
-        match self {
-            Item::Data(command) if command.spec.name.starts_with("evalsha") => Some(&command.words[1..2]),
-            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => Some(names),
-            _ => None,
-        }
-    }
-
-    fn name(&self) -> &'static str {
-        match self {
-            Item::Command(spec, _) if !spec.name.is_empty() => spec.name,
-            Item::Data(command) => command.spec.name,
-            _ => "NULL",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Connections of a port with commands of its own. It reads requests like the port for keys, and has the same commands
 //! on the connection itself.
 
-use super::{Context, Item, Session};
+use super::{Context, Item, OwnedItem, Session};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::Request;
 use bytes::{Bytes, BytesMut};
@@ -23,7 +23,7 @@ impl Session {
                 Ok(Some(Request::Words(words))) => return Some(words),
                 Ok(Some(Request::TooLarge)) => self.reply(&error::TOO_LONG.into(), context),
                 Err(error) => {
-                    self.prepare_and_run(Item::Broken(error), context);
+                    self.take(Item::Broken(error), context);
                 }
             }
         }
@@ -34,11 +34,11 @@ impl Session {
     pub(in crate::redis) fn run_own(&mut self, words: &[Bytes], context: &mut Context<'_>) {
         let is_own = OWN.iter().any(|own| words[0].eq_ignore_ascii_case(own.as_bytes()));
         let item = match is_own {
-            true => Item::of(words.to_vec()),
-            false => Item::Refused(Error::unknown_command(words)),
+            true => OwnedItem::of(words.to_vec()),
+            false => OwnedItem::Other(Item::Refused(Error::unknown_command(words))),
         };
         // None of them asks the cluster. SELECT would, to find out whether it has other databases.
         self.prepared.cluster_position = Some(context.node.position());
-        self.prepare_and_run(item, context);
+        item.lend(|item| self.take(item, context));
     }
 }

@@ -11,7 +11,8 @@ use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace;
 use crate::redis::questions::Question;
-use crate::redis::run::RedisCommand;
+use crate::redis::run::{CommandRef, Route};
+use std::borrow::Cow;
 use synod_redis::database;
 use synod_redis::rights::User;
 
@@ -19,7 +20,8 @@ use synod_redis::rights::User;
 pub(super) const DEFAULT_USER: &str = "default";
 
 impl Session {
-    pub(super) fn refusal(&self, item: &Item, context: &mut Context<'_>) -> Option<Error> {
+    #[inline]
+    pub(super) fn refusal(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Error> {
         let needs = match item {
             Item::Refused(error) => return Some(error.clone()),
             Item::Broken(_) => return None,
@@ -45,7 +47,7 @@ impl Session {
         }
     }
 
-    fn judge(&self, item: &Item, context: &Context<'_>) -> Result<(), String> {
+    fn judge(&self, item: &Item<'_>, context: &Context<'_>) -> Result<(), String> {
         let judge = |needed: Right<'_>| context.judge(needed);
         judge(Right::User)?;
         let db = self.transaction.as_ref().and_then(|transaction| transaction.db).unwrap_or(self.db);
@@ -79,12 +81,12 @@ impl Session {
     }
 }
 
-fn judge_data(command: &RedisCommand, db: u8, context: &Context<'_>) -> Result<(), String> {
-    if keyspace::is_paged(command) {
-        return keyspace::judge(command, db, |needed| context.judge(needed));
+fn judge_data(command: &CommandRef<'_>, db: u8, context: &Context<'_>) -> Result<(), String> {
+    if command.route == Route::Paged {
+        return keyspace::judge(&command.keep(), db, |needed| context.judge(needed));
     }
-    for named in command.spec.keys(&command.words) {
-        let key = database::stored_key(db, named.key);
+    for named in command.spec.keys(command.words) {
+        let key = if db == 0 { Cow::Borrowed(*named.key) } else { [database::prefix(db), named.key].concat().into() };
         context.judge(if named.is_written { Right::Write(&key) } else { Right::Read(&key) })?;
     }
     // Even a command without keys takes space in the log.

@@ -4,9 +4,10 @@ use super::context::Context;
 use crate::redis::error::{self, Error};
 use crate::redis::questions;
 use crate::redis::resp::Reply;
-use crate::redis::run::RedisCommand;
+use crate::redis::run::{CommandRef, Route};
 use crate::redis::shared::Shared;
 use bytes::Bytes;
+use std::borrow::Cow;
 use synod_redis::{lua, table};
 
 /// Length of a SHA-1 in hexadecimal digits.
@@ -14,28 +15,32 @@ const HASH_BYTES: usize = 40;
 /// Maximum number of scripts for which one request asks the peers.
 const ASKED_MAX: usize = 64;
 
-/// Whether a command calls a script.
-pub(super) fn is_call(command: &RedisCommand) -> bool {
-    command.spec.name.starts_with("eval")
-}
-
-/// Turns the call of a script into one by its hash, and attaches the text.
-pub(super) fn resolve(command: &mut RedisCommand, context: &mut Context<'_>) -> Result<(), Error> {
-    if !is_call(command) {
-        return Ok(());
-    }
+/// Lends `run` the call of a script as one by its hash, with the text attached.
+pub(super) fn resolve<T>(
+    call: &CommandRef<'_>,
+    context: &mut Context<'_>,
+    run: impl FnOnce(&CommandRef<'_>, &mut Context<'_>) -> T,
+) -> Result<T, Error> {
     if context.shared.refuses_scripts {
         return Err(lua::TURNED_OFF);
     }
-    let (name, hash) = match command.spec.name {
-        "eval" => ("evalsha", load(&command.words[1], context)?),
-        "eval_ro" => ("evalsha_ro", load(&command.words[1], context)?),
-        name => (name, command.words[1].to_ascii_lowercase().into()),
+    let by_hash = |name: &str| table::by_name(name.as_bytes()).expect("it is in the table");
+    let (spec, hash) = match call.spec.name {
+        "eval" => (by_hash("evalsha"), Vec::from(load(call.words[1], context)?).into()),
+        "eval_ro" => (by_hash("evalsha_ro"), Vec::from(load(call.words[1], context)?).into()),
+        _ => (call.spec, lower_case(call.words[1])),
     };
-    command.script = Some(context.shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?);
-    (command.words[0], command.words[1]) = (name.into(), hash);
-    command.spec = table::find(&command.words)?;
-    Ok(())
+    let text = context.shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?;
+    let words = [&[spec.name.as_bytes(), &hash], &call.words[2..]].concat();
+    let mut command = CommandRef::new(spec, Route::Script, &words);
+    command.script = Some(&text);
+    Ok(run(&command, context))
+}
+
+fn lower_case(hash: &[u8]) -> Cow<'_, [u8]> {
+    // Unlike `any`, this looks at many bytes at once.
+    let has_upper_case = hash.iter().fold(false, |found, byte| found | byte.is_ascii_uppercase());
+    if has_upper_case { hash.to_ascii_lowercase().into() } else { hash.into() }
 }
 
 /// Keeps a script unless it is known not to compile. Returns its hash.
@@ -60,13 +65,17 @@ pub(super) struct Asked(Vec<Bytes>);
 
 impl Asked {
     /// The first of `hashes` whose script this node does not have, and that the peers were not asked for yet.
-    pub(super) fn next_missing(&self, hashes: &[Bytes], shared: &mut Shared) -> Option<Bytes> {
+    pub(super) fn next_missing<'a>(
+        &self,
+        hashes: impl Iterator<Item = &'a [u8]>,
+        shared: &mut Shared,
+    ) -> Option<Bytes> {
         if shared.refuses_scripts || self.0.len() >= ASKED_MAX {
             return None;
         }
-        let hashes = hashes.iter().filter(|hash| hash.len() == HASH_BYTES);
-        let mut hashes = hashes.map(|hash| Bytes::from(hash.to_ascii_lowercase()));
-        hashes.find(|hash| !self.0.contains(hash) && shared.scripts.get(hash).is_none())
+        let mut hashes = hashes.filter(|hash| hash.len() == HASH_BYTES).map(lower_case);
+        let was_asked = |hash: &[u8]| self.0.iter().any(|asked| asked == hash);
+        hashes.find(|hash| !was_asked(hash) && shared.scripts.get(hash).is_none()).map(|hash| hash.into_owned().into())
     }
 
     /// Keeps the script with this hash, if a peer has sent it.

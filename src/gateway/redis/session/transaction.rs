@@ -7,13 +7,14 @@ use crate::redis::channels::Topic;
 use crate::redis::command::{ConnectionCommand, TrackingCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::{Failure, RedisCommand, Watched};
+use crate::redis::run::{CommandRef, Failure, Queued, Route, Watched};
 use bytes::Bytes;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_proto::kv::{Answer, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use synod_redis::database;
+use synod_redis::encoded::Strings;
 
 /// Maximum bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
@@ -22,7 +23,7 @@ const WATCHED_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
     /// Those that the cluster runs.
-    commands: Vec<RedisCommand>,
+    commands: Queued,
     /// All of them.
     slots: Vec<Slot>,
     bytes: usize,
@@ -57,21 +58,26 @@ pub(super) struct Watching {
 
 impl Transaction {
     /// Keeps a command of `bytes` for EXEC. Returns the reply to it.
-    fn queue(&mut self, slot: Slot, command: Option<RedisCommand>, bytes: usize) -> Reply {
+    fn queue(&mut self, slot: Slot, command: Option<&CommandRef<'_>>, bytes: usize) -> Reply {
         if !self.is_broken {
             self.bytes += bytes;
             self.has_local_commands |= matches!(slot, Slot::Both(_) | Slot::Local(_));
             self.slots.push(slot);
-            self.commands.extend(command);
+            command.into_iter().for_each(|command| self.commands.push(command));
         }
         Reply::Status("QUEUED")
     }
 
     /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
     fn queue_both(&mut self, command: ConnectionCommand, (name, argument): (&'static str, i64), bytes: usize) -> Reply {
-        let words = vec![Bytes::from(name), argument.to_string().into()];
-        let in_unit = synod_redis::table::find(&words).ok().map(|spec| RedisCommand { spec, words, script: None });
-        self.queue(Slot::Both(Box::new(command)), in_unit, bytes)
+        self.queue_words(Slot::Both(Box::new(command)), name, &[argument.to_string().as_bytes()], bytes)
+    }
+
+    /// Keeps a command of the connection that the unit runs.
+    fn queue_words(&mut self, slot: Slot, name: &str, arguments: &[&[u8]], bytes: usize) -> Reply {
+        let spec = synod_redis::table::by_name(name.as_bytes()).expect("programs know this command");
+        let words = [&[name.as_bytes()], arguments].concat();
+        self.queue(slot, Some(&CommandRef::new(spec, Route::Plain, &words)), bytes)
     }
 
     /// Number of commands.
@@ -113,11 +119,11 @@ impl Session {
         fits
     }
 
-    pub(super) fn queue_data(&mut self, command: RedisCommand, context: &mut Context<'_>) {
+    pub(super) fn queue_data(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) {
         if self.reserve_in_transaction(context)
             && let Some(transaction) = &mut self.transaction
         {
-            let slot = data::published(&command).map_or(Slot::Data, Slot::Publish);
+            let slot = data::published(command).map_or(Slot::Data, Slot::Publish);
             let reply = transaction.queue(slot, Some(command), self.request_bytes);
             self.reply(&reply, context);
         }
@@ -146,10 +152,7 @@ impl Session {
             }
             // The transaction's scripts see the same time.
             ConnectionCommand::Time if context.node.has_programs() => {
-                let words = vec![Bytes::from("time")];
-                let spec = synod_redis::table::find(&words).expect("programs know TIME");
-                let script = None;
-                transaction.queue(Slot::Data, Some(RedisCommand { spec, words, script }), self.request_bytes)
+                transaction.queue_words(Slot::Data, "time", &[], self.request_bytes)
             }
             // Tracking too much is safe: YES counts for the whole transaction, and NO for none of it.
             ConnectionCommand::Tracking(TrackingCommand::Caching(is_yes)) => {
@@ -315,13 +318,13 @@ impl Session {
             // A client that watches keys expects a null reply and starts over. Any other might overlook it.
             self.reply(&Reply::NullArray, context);
         } else if !is_watching && slots.iter().all(|slot| matches!(slot, Slot::Both(_) | Slot::Local(_))) {
-            let reply = self.committed(slots, Vec::new(), context);
+            let reply = self.committed(slots, Strings::default(), context);
             self.reply(&reply, context);
         } else {
             if let Some(tracking) = &mut self.tracking {
-                tracking.on_transaction(&commands, self.db, context);
+                tracking.on_transaction(&commands.to_commands(), self.db, context);
             }
-            self.batch.push_transaction(self.db, commands, &self.watched);
+            self.batch.add_transaction(self.db, commands, &self.watched);
             self.pending.push_back(Pending::Transaction(slots));
             if is_watching || has_local_commands {
                 ask = self.begin_batch(context);
@@ -332,18 +335,18 @@ impl Session {
     }
 
     /// The reply to EXEC, from those of the commands that the cluster has run.
-    pub(super) fn committed(&mut self, slots: Vec<Slot>, replies: Vec<Bytes>, context: &mut Context<'_>) -> Reply {
-        let (count, mut items, mut replies) = (slots.len(), Vec::new(), replies.into_iter());
+    pub(super) fn committed(&mut self, slots: Vec<Slot>, mut replies: Strings<'_>, context: &mut Context<'_>) -> Reply {
+        let (count, mut items) = (slots.len(), Vec::with_capacity(replies.map(<[u8]>::len).sum()));
         for slot in slots {
             let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
             let local = match slot {
                 Slot::Data => None,
-                Slot::Publish(channel) => encoded.as_ref().and_then(|reply| data::receivers(&channel, reply, context)),
+                Slot::Publish(channel) => encoded.and_then(|reply| data::receivers(&channel, reply, context)),
                 Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
                 Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
             };
             match (local, encoded) {
-                (None, Some(encoded)) => items.extend_from_slice(&encoded),
+                (None, Some(encoded)) => items.extend_from_slice(encoded),
                 (local, _) => local.unwrap_or(Reply::Null).write(self.protocol, &mut items),
             }
         }

@@ -5,18 +5,16 @@
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
-use super::{Context, Item, Session, scripts};
+use super::{Context, Item, Session};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
-use crate::redis::keyspace;
-use crate::redis::run::{self, RedisCommand};
-use synod_proto::versions::Capability;
+use crate::redis::run::{self, CommandRef, Route};
 
 const NEEDS_VERSION_4: Error =
     error::fixed("ERR this command needs protocol version 4: upgrade all nodes, then run synod finish-upgrade");
 
 /// Whether a leader of version 3 lacks the command. It would run the rest of a transaction without it.
-fn is_of_version_4(command: &RedisCommand) -> bool {
+fn is_of_version_4(command: &CommandRef<'_>) -> bool {
     match command.spec.name {
         "pfadd" | "pfcount" | "pfmerge" | "spublish" => true,
         "zrank" | "zrevrank" => command.words.len() > 3,
@@ -26,14 +24,17 @@ fn is_of_version_4(command: &RedisCommand) -> bool {
 
 impl Session {
     /// The error, if a request cannot run before `synod finish-upgrade`.
-    pub(super) fn upgrade_refusal(&self, item: &Item, context: &Context<'_>) -> Option<Error> {
+    #[inline]
+    pub(super) fn upgrade_refusal(&self, item: &Item<'_>, context: &Context<'_>) -> Option<Error> {
+        if self.is_upgraded { None } else { self.refusal_before_upgrade(item, context) }
+    }
+
+    fn refusal_before_upgrade(&self, item: &Item<'_>, context: &Context<'_>) -> Option<Error> {
         let needs_programs = match item {
-            Item::Data(command) if is_of_version_4(command) && !Capability::Redis72.is_in(context.node.version()) => {
-                return Some(NEEDS_VERSION_4);
-            }
+            Item::Data(command) if is_of_version_4(command) => return Some(NEEDS_VERSION_4),
             _ if context.node.has_programs() => false,
             Item::Data(command) => {
-                !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
+                !run::has_support(command.spec) || self.transaction.is_some() && command.route == Route::Paged
             }
             Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => *db > 0,
             _ => false,
@@ -42,8 +43,9 @@ impl Session {
     }
 
     /// Whether this node must first apply all that is chosen, for a subscription or to learn the cluster's version.
-    pub(super) fn must_catch_up(&self, item: &Item, context: &Context<'_>) -> bool {
-        let has_programs = context.node.has_programs();
+    #[inline]
+    pub(super) fn must_catch_up(&self, item: &Item<'_>, context: &Context<'_>) -> bool {
+        let has_programs = self.is_upgraded || context.node.has_programs();
         // A node learns the cluster's version from its peers. Until its first leader, it may not have met any. A new
         // cluster changes its version before the first write.
         let is_unsure = || !context.node.facts().has_had_leader || context.node.position().revision == 0;
@@ -57,9 +59,10 @@ impl Session {
             _ if self.upgrade_refusal(item, context).is_some() => true,
             _ if has_programs => false,
             // The replies to GET and SET do not depend on the version.
-            Item::Data(command) => {
-                scripts::is_call(command) || !matches!(command.spec.name, "get" | "set") && is_unsure()
-            }
+            Item::Data(command) => match command.route {
+                Route::Get | Route::Set => false,
+                route => route == Route::Script || is_unsure(),
+            },
             Item::Command(_, Command::Transaction(TransactionCommand::Watch { .. })) => is_unsure(),
             _ => false,
         }

@@ -12,7 +12,7 @@ mod key_copy;
 
 use super::native::valid_key;
 use super::runner::Runner;
-use super::{Ended, RedisCommand, Watched};
+use super::{RedisCommand, Watched};
 use bytes::Bytes;
 use direct::{Direct, Form};
 use key_copy::KeyCopy;
@@ -23,6 +23,7 @@ use synod_proto::wire::RequestOp;
 use synod_redis::error::{self, Error};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::reply::{Protocol, Reply};
+use synod_redis::spec::Spec;
 use synod_redis::table;
 
 /// The error for what only programs can do.
@@ -60,7 +61,7 @@ enum Request {
 pub(super) enum Step {
     /// Another request, which concerns this many units.
     Ask(usize, RequestOp),
-    Ended(Vec<Ended>),
+    Ended(Vec<Outcome>),
     /// Another client has changed a key of the copy.
     Conflict,
     /// The values are too long to be read at once.
@@ -70,8 +71,13 @@ pub(super) enum Step {
 
 /// Whether a command can run without programs.
 pub fn is_supported(command: &RedisCommand) -> bool {
-    let has_strings = ["bitmap", "generic", "scripting", "string"].contains(&command.spec.group());
-    has_strings && !["move", "sort", "sort_ro", "swapdb"].contains(&command.spec.name)
+    has_support(command.spec)
+}
+
+/// The same for all commands with this row.
+pub(crate) fn has_support(spec: &Spec) -> bool {
+    let has_strings = ["bitmap", "generic", "scripting", "string"].contains(&spec.group());
+    has_strings && !["move", "sort", "sort_ro", "swapdb"].contains(&spec.name)
 }
 
 impl State {
@@ -135,7 +141,7 @@ impl State {
             (Some(Request::Direct(forms)), Answer::Txn(txn)) => {
                 Step::Ended(direct_replies(&program.units[..part], forms, txn.answers, program.protocol))
             }
-            (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => ended(outcomes),
+            (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => Step::Ended(outcomes),
             (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
             (Some(Request::Read { mut copy, query, is_first }), Answer::Page(mut page)) => {
                 if !self.load(&mut copy, &mut page, part) {
@@ -173,7 +179,7 @@ impl State {
         let (part, then) = (outcomes.len(), copy.changes());
         // Several pages are several reads. Only a transaction shows that they fit together.
         if then.is_empty() && is_one_read {
-            return ended(outcomes);
+            return Step::Ended(outcomes);
         }
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
         self.request = Some(Request::Write(outcomes));
@@ -209,7 +215,7 @@ fn direct_replies(
     forms: Vec<(Form, usize)>,
     answers: Vec<ActionAnswer>,
     protocol: Protocol,
-) -> Vec<Ended> {
+) -> Vec<Outcome> {
     let mut answers = answers.into_iter();
     let mut replies = forms.into_iter().map(|(form, count)| form.reply(answers.by_ref().take(count).collect()));
     let encode = |reply: Reply| {
@@ -223,15 +229,11 @@ fn direct_replies(
             Outcome::Committed(replies.by_ref().take(commands.len()).map(encode).collect())
         }
     };
-    units.iter().map(of_unit).map(Ended::Program).collect()
-}
-
-fn ended(outcomes: Vec<Outcome>) -> Step {
-    Step::Ended(outcomes.into_iter().map(Ended::Program).collect())
+    units.iter().map(of_unit).collect()
 }
 
 fn aborted() -> Step {
-    ended(vec![Outcome::Aborted])
+    Step::Ended(vec![Outcome::Aborted])
 }
 
 fn condition(watched: &Watched) -> Condition {

@@ -1,6 +1,7 @@
 //! What programs change for a session, and what it refuses without them.
 
 use super::*;
+use crate::redis::error;
 use synod_redis::lua::sha1_hex;
 
 #[test]

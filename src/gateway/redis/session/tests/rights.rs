@@ -1,6 +1,7 @@
 //! What users without all rights may do and see.
 
 use super::*;
+use crate::redis::command::table;
 use crate::redis::command::table::Needs;
 
 const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";

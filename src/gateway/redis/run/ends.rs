@@ -1,0 +1,69 @@
+//! How the units of a request have ended. Their replies stay in the cluster's answer until they are written to the client.
+
+use bytes::Bytes;
+use synod_redis::encoded::{OutcomeRef, Outcomes};
+use synod_redis::program::Outcome;
+use synod_redis::reply::Reply;
+
+/// The ends of the first units of a batch.
+#[derive(Debug)]
+pub(crate) enum Ends {
+    /// This many units have this reply.
+    Same(Reply, usize),
+    /// The values that GETs have found.
+    Values(Vec<Option<Bytes>>),
+    /// This many units have ended as the reply of a program says. It has been checked.
+    Program(Bytes, usize),
+}
+
+/// An [`Ended`] that borrows its reply.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum EndedRef<'a> {
+    Reply(&'a Reply),
+    Program(OutcomeRef<'a>),
+}
+
+/// How a unit ended.
+#[derive(Debug, PartialEq)]
+pub enum Ended {
+    /// With this reply.
+    Reply(Reply),
+    /// As an executor reports it.
+    Program(Outcome),
+}
+
+impl Ends {
+    pub(super) fn count(&self) -> usize {
+        match self {
+            Ends::Same(_, count) | Ends::Program(_, count) => *count,
+            Ends::Values(values) => values.len(),
+        }
+    }
+
+    /// Calls `take` for each unit, in order.
+    #[inline]
+    pub(crate) fn for_each(self, mut take: impl FnMut(EndedRef<'_>)) {
+        match self {
+            Ends::Same(reply, count) => (0..count).for_each(|_| take(EndedRef::Reply(&reply))),
+            Ends::Values(values) => values.into_iter().for_each(|value| match value {
+                Some(value) => take(EndedRef::Reply(&Reply::Bulk(value))),
+                None => take(EndedRef::Reply(&Reply::Null)),
+            }),
+            Ends::Program(reply, count) => {
+                for outcome in Outcomes::of(&reply).expect("it has been checked").take(count) {
+                    take(EndedRef::Program(outcome.expect("it has been checked")));
+                }
+            }
+        }
+    }
+}
+
+impl EndedRef<'_> {
+    /// A copy.
+    pub(crate) fn keep(self) -> Ended {
+        match self {
+            EndedRef::Reply(reply) => Ended::Reply(reply.clone()),
+            EndedRef::Program(outcome) => Ended::Program(outcome.to_outcome(Bytes::copy_from_slice)),
+        }
+    }
+}

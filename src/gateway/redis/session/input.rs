@@ -1,0 +1,194 @@
+//! From the bytes of a connection to its requests.
+//!
+//! A data command that has arrived whole is lent from the input, so that its words are copied only into the batch. A request
+//! owns its words only if it arrives in pieces, concerns the connection, or must wait.
+
+use super::transaction::Transaction;
+use super::{Ask, Context, Prepared, Session};
+use crate::redis::command::table::{self, Spec};
+use crate::redis::command::{Command, ConnectionCommand};
+use crate::redis::error::{self, Error};
+use crate::redis::resp::reader::WHOLE_WORDS_MAX;
+use crate::redis::resp::{ProtocolError, Request};
+use crate::redis::run::{CommandRef, RedisCommand, Route, request_bytes};
+use bytes::{Buf, Bytes, BytesMut};
+use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
+use synod_proto::versions::Capability;
+
+/// A request that was read.
+#[derive(Debug)]
+pub(super) enum Item<'a> {
+    Command(&'static Spec, Command),
+    Data(&'a CommandRef<'a>),
+    /// It is answered with this error.
+    Refused(Error),
+    /// The connection ends.
+    Broken(ProtocolError),
+}
+
+/// An [`Item`] that does not depend on the input.
+#[derive(Debug)]
+pub(super) enum OwnedItem {
+    Data(RedisCommand),
+    Other(Item<'static>),
+}
+
+impl Session {
+    /// Runs commands from the input until one must wait, or the input has no whole one.
+    pub fn receive(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Ask> {
+        self.reader.is_stranger = context.needs_login();
+        self.is_upgraded = Capability::Redis72.is_in(context.node.version());
+        let mut ask = None;
+        while ask.is_none() && !self.has_ended && !self.is_waiting() {
+            // A full batch runs first, so that a connection holds only one large request.
+            ask = if let Some(item) = self.ahead.take() {
+                item.lend(|item| self.take(item, context))
+            } else if !self.batch.has_room(0) {
+                self.begin_batch(context)
+            } else if let Some(ask) = self.take_whole(input, context) {
+                ask
+            } else if let Some(item) = self.collect(input, context) {
+                item.lend(|item| self.take(item, context))
+            } else if !self.batch.is_empty() {
+                self.begin_batch(context)
+            } else {
+                break;
+            };
+        }
+        self.count_commands(context.shared);
+        ask
+    }
+
+    /// Takes the requests that have arrived whole, until one must wait. `None`: there is no such request.
+    fn take_whole(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Option<Ask>> {
+        if input.is_empty() {
+            return None;
+        }
+        let (mut rest, mut words, mut ask) = (&input[..], [&[][..]; WHOLE_WORDS_MAX], None);
+        while let Some(words) = self.reader.whole(&mut rest, &mut words) {
+            let asked = match self.last_row.find(words) {
+                Some(command) => {
+                    self.on_request(command.spec.name, command.bytes, context);
+                    self.take(Item::Data(&command), context)
+                }
+                None => {
+                    let item = self.parse(words.iter().copied().map(Bytes::copy_from_slice).collect(), context);
+                    item.lend(|item| self.take(item, context))
+                }
+            };
+            if asked.is_some() {
+                ask = asked;
+                break;
+            } else if !self.needs_input() || !self.batch.has_room(0) {
+                break;
+            }
+        }
+        let taken = input.len() - rest.len();
+        input.advance(taken);
+        (taken > 0).then_some(ask)
+    }
+
+    /// Reads any request, as far as it has arrived.
+    fn collect(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<OwnedItem> {
+        if input.is_empty() {
+            return None;
+        }
+        let queued_bytes = self.transaction.as_ref().map_or(0, Transaction::bytes);
+        self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
+        Some(match self.reader.next(input).transpose()? {
+            Ok(Request::Words(words)) => self.parse(words, context),
+            Ok(Request::TooLarge) => {
+                // It uses up CLIENT CACHING like any other command.
+                if let Some(tracking) = &mut self.tracking {
+                    tracking.is_exception &= self.transaction.is_some();
+                }
+                let refusal =
+                    |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());
+                OwnedItem::Other(Item::Refused(self.reader.dropped_bytes().map_or(error::TOO_LONG, refusal)))
+            }
+            Err(error) => OwnedItem::Other(Item::Broken(error)),
+        })
+    }
+
+    fn parse(&mut self, words: Vec<Bytes>, context: &mut Context<'_>) -> OwnedItem {
+        let bytes = request_bytes(&words);
+        let item = OwnedItem::of(words);
+        self.on_request(item.name(), bytes, context);
+        item
+    }
+
+    /// A request has been read.
+    #[inline]
+    fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut Context<'_>) {
+        context.shared.counts.commands += 1;
+        (self.prepared, self.request_bytes) = (Prepared::default(), bytes);
+        // CLIENT CACHING holds for one command or transaction.
+        if let Some(tracking) = &mut self.tracking {
+            tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
+        }
+        self.last = (name, context.now);
+    }
+}
+
+impl Item<'_> {
+    /// The hashes that EVALSHA or SCRIPT EXISTS names.
+    pub(super) fn script_hashes(&self) -> impl Iterator<Item = &[u8]> {
+        let (called, asked): (_, &[Bytes]) = match self {
+            Item::Data(command) if command.spec.name.starts_with("evalsha") => (Some(command.words[1]), &[]),
+            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => (None, names),
+            _ => (None, &[]),
+        };
+        called.into_iter().chain(asked.iter().map(|name| &name[..]))
+    }
+
+    /// Whether it is a data command that needs no script.
+    #[inline]
+    pub(super) fn is_plain_data(&self) -> bool {
+        matches!(self, Item::Data(command) if command.route != Route::Script)
+    }
+
+    #[inline]
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Item::Command(spec, _) if !spec.name.is_empty() => spec.name,
+            Item::Data(command) => command.spec.name,
+            _ => "NULL",
+        }
+    }
+
+    pub(super) fn keep(self) -> OwnedItem {
+        OwnedItem::Other(match self {
+            Item::Data(command) => return OwnedItem::Data(command.keep()),
+            Item::Command(spec, command) => Item::Command(spec, command),
+            Item::Refused(error) => Item::Refused(error),
+            Item::Broken(error) => Item::Broken(error),
+        })
+    }
+}
+
+impl OwnedItem {
+    pub(super) fn of(words: Vec<Bytes>) -> OwnedItem {
+        let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
+        OwnedItem::Other(match table::parse(words) {
+            Ok(table::Request::Data(command)) => return OwnedItem::Data(command),
+            // The connection or the node may keep these words, such as a client's name, without counting them.
+            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::TOO_LONG),
+            Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
+            Err(error) => Item::Refused(error),
+        })
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            OwnedItem::Data(command) => command.spec.name,
+            OwnedItem::Other(item) => item.name(),
+        }
+    }
+
+    pub(super) fn lend<T>(self, borrower: impl FnOnce(Item<'_>) -> T) -> T {
+        match self {
+            OwnedItem::Data(command) => command.lend(|command| borrower(Item::Data(&command))),
+            OwnedItem::Other(item) => borrower(item),
+        }
+    }
+}
