@@ -139,3 +139,34 @@ fn a_node_that_stops_applying_sends_its_waiting_clients_away_until_it_has_caught
         assert_eq!(talk(&mut cluster, stalled, "BLPOP zjobs 0"), "*2 $5 zjobs $3 job");
     }
 }
+
+#[test]
+fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_later() {
+    for seed in SEEDS {
+        let (mut cluster, mut nodes) = started(seed, SECOND * 3 / 2);
+        nodes.rotate_left(seed as usize % 2); // the leader or a follower is paused
+        let [paused, other, _] = nodes;
+        let holder = redis(&mut cluster, paused, "SET zlock me NX");
+        let waiter = redis(&mut cluster, paused, "BLPOP zjobs 0");
+        let (caller, reader) = (cluster.connect(paused, Port::Api), cluster.connect(paused, Port::Redis));
+        cluster.run_for(SECOND);
+        assert_eq!(replies(&mut cluster, holder), "+OK");
+
+        cluster.pause(paused, 12 * SECOND);
+        send(&mut cluster, holder, "DELIFEQ zlock me | PING | SET zprice old");
+        cluster.send(caller, b"PUT /v1/keys/zprice HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nold");
+        send(&mut cluster, reader, "GET zprice");
+        cluster.run_for(8 * SECOND);
+        assert_eq!(talk(&mut cluster, other, "SET zprice new"), "+OK");
+        cluster.run_for(6 * SECOND);
+
+        let refusals = replies(&mut cluster, holder);
+        assert_eq!(refusals.matches("-TRYAGAIN this node stood still").count(), 2, "{refusals}");
+        assert!(replies(&mut cluster, caller).starts_with("HTTP/1.1 503"));
+        assert_eq!(replies(&mut cluster, reader), "$3 new", "a late read does no harm");
+        send(&mut cluster, holder, "RPUSH zjobs job | MGET zprice zlock");
+        cluster.run_for(SECOND);
+        assert_eq!(replies(&mut cluster, holder), ":1 *2 $3 new $2 me");
+        assert_eq!(replies(&mut cluster, waiter), "*2 $5 zjobs $3 job");
+    }
+}

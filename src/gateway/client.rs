@@ -33,6 +33,8 @@ pub(crate) struct Client {
     pub(crate) limits: Limits,
     /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
     pub(crate) unread_since: Option<Time>,
+    /// The longest stall of the node through which a request may have waited that has not ended.
+    pub(crate) stall: Duration,
     /// No input is processed for now.
     pub(crate) is_paused: bool,
     /// The client has closed its direction. Its requests still get their replies.
@@ -99,6 +101,7 @@ impl Client {
             in_flight: InFlight::default(),
             limits: Limits::TEXT,
             unread_since: None,
+            stall: Duration::ZERO,
             is_paused: false,
             has_input_ended: false,
             has_watched: false,
@@ -126,6 +129,20 @@ impl Client {
     /// Upper bound on how long the input that is now being read has waited in the socket, without announced pauses.
     pub(crate) fn waited(&self, service_time: Time) -> Duration {
         self.unread_since.map_or(Duration::ZERO, |since| service_time.since(since))
+    }
+
+    /// Whether its requests carry their own deadlines. If not, they are timed by the node ([`crate::stalls`]).
+    #[inline]
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.port == Some(Port::Binary)
+    }
+
+    /// The socket has unread input, which may have arrived before a stall of this length.
+    #[inline]
+    pub(crate) fn on_readable(&mut self, service_time: Time, stall: Duration) {
+        let is_late = !stall.is_zero() && !self.has_deadlines();
+        self.unread_since.get_or_insert(if is_late { service_time - stall } else { service_time });
+        self.stall = self.stall.max(stall);
     }
 
     pub(crate) fn unsent_bytes(&self) -> usize {

@@ -18,6 +18,9 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
+/// Longer input is not searched for anything but blank lines.
+const BLANK_BYTES_MAX: usize = 64;
+
 /// A session with its context.
 pub(crate) struct Driver<'a> {
     pub(crate) session: &'a mut Box<dyn Session>,
@@ -154,6 +157,10 @@ impl Driver<'_> {
             client.buffers.settle(*now, 0);
             client.is_paused = false;
         } else {
+            // The next request has waited for the client's own earlier ones, so its time begins now.
+            if !client.has_deadlines() {
+                client.unread_since = client.unread_since.map(|_| shared.service_clock.read(*now));
+            }
             shared.actions.push(Action::Read(client.id));
         }
     }
@@ -262,6 +269,7 @@ impl Driver<'_> {
         let deadline = earliest(self.deadlines());
         let Context { client, shared, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
+        forget_stall(client, &**self.session);
         let is_receiving = !client.is_paused && client.has_unfinished_request();
         shared.budget.note_receiving(client.id, is_receiving);
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
@@ -292,6 +300,20 @@ impl Driver<'_> {
         let port = client.port.filter(|_| client.limits.counts_while_lingering);
         self.context.answered.clear();
         self.enter(port);
+    }
+}
+
+/// A stall does not concern the requests that arrive after the client has had none.
+#[inline]
+pub(crate) fn forget_stall(client: &mut Client, session: &dyn Session) {
+    // Some HTTP clients send a blank line after each body, which stays in the input.
+    let is_blank = |input: &[u8]| input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
+    if !client.stall.is_zero()
+        && client.unread_since.is_none()
+        && is_blank(&client.buffers.input)
+        && !session.is_waiting(client)
+    {
+        client.stall = Duration::ZERO;
     }
 }
 

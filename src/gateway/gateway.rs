@@ -5,7 +5,7 @@ use crate::budget::{Budget, Pressure};
 use crate::buffers::Buffers;
 use crate::client::{Client, State};
 use crate::config::Config;
-use crate::driver::{Driver, Lingering};
+use crate::driver::{Driver, Lingering, forget_stall};
 use crate::faults::Faults;
 use crate::first_line::Foreign;
 use crate::host::{Action, Node};
@@ -239,7 +239,17 @@ impl Gateway {
     /// The socket has unread input.
     pub fn on_readable(&mut self, id: u64, now: Time) {
         if let Some(connection) = self.table.get_mut(id) {
-            connection.client.unread_since.get_or_insert(self.shared.service_clock.read(now));
+            let service_time = self.shared.service_clock.read(now);
+            connection.client.on_readable(service_time, self.shared.stalls.of_input(service_time));
+        }
+    }
+
+    /// The same for a connection that was just opened, whose first bytes may have arrived with it.
+    pub fn on_accepted(&mut self, id: u64, now: Time) {
+        if let Some(Connection { client, .. }) = self.table.get_mut(id) {
+            let service_time = self.shared.service_clock.read(now);
+            let stall = client.port.map(|port| self.shared.stalls.of_connection(port, service_time));
+            client.on_readable(service_time, stall.unwrap_or_default());
         }
     }
 
@@ -283,6 +293,7 @@ impl Gateway {
             if client.is_silent() && !client.is_paused {
                 session.on_idle();
             }
+            forget_stall(client, &**session);
         }
     }
 
@@ -325,6 +336,17 @@ impl Gateway {
             let resumed = self.shared.budget.resume();
             self.shared.actions.extend(resumed.into_iter().map(Action::Read));
         }
+    }
+
+    /// [`Gateway::on_readable`] was called for all input that arrived before `began`. The connections from before then were
+    /// accepted, except at the ports that have a backlog.
+    pub fn on_polled(&mut self, began: Time, now: Time, has_backlog: impl Fn(Port) -> bool) {
+        let Shared { stalls, service_clock, .. } = &mut self.shared;
+        let stall = stalls.of_input(service_clock.read(now));
+        if !stall.is_zero() {
+            self.table.on_stall(stall);
+        }
+        stalls.on_polled(began, service_clock, has_backlog);
     }
 
     /// Does what is due, once in each turn, after connections were read.
@@ -419,8 +441,9 @@ impl Gateway {
 
     /// When [`Gateway::on_turn`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let Shared { timers, faults, queries, redis, .. } = &self.shared;
-        earliest([timers.next(), faults.deadline(), queries.collector.deadline(), redis.shared.deadline()])
+        let Shared { timers, faults, queries, redis, stalls, .. } = &self.shared;
+        let questions = queries.collector.deadline();
+        earliest([timers.next(), faults.deadline(), questions, redis.shared.deadline(), stalls.deadline()])
     }
 }
 

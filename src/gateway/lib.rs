@@ -53,7 +53,7 @@
 //! | `protocols` | the sessions. `binary` is the shortest |
 //! | `driver`, `table`, `gateway` | one step of a session; all connections; the interface for the host |
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
-//! | `budget`, `reply_size`, [`buffers`], [`timers`], [`limits`] | memory and deadlines |
+//! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |
 //! | [`access`], `rights` | users, and the rights that each request needs |
 //! | [`redis`], `local_client` | Redis connections; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
@@ -95,6 +95,7 @@ mod reply_size;
 mod rights;
 mod session;
 mod shared;
+mod stalls;
 mod table;
 #[cfg(test)]
 mod testing;

@@ -11,6 +11,10 @@ pub const WRITE_BUDGET_BYTES: usize = 4 << 20;
 /// On a node with users, time for a client to authenticate, after which its connection is closed. People type
 /// their secrets at the debug port.
 pub const USER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A node with a Redis or API port polls its sockets at least this often.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Any time beyond this between two of these polls is a stall.
+pub const STALL_AFTER: Duration = Duration::from_millis(250);
 /// Time for a frame to arrive completely, after which its connection is closed.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 /// That time restarts whenever this many bytes of the frame have arrived.

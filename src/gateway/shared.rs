@@ -12,6 +12,7 @@ use crate::monitor::event_log::Position;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
 use crate::redis::port::RedisPort;
+use crate::stalls::Stalls;
 use crate::timers::Timers;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     pub(crate) users: Option<Users>,
     pub(crate) budget: Budget,
     pub(crate) timers: Timers,
+    pub(crate) stalls: Stalls,
     pub(crate) monitor: Monitor,
     pub(crate) faults: Faults,
     pub(crate) queries: Queries,
@@ -65,6 +67,7 @@ impl Shared {
             users,
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
+            stalls: Stalls::new(&config),
             monitor: Monitor::default(),
             faults: Faults::new(config.node, config.acceptor_failures),
             queries: Queries::default(),

@@ -2,12 +2,13 @@
 
 use crate::client::Client;
 use crate::context::{Context, OtherClients};
-use crate::driver::Driver;
+use crate::driver::{Driver, forget_stall};
 use crate::redis::session::ClientInfo;
 use crate::session::Session;
 use crate::shared::Shared;
 use foldhash::fast::FixedState;
 use std::cell::Cell;
+use std::time::Duration;
 use synod_paxos::time::Time;
 
 /// A client with the session of its protocol.
@@ -72,6 +73,14 @@ impl Table {
         let mut all: Vec<&Connection> = self.connections.iter().filter_map(Option::as_deref).collect();
         all.sort_unstable_by_key(|connection| connection.client.id);
         all
+    }
+
+    /// The node has stood still for this long.
+    pub(crate) fn on_stall(&mut self, stall: Duration) {
+        for connection in self.connections.iter_mut().flatten() {
+            connection.client.stall = connection.client.stall.max(stall);
+            forget_stall(&mut connection.client, &*connection.session);
+        }
     }
 
     /// Runs one step of a session, and removes the connection if it closes. `None`: there is no such connection.

@@ -165,6 +165,7 @@ impl SimEnvironment {
 
     pub(super) fn set_redis_timeout(&mut self, timeout: Duration) {
         self.gateway.gateway.set_redis_timeout(timeout);
+        self.gateway.late_writes.redis_timeout = timeout;
     }
 
     /// Sets the nodes that a survey probes.
@@ -279,8 +280,11 @@ impl SimEnvironment {
         }
         let late = std::mem::replace(&mut self.inbox, inbox.collect());
         self.inbox.extend(late);
+        let unread_since = self.inbox.iter().map(|(at, _)| self.clock.at(*at)).min();
+        self.gateway.gateway.on_polled(unread_since.unwrap_or(local), local, |_| false);
         // Input that was not read yet may be a sign of life.
         if self.inbox.is_empty() {
+            self.gateway.late_writes.on_all_read(machine, local);
             self.sockets.on_deadlines(self.local(), machine.identity(), inputs);
         }
         self.sockets.dial(self.local(), machine.identity(), inputs);
@@ -367,7 +371,20 @@ impl SimEnvironment {
                 inputs.extend(self.sockets.closed(local, connection, failure).map(Into::into))
             }
             Arrival::Frame(connection, bytes) => match self.gateway.port(connection) {
-                Some(port) => self.take_client_bytes((connection, port), bytes, at, machine, inputs),
+                Some(port) => {
+                    self.take_client_bytes((connection, port), bytes, at, machine, inputs);
+                    for input in inputs[first..].iter().filter_map(TurnInput::as_machine) {
+                        if let Input::Client { id, request } = input
+                            && id.connection == connection
+                        {
+                            self.report(self.gateway.late_writes.check(
+                                (port, request, self.now.since(at)),
+                                machine,
+                                local,
+                            ));
+                        }
+                    }
+                }
                 None => self.take_frames((connection, bytes), at, machine, inputs),
             },
             Arrival::Closed(connection) => {

@@ -3,6 +3,7 @@
 //! This module does for the gateway what the node's server does: it feeds bytes as far as the gateway allows, and carries
 //! out its actions.
 
+use super::late_writes::LateWrites;
 use super::sockets::Out;
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
@@ -41,6 +42,8 @@ pub(super) struct SimGateway {
     queued: Vec<Out>,
     /// Memory that a fault holds, and until when.
     shortage: Option<(Held, Time)>,
+    /// The check of the time that it gives to writes.
+    pub(super) late_writes: LateWrites,
     buffer_bytes: usize,
     /// The longest reply of a write's first attempt. `None`: as in a real node.
     first_reply_bytes: Option<usize>,
@@ -68,9 +71,11 @@ impl SimGateway {
         secret[..2].copy_from_slice(&node.0.to_be_bytes());
         let (buffer_bytes, first_reply_bytes) =
             (config.buffer_bytes, FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()]);
+        let late_writes = LateWrites::new(config.request_timeout);
         let mut gateway = Gateway::new(config, None, secret, 0);
         gateway.budget().scale_down(buffer_bytes, first_reply_bytes);
         SimGateway {
+            late_writes,
             buffer_bytes,
             first_reply_bytes,
             gateway,

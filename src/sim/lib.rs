@@ -80,6 +80,7 @@ mod heap;
 mod http_clients;
 mod joining;
 mod lanes;
+mod late_writes;
 mod leases;
 pub mod lessons;
 mod library;

@@ -221,7 +221,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 84] = [
+pub const RULES: [(&str, &str); 85] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -256,6 +256,10 @@ pub const RULES: [(&str, &str); 84] = [
     (
         "uncertain-write-is-decided",
         "a client that reads to learn the fate of its write must be able to rely on the answer",
+    ),
+    (
+        "given-up-write-runs-soon-or-never",
+        "a client that has repeated its write elsewhere must know when the first copy can no longer undo later ones",
     ),
     ("void-older-ballots", "an entry of a replaced leader must not take effect after its successor has served reads"),
     ("effects-need-their-base", "a program must do what it would have done at its place in the log"),

@@ -33,6 +33,8 @@ pub(crate) struct RedisSession {
     cluster: LocalClient,
     /// When input last arrived, or a wait ended.
     active_at: Time,
+    /// How long the commands in progress have waited to be read.
+    waited: Duration,
     /// The memory that the current operation has reserved for its reply, bytes. `None`: it has found none yet, so no
     /// attempt has reached the machine.
     reserved_bytes: Option<usize>,
@@ -48,7 +50,8 @@ impl RedisSession {
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
         commands.local_address = client.local;
-        RedisSession { commands, cluster: LocalClient::default(), active_at: now, reserved_bytes: None }
+        let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
+        RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
     }
 
     /// When a client that holds memory for a large request must have sent more of it.
@@ -59,6 +62,15 @@ impl RedisSession {
     /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
     fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
         while let Some(Ask::Cluster { op, timeout }) = ask {
+            // A blocked command waits for as long as its connection is open.
+            let timeout = match context.time_left(&op, timeout, self.waited) {
+                _ if self.commands.has_waited() => timeout,
+                Ok(left) => left,
+                Err(refusal) => {
+                    ask = run(context, |_, _, inner| self.commands.on_outcome(refusal, inner));
+                    continue;
+                }
+            };
             if self.commands.is_flushing() {
                 crate::audit::deletion(context, &op);
             }
@@ -144,6 +156,7 @@ impl Session for RedisSession {
                 context.close();
             }
         } else if prepare(&self.commands, context, node) {
+            self.waited = context.client.waited(context.service_time());
             let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
             let is_taken = ask.is_some() || self.commands.is_waiting();
             match ask {

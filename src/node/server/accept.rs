@@ -87,6 +87,11 @@ impl Listeners {
         self.open.iter().any(|listener| listener.is_ready)
     }
 
+    /// Whether connections may be waiting at this port.
+    pub(super) fn has_backlog(&self, port: Port) -> bool {
+        self.open.iter().any(|listener| listener.is_ready && listener.port == port)
+    }
+
     /// Whether there may be connections to accept now.
     pub(super) fn is_ready(&self, now: Time) -> bool {
         self.has_ready() && self.paused_until.is_none_or(|until| until <= now)
@@ -243,7 +248,7 @@ impl Server {
         }
         // The first bytes may have arrived with the connection.
         connection.note_ready(true, true, false);
-        self.gateway.on_readable(number, now);
+        self.gateway.on_accepted(number, now);
         self.ready.note(number);
         let mut link = Link::new(connection, port, is_binary.then(|| self.connections.accepted(now, number)));
         link.is_from_member = may_use_tls && self.addresses.values().any(|address| address.is_at(remote.ip()));

@@ -320,11 +320,15 @@ impl Server {
     /// Waits for the sockets, and reads the peers that are ready. All other connections move to `ready_clients`.
     fn poll_and_read_peers(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
         self.measure_turn();
-        self.poll_all(wait, machine.awaits_few_reads_only())?;
+        let began = self.time();
+        let is_complete = self.poll_all(wait, machine.awaits_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some(now);
         self.gateway.after_poll(now, unix_us());
         self.accept_all(machine, now);
+        if is_complete {
+            self.gateway.on_polled(began, now, |port| self.listeners.has_backlog(port));
+        }
         self.carry_out_actions();
         let mut ready = std::mem::take(&mut self.taken);
         self.ready.take(&mut ready);
@@ -357,15 +361,15 @@ impl Server {
     }
 
     /// Polls until a batch of events is not full, so that the turn knows all input that arrived before it
-    /// (`deadlines-after-inputs`).
-    fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<()> {
+    /// (`deadlines-after-inputs`). Returns `false` if a signal has ended the poll, as when the process was stopped.
+    fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<bool> {
         let mut wait = self.wait(wait);
         for _ in 0..POLLS_PER_GATHER {
             let polled = self.next_events(wait, stays_awake);
             let now = self.read_clock();
             match polled {
                 Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(false),
                 Err(error) => return Err(error),
             }
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
@@ -377,7 +381,7 @@ impl Server {
             }
             wait = Some(Duration::ZERO);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// One batch of events, or none after `wait`. `stays_awake`: the expected event is so near that sleeping would cost

@@ -92,6 +92,8 @@ struct ApiSession {
     delivery: Delivery,
     /// The end of the wait for the next request, for the first reply to a watch, or of a call.
     until: Time,
+    /// How long the present request has waited to be read.
+    waited: Duration,
 }
 
 #[derive(Debug)]
@@ -255,6 +257,7 @@ pub(super) fn open(
         cluster: LocalClient::default(),
         phase: Phase::Idle,
         delivery: Delivery::LAST,
+        waited: Duration::ZERO,
         until: now + if is_surplus { HTTP_TIMEOUT } else { API_IDLE_TIMEOUT },
     };
     (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
@@ -375,6 +378,7 @@ impl ApiSession {
 
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, received: Received, body: Bytes) {
         let Received { mut call, name, .. } = received;
+        self.waited = context.client.waited(context.service_time());
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
         let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
@@ -400,7 +404,7 @@ impl ApiSession {
                 self.run(context, op, limit);
             }
             Ok(Progress::AwaitRemoval { key, after, until }) => {
-                (self.phase, self.until) = (Phase::Waiting(running), until);
+                (self.phase, self.until, self.waited) = (Phase::Waiting(running), until, Duration::ZERO);
                 let range = Range { content: RangeContent::Keys, ..Range::of_key(key) };
                 context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
             }
@@ -424,7 +428,10 @@ impl ApiSession {
 
     /// Begins an operation, which ends within `limit` and within `--request-timeout`.
     fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
-        let timeout = context.shared.config.request_timeout.min(limit);
+        let timeout = match context.time_left(&op, context.shared.config.request_timeout.min(limit), self.waited) {
+            Ok(timeout) => timeout,
+            Err(refusal) => return self.on_outcome(context, refusal),
+        };
         let next = (self.cluster).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
         if matches!(&self.phase, Phase::Running(running) if running.name.is_some()) {
             self.cluster.limit_delay(context.now + idempotency::PAUSED_TIMEOUT_MAX);
