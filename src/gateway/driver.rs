@@ -33,8 +33,8 @@ impl Driver<'_> {
     pub(crate) fn process(&mut self, node: &Node<'_>) -> bool {
         let mut taken = 0;
         while self.context.client.state == State::Open && !self.session.has_quit() {
-            // The last step has counted the replies and the output, on which the pressure depends.
-            if taken > 0 {
+            // The last step has counted the replies and the output, on which the pressure depends. This one ends with a count.
+            if taken > 0 && !self.session.must_pause(self.context.client, Pressure::Low) {
                 self.count_memory();
             }
             let Context { client, shared, .. } = &mut self.context;
@@ -142,16 +142,15 @@ impl Driver<'_> {
         if !self.context.client.is_paused {
             return;
         }
-        self.count_memory();
-        let Context { client, shared, now, .. } = &mut self.context;
-        let pressure = match shared.budget.pressure() {
-            // When it is served, it joins the clients that wait for memory.
-            Pressure::Full => Pressure::High,
-            other => other,
-        };
-        if self.session.must_pause(client, pressure) {
-            return;
+        // At the limit it is served all the same, and then joins the clients that wait for memory.
+        if self.session.must_pause(self.context.client, Pressure::High) {
+            self.count_memory();
+            let is_crowded = self.context.shared.budget.pressure() != Pressure::Low;
+            if is_crowded || self.session.must_pause(self.context.client, Pressure::Low) {
+                return;
+            }
         }
+        let Context { client, shared, now, .. } = &mut self.context;
         // Most clients send their next request only after the reply. Serving them in between would cost a turn.
         if client.is_silent() && !client.has_input_ended && self.session.on_idle() {
             client.buffers.settle(*now, 0);

@@ -1,7 +1,7 @@
 //! The interface of the gateway, for the event loop and the simulator.
 
 use crate::access::{Right, Users};
-use crate::budget::{Budget, Pressure};
+use crate::budget::{Budget, Held, Pressure};
 use crate::buffers::Buffers;
 use crate::client::{Client, State};
 use crate::config::Config;
@@ -299,6 +299,15 @@ impl Gateway {
 
     /// Output of a connection was written.
     pub fn on_written(&mut self, id: u64, now: Time) {
+        if let Some(Connection { client, session }) = self.table.get_mut(id)
+            && client.buffers.is_flushed()
+            && client.state == State::Open
+            && !(client.is_paused || client.has_input_ended || client.uncounted_bytes > 0)
+            && !session.follows_output()
+        {
+            let held = Held { output: 0, ..client.counted };
+            return self.shared.budget.update(&mut client.counted, held);
+        }
         self.step(id, now, |driver| driver.on_written());
     }
 
@@ -332,6 +341,7 @@ impl Gateway {
     /// Called after each poll, before connections are read. `unix_us` is the Unix time of `now`.
     pub fn after_poll(&mut self, now: Time, unix_us: u64) {
         self.shared.clock = (now, unix_us);
+        self.shared.redis.observed_at = None;
         if self.shared.budget.can_resume() {
             let resumed = self.shared.budget.resume();
             self.shared.actions.extend(resumed.into_iter().map(Action::Read));

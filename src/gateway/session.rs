@@ -55,6 +55,11 @@ pub(crate) trait Session: Debug + Send {
     /// Some output was written.
     fn on_written(&mut self, _: &mut Context<'_>) {}
 
+    /// Whether a write can concern the session: by [`Session::on_written`], or because it has quit. If not, that saves a step.
+    fn follows_output(&self) -> bool {
+        true
+    }
+
     /// All input was processed, and the socket has no more. Returns `false` if there is still something to do.
     fn on_idle(&mut self) -> bool {
         true

@@ -61,6 +61,7 @@ impl EventLog {
         // Frames have the exact time, and other events that of their part of the turn.
         self.newest = self.newest.max(at);
         if self.events.len() < EVENTS_MAX {
+            self.events.reserve_exact(EVENTS_MAX - self.events.len()); // growing would copy a megabyte
             let event = Event::LinkUp(NodeId(0));
             self.events.push(LoggedEvent { at, event });
         }

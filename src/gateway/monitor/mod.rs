@@ -58,14 +58,15 @@ impl Monitor {
 
     pub(crate) fn request(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         self.event_log.recorder.request(at, id, op);
-        *self.event_log.next_event(at) =
-            Event::Request { connection: id.connection, request: id.request, name: op.name() };
+        let (name, event) = (op.name(), self.event_log.next_event(at));
+        *event = Event::Request { connection: id.connection, request: id.request, name };
     }
 
     pub(crate) fn reply(&mut self, at: Time, id: RequestId, reply: &Reply) {
         self.metrics.reply(reply);
         let outcome = outcome_name(reply);
         self.event_log.recorder.reply(at, id, reply, outcome);
-        *self.event_log.next_event(at) = Event::Reply { connection: id.connection, request: id.request, outcome };
+        let event = self.event_log.next_event(at);
+        *event = Event::Reply { connection: id.connection, request: id.request, outcome };
     }
 }

@@ -207,6 +207,10 @@ impl Session for RedisSession {
         self.wake(context, |session, context| run(context, |_, _, inner| session.commands.on_notice(inner)));
     }
 
+    fn follows_output(&self) -> bool {
+        self.commands.has_ended()
+    }
+
     fn on_idle(&mut self) -> bool {
         self.commands.on_pause()
     }
@@ -324,9 +328,11 @@ fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'
         return false;
     }
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
-    if has_commands {
+    // The machine takes no step while the connections of one poll are read.
+    if has_commands && context.shared.redis.observed_at.replace(context.now) != Some(context.now) {
         observe(context.shared, node, context.now);
     }
+    context.shared.redis.facts.clients.0 = context.shared.redis_connections();
     has_commands
 }
 
@@ -387,7 +393,9 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         monitor.warn("redis_limit", context.now, &format!("{}: {}", context.client.address(), refusal.line()));
         monitor.metrics.limit_refusals.add(refusal, context.now);
     }
-    context.write(&mut out);
+    if !out.is_empty() {
+        context.write(&mut out);
+    }
     context.shared.redis.out = out;
     result
 }

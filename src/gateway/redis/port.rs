@@ -28,6 +28,8 @@ pub(crate) struct RedisPort {
     pub(crate) cluster: ClusterView,
     pub(crate) position: Position,
     pub(crate) version: u16,
+    /// When they were last noted for a command. `None`: not since the last poll.
+    pub(crate) observed_at: Option<Time>,
     /// Empty between steps. Replies are encoded here first, so that they need no allocation.
     pub(crate) out: Vec<u8>,
     /// What Sentinel clients are told.

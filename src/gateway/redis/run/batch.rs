@@ -39,6 +39,12 @@ const FIRST_REPLY_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub struct Batch {
     units: Units,
+    run: Run,
+}
+
+/// How far the units have come, and what their requests have taught.
+#[derive(Debug, Default)]
+struct Run {
     /// The head of their program. It has scripts only if they are sent, and units only for `version2`.
     program: Program,
     /// The number of units in the current request.
@@ -142,7 +148,7 @@ impl Batch {
 
     /// The number of units in the last request.
     pub fn part(&self) -> usize {
-        self.part
+        self.run.part
     }
 
     /// Whether a unit of this size may join.
@@ -163,105 +169,105 @@ impl Batch {
 
     /// The units are the steps of one command. Each gets its own request, and a refusal ends them all.
     pub fn run_singly(&mut self) {
-        (self.part_max, self.is_one_command) = (Some(1), true);
+        (self.run.part_max, self.run.is_one_command) = (Some(1), true);
     }
 
     /// Sets for whom the units run. `watched`: the keys of the connection's WATCH, if the cluster runs no programs.
     pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
-        (self.program.protocol, self.program.user) = (protocol, user);
-        self.version2 = watched.map(version2::State::new);
+        (self.run.program.protocol, self.run.program.user) = (protocol, user);
+        self.run.version2 = watched.map(version2::State::new);
     }
 
     /// Sets how much the next request may reserve for a reply of unknown size. `None`: it names no limit.
     pub(crate) fn set_spare_bytes(&mut self, bytes: Option<usize>) {
-        self.spare_bytes = bytes;
+        self.run.spare_bytes = bytes;
     }
 
     /// The longest reply that the current request has named.
     pub(crate) fn reply_bytes_max(&self) -> Option<usize> {
-        self.program.reply_bytes_max.map(|bytes| bytes as usize)
+        self.run.program.reply_bytes_max.map(|bytes| bytes as usize)
     }
 
     /// Whether the first unit was undone, and runs again once there is memory for its reply.
     pub(crate) fn needs_space(&self) -> bool {
-        self.needed_bytes > 0
+        self.run.needed_bytes > 0
     }
 
     /// Forgets all units, and keeps the memory of a short batch.
     pub fn clear(&mut self) {
         self.units.clear();
-        *self = Batch { units: std::mem::take(&mut self.units), ..Batch::default() };
+        self.run = Run::default();
     }
 
     /// Whether a command has changed a watched key, or has seen another version of it.
     pub fn saw_watched_change(&self) -> bool {
-        self.version2.as_ref().is_some_and(|state| state.saw_watched_change)
+        self.run.version2.as_ref().is_some_and(|state| state.saw_watched_change)
     }
 
     /// Bytes of values in memory.
     pub fn held_bytes(&self) -> usize {
-        self.units.bytes + self.version2.as_ref().map_or(0, |state| state.read_bytes)
+        self.units.bytes + self.run.version2.as_ref().map_or(0, |state| state.read_bytes)
     }
 
     /// Whether units have ended that may have changed keys.
     pub fn has_changed_keys(&self) -> bool {
-        self.has_changed_keys
+        self.run.has_changed_keys
     }
 
     /// The name of the next unit that has ended at a limit.
     pub(crate) fn take_refused(&mut self) -> Option<String> {
-        self.refused.pop_front()
+        self.run.refused.pop_front()
     }
 
     /// The request for the next units, of which there is at least one.
     pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
         self.units.seal();
-        let limits = [self.part_max, self.resent_max.take()];
-        self.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
-        self.program.reply_bytes_max = None;
-        let is_observed = self.version2.as_ref().is_some_and(version2::State::has_watched_keys);
-        if !self.avoids_native
+        let limits = [self.run.part_max, self.run.resent_max.take()];
+        self.run.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
+        self.run.program.reply_bytes_max = None;
+        let is_observed = self.run.version2.as_ref().is_some_and(version2::State::has_watched_keys);
+        if !self.run.avoids_native
             && !is_observed
-            && let Some(native) = Native::of_all(&self.units, self.part)
+            && let Some(native) = Native::of_all(&self.units, self.run.part)
         {
-            self.request = Request::Native(native);
-            return BatchStep::Ask(native.request(&self.units, self.part));
+            self.run.request = Request::Native(native);
+            return BatchStep::Ask(native.request(&self.units, self.run.part));
         }
-        if self.sends_scripts || self.version2.is_some() {
-            self.program.scripts.clone_from(&self.units.scripts.0);
+        if self.run.sends_scripts || self.run.version2.is_some() {
+            self.run.program.scripts.clone_from(&self.units.scripts.0);
         }
-        if let Some(state) = &mut self.version2 {
-            let encoded = Program::default().encode_with(self.part, self.units.first(self.part));
-            self.program.units = Program::decode(&encoded).expect("this node has encoded it").units;
-            let Some((part, op)) = state.begin(&self.program.units, unix_ms) else {
+        if let Some(state) = &mut self.run.version2 {
+            let encoded = Program::default().encode_with(self.run.part, self.units.first(self.run.part));
+            self.run.program.units = Program::decode(&encoded).expect("this node has encoded it").units;
+            let Some((part, op)) = state.begin(&self.run.program.units, unix_ms) else {
                 return self.refuse(version2::TOO_MUCH);
             };
             return self.ask_version2(part, op, unix_ms);
         }
-        self.request = Request::Program;
-        if !self.units.may_write(self.part) {
+        self.run.request = Request::Program;
+        if !self.units.may_write(self.run.part) {
             return BatchStep::Ask(RequestOp::ReadProgram(self.encode()));
         }
-        let wanted = FIRST_REPLY_BYTES.max(2 * self.last_reply_bytes);
-        let limit = self.spare_bytes.map(|spare| wanted.min(spare).max(self.needed_bytes));
-        self.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
+        let wanted = FIRST_REPLY_BYTES.max(2 * self.run.last_reply_bytes);
+        let limit = self.run.spare_bytes.map(|spare| wanted.min(spare).max(self.run.needed_bytes));
+        self.run.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
         BatchStep::Ask(RequestOp::Write(Op::Program(self.encode())))
     }
 
     /// The program of the current part.
     fn encode(&self) -> Bytes {
-        self.program.encode_with(self.part, self.units.first(self.part))
+        self.run.program.encode_with(self.run.part, self.units.first(self.run.part))
     }
 
     /// Handles the outcome of the last request.
     pub(crate) fn on_outcome(&mut self, outcome: Outcome, runner: &mut Runner, unix_ms: u64) -> BatchStep {
-        let request = std::mem::take(&mut self.request);
+        let request = std::mem::take(&mut self.run.request);
         let answer = match Failure::check(outcome) {
             Ok(done) => done.answer,
             Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(unix_ms),
             Err(Failure { code: Code::WrongType, .. }) if !matches!(request, Request::Program) => {
                 // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
-                (self.avoids_native, self.version2) = (true, None);
+                (self.run.avoids_native, self.run.version2) = (true, None);
                 return self.ask(unix_ms);
             }
             Err(failure) => return self.on_failure(failure, unix_ms),
@@ -269,7 +275,7 @@ impl Batch {
         match (request, answer) {
             (Request::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
             // Only the reply says how many of the units have run.
-            (Request::Program, Answer::ReplyLost) if self.part > 1 => {
+            (Request::Program, Answer::ReplyLost) if self.run.part > 1 => {
                 BatchStep::Failed(Failure::unexpected(Code::Other))
             }
             (Request::Program, Answer::ReplyLost) => {
@@ -278,12 +284,12 @@ impl Batch {
                 self.refuse(Error::new(text))
             }
             (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {
-                self.avoids_native = true; // two pages would be two reads
+                self.run.avoids_native = true; // two pages would be two reads
                 self.ask(unix_ms)
             }
-            (Request::Native(native), answer) => match native.replies(&self.units, self.part, answer) {
+            (Request::Native(native), answer) => match native.replies(&self.units, self.run.part, answer) {
                 Some(ends) => {
-                    self.has_changed_keys |= native == Native::Set;
+                    self.run.has_changed_keys |= native == Native::Set;
                     self.end(ends)
                 }
                 None => BatchStep::Failed(Failure::unexpected(Code::Other)),
@@ -295,13 +301,13 @@ impl Batch {
 
     /// A final refusal may be due to one unit, so the units of the request are tried in smaller groups.
     fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> BatchStep {
-        match failure.final_error().filter(|_| !self.is_one_command) {
+        match failure.final_error().filter(|_| !self.run.is_one_command) {
             None => BatchStep::Failed(failure),
             Some(_) if self.shrink() => self.ask(unix_ms),
             Some(error) => {
                 self.units.list[0].may_write = false; // it has changed no key
                 let next = self.refuse(error);
-                self.part_max = Some(1); // the next unit is likely to be refused too
+                self.run.part_max = Some(1); // the next unit is likely to be refused too
                 next
             }
         }
@@ -311,20 +317,22 @@ impl Batch {
         let Some((mut count, last)) = self.check_reply(&reply) else {
             return BatchStep::Failed(Failure::unexpected(Code::Other));
         };
-        self.last_reply_bytes = reply.len();
+        self.run.last_reply_bytes = reply.len();
         match last {
             OutcomeRef::NeedsSpace(bytes) if count == 1 => {
-                self.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
+                self.run.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
                 count = 0;
             }
-            OutcomeRef::NeedsScript(_) if !self.sends_scripts => (self.sends_scripts, count) = (true, count - 1),
-            _ if count < self.part => self.resent_max = Some(RESENT_FACTOR * count),
+            OutcomeRef::NeedsScript(_) if !self.run.sends_scripts => {
+                (self.run.sends_scripts, count) = (true, count - 1)
+            }
+            _ if count < self.run.part => self.run.resent_max = Some(RESENT_FACTOR * count),
             _ => {}
         }
         if count == 0 {
             return self.ask(unix_ms);
         }
-        self.has_changed_keys |= self.units.may_write(count - usize::from(matches!(last, OutcomeRef::Blocked(_))));
+        self.run.has_changed_keys |= self.units.may_write(count - usize::from(matches!(last, OutcomeRef::Blocked(_))));
         self.end(Ends::Program(reply, count))
     }
 
@@ -332,7 +340,7 @@ impl Batch {
     fn check_reply<'a>(&mut self, reply: &'a [u8]) -> Option<(usize, OutcomeRef<'a>)> {
         let mut last = None;
         for (place, outcome) in Outcomes::of(reply).ok()?.enumerate() {
-            let outcome = outcome.ok().filter(|_| place < self.part)?;
+            let outcome = outcome.ok().filter(|_| place < self.run.part)?;
             if let OutcomeRef::Reply([b'-', error @ ..]) = outcome {
                 self.note_limit(place, error);
             }
@@ -344,18 +352,18 @@ impl Batch {
     /// Keeps the name of the unit at this place, if its error is that of a limit.
     fn note_limit(&mut self, place: usize, error: &[u8]) {
         if Refusal::flag_of(error).is_some() {
-            self.refused.push_back(self.units.name(place));
+            self.run.refused.push_back(self.units.name(place));
         }
     }
 
     fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> BatchStep {
-        (self.part, self.request) = (part, Request::Version2);
+        (self.run.part, self.run.request) = (part, Request::Version2);
         if op.is_large() { self.on_too_large(unix_ms) } else { BatchStep::Ask(op) }
     }
 
     fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> BatchStep {
-        let state = self.version2.as_mut().expect("it has made the request");
-        match state.receive(answer, (&self.program, self.part), runner) {
+        let state = self.run.version2.as_mut().expect("it has made the request");
+        match state.receive(answer, (&self.run.program, self.run.part), runner) {
             version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
             version2::Step::Ended(outcomes) => {
                 let mut reply = Vec::new();
@@ -376,7 +384,7 @@ impl Batch {
         if self.shrink() {
             return self.ask(unix_ms);
         }
-        let error = match self.version2 {
+        let error = match self.run.version2 {
             Some(_) => version2::TOO_MUCH,
             None => Error::new("ERR nothing was done: the request or its reply is too large"),
         };
@@ -385,24 +393,24 @@ impl Batch {
 
     /// Lets fewer units run at once. Returns `false` if that is impossible.
     fn shrink(&mut self) -> bool {
-        if self.part > 1 {
-            self.part_max = Some(self.part / 2);
+        if self.run.part > 1 {
+            self.run.part_max = Some(self.run.part / 2);
         }
-        self.part > 1
+        self.run.part > 1
     }
 
     /// Ends the first unit with an error.
     fn refuse(&mut self, error: Error) -> BatchStep {
-        self.has_changed_keys |= self.units.may_write(1);
+        self.run.has_changed_keys |= self.units.may_write(1);
         self.note_limit(0, error.0.as_bytes());
         self.end(Ends::Same(error.into(), 1))
     }
 
     fn end(&mut self, ends: Ends) -> BatchStep {
         self.units.remove(ends.count());
-        self.needed_bytes = 0;
-        if !self.is_one_command {
-            self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));
+        self.run.needed_bytes = 0;
+        if !self.run.is_one_command {
+            self.run.part_max = self.run.part_max.map(|units| (2 * units).min(UNITS_MAX));
         }
         BatchStep::Ended(ends)
     }

@@ -65,10 +65,10 @@ impl Native {
             (Native::Get, Answer::NotFound) => Ends::Same(Reply::Null, 1),
             (Native::Get, Answer::Page(page)) => {
                 // The entries are in the order of the keys, without those that are absent.
-                let mut entries = page.entries.into_iter().peekable();
+                let mut entries = page.entries.into_iter();
                 let values = units.iter(count).map(|(unit, bytes)| {
-                    let is_key = |key: &Bytes| key.strip_prefix(database::prefix(unit.db)) == Some(arguments(bytes).0);
-                    Some(entries.next_if(|entry| is_key(&entry.key))?.value.value)
+                    let name = entries.as_slice().first()?.key.strip_prefix(database::prefix(unit.db))?;
+                    (name == arguments(bytes).0).then(|| entries.next())?.map(|entry| entry.value.value)
                 });
                 Ends::Values(values.collect())
             }

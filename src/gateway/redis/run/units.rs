@@ -126,12 +126,18 @@ impl Units {
     fn reserve(&mut self, bytes: usize) -> usize {
         self.bytes += bytes;
         if self.open.is_empty() {
-            self.open.reserve(bytes.max(self.expected_bytes));
-            if !self.sealed.is_empty() {
-                self.open.extend_from_slice(&std::mem::take(&mut self.sealed));
-            }
+            self.reopen(bytes.max(self.expected_bytes));
         }
         self.open.len()
+    }
+
+    fn reopen(&mut self, bytes: usize) {
+        if self.open.capacity() < bytes {
+            self.open.reserve(bytes.max(KEPT_BYTES));
+        }
+        if !self.sealed.is_empty() {
+            self.open.extend_from_slice(&std::mem::take(&mut self.sealed));
+        }
     }
 
     /// Lets requests share the bytes.
@@ -179,12 +185,17 @@ impl Units {
     }
 
     pub(super) fn clear(&mut self) {
-        self.seal();
-        self.remove(self.list.len());
+        if !self.list.is_empty() {
+            self.seal();
+            self.remove(self.list.len());
+        }
         if self.list.capacity() > KEPT_UNITS {
             self.list = Vec::new();
         }
-        (self.scripts, self.bytes) = (Scripts::default(), 0);
+        if !self.scripts.0.is_empty() {
+            self.scripts = Scripts::default();
+        }
+        self.bytes = 0;
     }
 
     /// How an operator knows the unit at this place. Arguments may be secret, so it has none.
