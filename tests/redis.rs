@@ -6,6 +6,7 @@
 
 mod applications;
 mod programs;
+mod recorded;
 
 use crate::support::redis::{REDIS_FLAGS, resp};
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};

@@ -168,6 +168,10 @@ impl SimEnvironment {
         self.gateway.late_writes.redis_timeout = timeout;
     }
 
+    pub(super) fn lift_reply_limit(&mut self) {
+        self.gateway.lift_reply_limit();
+    }
+
     /// Sets the nodes that a survey probes.
     pub(super) fn set_join(&mut self, nodes: Vec<NodeId>) {
         self.sockets.join = nodes;

@@ -106,6 +106,12 @@ impl SimGateway {
         self.gateway.budget().scale_down(bytes.unwrap_or(self.buffer_bytes), self.first_reply_bytes);
     }
 
+    /// Gives the first reply of a write as much memory as a real node does.
+    pub(super) fn lift_reply_limit(&mut self) {
+        self.first_reply_bytes = None;
+        self.limit_buffers(None);
+    }
+
     /// A client stops reading, so that all its output stays in the gateway, or it reads again.
     pub(super) fn set_reading(&mut self, id: u64, is_reading: bool) {
         if !is_reading {

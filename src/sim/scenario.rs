@@ -62,14 +62,18 @@ impl Scenario {
 
     /// The same with read leases of this length.
     pub fn with_read_leases(nodes: usize, seed: u64, length: Duration) -> Scenario {
-        let options = Options {
-            nodes: Some(nodes),
-            faults: FaultSet::NONE,
-            fault_duration: NO_END,
-            read_lease: Some(length),
-            ..Options::new(seed)
-        };
-        let clients = (0..nodes).map(|node| SimClient::of_node(node, Prng::new(seed)));
+        Scenario::with(nodes, Options { read_lease: Some(length), ..Options::new(seed) })
+    }
+
+    /// A cluster whose clients may put the same value twice, which the checker would take for one put that has run twice.
+    pub fn with_equal_values(nodes: usize, seed: u64) -> Scenario {
+        let overlook = ["run-writes-once".into()].into();
+        Scenario::with(nodes, Options { read_lease: Some(Duration::ZERO), overlook, ..Options::new(seed) })
+    }
+
+    fn with(nodes: usize, options: Options) -> Scenario {
+        let options = Options { nodes: Some(nodes), faults: FaultSet::NONE, fault_duration: NO_END, ..options };
+        let clients = (0..nodes).map(|node| SimClient::of_node(node, Prng::new(options.seed)));
         let world = World::with_clients(&options, Transcript::default(), clients.collect());
         let mut scenario = Scenario { world };
         scenario.stop_clients();
@@ -244,6 +248,29 @@ impl Scenario {
         for node in &mut self.world.cluster.nodes {
             (node.settings.queue_requests, node.settings.backlog_bytes) = (requests, backlog_bytes);
         }
+    }
+
+    /// The nodes that start from now on have the real limits of queues, batches, open slots and pages.
+    pub fn use_real_limits(&mut self) {
+        for settings in self.world.cluster.nodes.iter_mut().map(|node| &mut node.settings) {
+            let real = Settings::new(NodeId(1), Vec::new());
+            (settings.queue_requests, settings.backlog_bytes) = (real.queue_requests, real.backlog_bytes);
+            (settings.window_slots, settings.window_bytes) = (real.window_slots, real.window_bytes);
+            (settings.batch_bytes, settings.overlay_bytes) = (real.batch_bytes, real.overlay_bytes);
+            settings.page_bytes = real.page_bytes;
+        }
+    }
+
+    /// Until its next start, a node does not undo and repeat writes with short replies, as the seed may have it do.
+    pub fn lift_reply_limit(&mut self, node: NodeId) {
+        if let Some(process) = &mut self.world.cluster.nodes[place(node)].process {
+            process.env.lift_reply_limit();
+        }
+    }
+
+    /// The true Unix time in milliseconds.
+    pub fn unix_ms(&self) -> u64 {
+        super::clock::true_unix_ms(self.world.cluster.now)
     }
 
     /// Connects to a port of a node. If the port is closed, so is the connection.

@@ -93,6 +93,13 @@ pub trait Comparison: Sized {
     }
 }
 
+/// Checks the replies of a side against one recording, with pipelines of this length. `side` makes one with an empty store.
+/// `is_alike` compares a recorded line with the line that the side gives.
+pub fn check_replies<S: Side>(file: &Path, side: impl Fn() -> S, pipeline: usize, is_alike: fn(&str, &str) -> bool) {
+    let answers = |requests: &[&str]| section(side(), requests, pipeline);
+    Recording::open(file.into()).check_replies(&format!("Synod, {pipeline} at a time"), &answers, is_alike);
+}
+
 /// An intended difference: patterns, as KEYS has them, for the request, Redis' reply and Synod's.
 pub enum Difference {
     /// The stores may differ afterwards, so the sequence ends.

@@ -9,7 +9,7 @@ mod replies;
 mod server;
 mod value;
 
-pub use comparison::{Comparison, Difference, End, Pair, Side};
+pub use comparison::{Comparison, Difference, End, Pair, Side, check_replies};
 pub use grammar::Grammar;
 pub use server::{Connection, Server, pipeline, unix_ms};
 pub use value::Value;

@@ -35,11 +35,24 @@ impl Recording {
 
     /// Panics at every section in which `side` does not give the recorded answers.
     pub(super) fn check(&self, name: &str, side: &Section<'_>) {
+        self.check_by(name, side, |recorded, found| recorded == found);
+    }
+
+    /// The same for a side that reports no keyspace events, and whose replies need only be alike.
+    pub(super) fn check_replies(&self, name: &str, side: &Section<'_>, is_alike: fn(&str, &str) -> bool) {
+        self.check_by(name, side, |recorded, found| {
+            let reply = recorded.split(" | ").next().unwrap_or_default();
+            // The checksum of a long answer covers its events.
+            reply.split_once('…').map_or_else(|| is_alike(reply, found), |(start, _)| found.starts_with(start))
+        });
+    }
+
+    fn check_by(&self, name: &str, side: &Section<'_>, is_same: impl Fn(&str, &str) -> bool) {
         let (found, path) = (answered(&self.text, side), self.path.display());
         let (mut differences, mut is_reported) = (Vec::new(), false);
         for (number, (recorded, found)) in (1..).zip(self.text.lines().zip(found.lines())) {
             is_reported &= !recorded.is_empty();
-            if recorded != found && !std::mem::replace(&mut is_reported, true) {
+            if !is_same(recorded, found) && !std::mem::replace(&mut is_reported, true) {
                 differences.push(format!("{path}:{number}\n  recorded: {recorded}\n  {name}: {found}\n"));
             }
         }

@@ -87,7 +87,7 @@ const CONTAINERS: [&str; 6] = ["client", "command", "config", "pubsub", "script"
 /// Commands of Redis' cluster mode.
 const CLUSTER: [&str; 4] = ["asking", "cluster", "readonly", "readwrite"];
 /// Ends the error for an unknown command.
-pub(crate) const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
+pub const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
 
 /// The row of commands that are not in the table.
 static UNLISTED: Spec = spec("", 1, Nothing, "", connection::ping, "");
