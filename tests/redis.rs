@@ -6,6 +6,7 @@
 
 mod applications;
 mod programs;
+mod recorded;
 mod sharding;
 
 use crate::support::redis::{REDIS_FLAGS, resp};

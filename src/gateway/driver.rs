@@ -18,6 +18,9 @@ use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
+/// Longer input is not searched for anything but blank lines.
+const BLANK_BYTES_MAX: usize = 64;
+
 /// A session with its context.
 pub(crate) struct Driver<'a> {
     pub(crate) session: &'a mut Box<dyn Session>,
@@ -30,8 +33,8 @@ impl Driver<'_> {
     pub(crate) fn process(&mut self, node: &Node<'_>) -> bool {
         let mut taken = 0;
         while self.context.client.state == State::Open && !self.session.has_quit() {
-            // The last step has counted the replies and the output, on which the pressure depends.
-            if taken > 0 {
+            // The last step has counted the replies and the output, on which the pressure depends. This one ends with a count.
+            if taken > 0 && !self.session.must_pause(self.context.client, Pressure::Low) {
                 self.count_memory();
             }
             let Context { client, shared, .. } = &mut self.context;
@@ -139,21 +142,24 @@ impl Driver<'_> {
         if !self.context.client.is_paused {
             return;
         }
-        self.count_memory();
-        let Context { client, shared, now, .. } = &mut self.context;
-        let pressure = match shared.budget.pressure() {
-            // When it is served, it joins the clients that wait for memory.
-            Pressure::Full => Pressure::High,
-            other => other,
-        };
-        if self.session.must_pause(client, pressure) {
-            return;
+        // At the limit it is served all the same, and then joins the clients that wait for memory.
+        if self.session.must_pause(self.context.client, Pressure::High) {
+            self.count_memory();
+            let is_crowded = self.context.shared.budget.pressure() != Pressure::Low;
+            if is_crowded || self.session.must_pause(self.context.client, Pressure::Low) {
+                return;
+            }
         }
+        let Context { client, shared, now, .. } = &mut self.context;
         // Most clients send their next request only after the reply. Serving them in between would cost a turn.
         if client.is_silent() && !client.has_input_ended && self.session.on_idle() {
             client.buffers.settle(*now, 0);
             client.is_paused = false;
         } else {
+            // The next request has waited for the client's own earlier ones, so its time begins now.
+            if !client.has_deadlines() {
+                client.unread_since = client.unread_since.map(|_| shared.service_clock.read(*now));
+            }
             shared.actions.push(Action::Read(client.id));
         }
     }
@@ -262,6 +268,7 @@ impl Driver<'_> {
         let deadline = earliest(self.deadlines());
         let Context { client, shared, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
+        forget_stall(client, &**self.session);
         let is_receiving = !client.is_paused && client.has_unfinished_request();
         shared.budget.note_receiving(client.id, is_receiving);
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
@@ -292,6 +299,20 @@ impl Driver<'_> {
         let port = client.port.filter(|_| client.limits.counts_while_lingering);
         self.context.answered.clear();
         self.enter(port);
+    }
+}
+
+/// A stall does not concern the requests that arrive after the client has had none.
+#[inline]
+pub(crate) fn forget_stall(client: &mut Client, session: &dyn Session) {
+    // Some HTTP clients send a blank line after each body, which stays in the input.
+    let is_blank = |input: &[u8]| input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
+    if !client.stall.is_zero()
+        && client.unread_since.is_none()
+        && is_blank(&client.buffers.input)
+        && !session.is_waiting(client)
+    {
+        client.stall = Duration::ZERO;
     }
 }
 

@@ -258,6 +258,10 @@ pub const RULES: [(&str, &str); 85] = [
         "uncertain-write-is-decided",
         "a client that reads to learn the fate of its write must be able to rely on the answer",
     ),
+    (
+        "given-up-write-runs-soon-or-never",
+        "a client that has repeated its write elsewhere must know when the first copy can no longer undo later ones",
+    ),
     ("void-older-ballots", "an entry of a replaced leader must not take effect after its successor has served reads"),
     ("effects-need-their-base", "a program must do what it would have done at its place in the log"),
     ("chain-is-atomic", "a write that needs several entries must take effect whole, or not at all"),
