@@ -34,6 +34,7 @@ mod playground;
 mod procedures;
 mod prometheus;
 mod protocol_md;
+mod pubsub;
 mod quota;
 mod quota_redis;
 mod read_leases;

@@ -30,7 +30,7 @@ use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::name::Name;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, Reply, Transfer};
+use synod_proto::wire::{Frame, Hello, Reply, SubscriberReport, Transfer};
 
 /// Lowest id of a command that another node has sent. Connections do not get this far, and JavaScript can count it.
 const FIRST_COMMAND: u64 = 1 << 40;
@@ -492,6 +492,11 @@ impl Gateway {
     /// A peer has answered a question of this node.
     pub fn on_peer_answer(&mut self, peer: NodeId, question: u64, text: Bytes) {
         self.shared.queries.collector.answer(question, peer, Ok(text));
+    }
+
+    /// A peer reports the numbers of its Redis subscribers.
+    pub fn on_peer_subscribers(&mut self, peer: NodeId, report: SubscriberReport, now: Time) {
+        self.shared.redis.shared.subscribers.exchange.on_report(peer, report, now);
     }
 
     /// The connection to a peer has closed, so its answers will not come.

@@ -64,8 +64,7 @@ pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 pub const QUESTIONS_MAX: usize = 8;
 /// The same for the questions of Redis clients, whose replies are usually short.
 pub const REDIS_QUESTIONS_MAX: usize = 256;
-/// A peer has `--redis-timeout` divided by this to answer one of those. After that, it counts as having no subscribers and
-/// no scripts.
+/// A peer has `--redis-timeout` divided by this to answer one of those, if the reply is right without its answer.
 pub const REDIS_QUESTION_TIMEOUT_DIVISOR: u32 = 3;
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;

@@ -89,6 +89,7 @@ impl Shared {
         shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;
         shared.redis.shared.requests.buffer_bytes = Some(shared.config.buffer_bytes);
         shared.redis.facts.run_id = shared.random_id();
+        shared.redis.shared.subscribers.exchange.run = shared.redis.facts.run_id as u64 | 1;
         shared
     }
 

@@ -11,7 +11,7 @@ pub struct Options {
     pub clocks: Option<Clocks>,
     /// Whether every script fails (`--redis-scripts off`).
     pub refuses_scripts: bool,
-    /// The node's subscribers, for the replies of PUBLISH and PUBSUB.
+    /// The subscribers of all nodes, for the replies of PUBLISH and PUBSUB.
     pub subscribers: SubscriberCounts,
     /// Where slow units are recorded.
     pub slow_log: SlowLog,

@@ -1,5 +1,6 @@
-//! What commands know of their node's subscribers. The gateway keeps it up to date.
+//! What commands know of the subscribers of all nodes. The gateway keeps it up to date.
 
+use crate::error::{self, Error};
 use crate::glob;
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -24,17 +25,31 @@ pub struct SubscriberCounts(Rc<RefCell<Counts>>);
 #[derive(Debug, Default)]
 struct Counts {
     by_kind: [BTreeMap<Bytes, usize>; 3],
+    is_partial: bool,
     wants_new_keys: bool,
 }
 
 impl SubscriberCounts {
-    /// Sets the number for a channel or a pattern.
-    pub fn set(&self, kind: Kind, name: &Bytes, count: usize) {
+    /// One node's number for a channel or a pattern has changed.
+    pub fn replace(&self, kind: Kind, name: &Bytes, before: u32, after: u32) {
         let counts = &mut self.0.borrow_mut().by_kind[kind as usize];
-        match count {
+        match counts.get(name).copied().unwrap_or(0) + after as usize - before as usize {
             0 => counts.remove(name),
-            _ => counts.insert(name.clone(), count),
+            count => counts.insert(name.clone(), count),
         };
+    }
+
+    /// Sets whether a node has subscribers that are not counted here.
+    pub fn set_partial(&self, is_partial: bool) {
+        self.0.borrow_mut().is_partial = is_partial;
+    }
+
+    /// Fails if a node has subscribers that are not counted here.
+    pub(crate) fn check_complete(&self) -> Result<(), Error> {
+        const PARTIAL: Error = error::fixed(
+            "ERR a node has more than 3 MiB of channel names, which scripts cannot count: call PUBSUB directly",
+        );
+        if self.0.borrow().is_partial { Err(PARTIAL) } else { Ok(()) }
     }
 
     /// Sets whether `notify-keyspace-events` has the event `new`.
@@ -53,7 +68,7 @@ impl SubscriberCounts {
     }
 
     /// The names that have subscribers, in order.
-    pub(crate) fn names(&self, kind: Kind) -> Vec<Bytes> {
+    pub fn names(&self, kind: Kind) -> Vec<Bytes> {
         self.0.borrow().by_kind[kind as usize].keys().cloned().collect()
     }
 
@@ -66,6 +81,8 @@ impl SubscriberCounts {
     pub fn receivers(&self, kind: Kind, channel: &[u8]) -> usize {
         let patterns = &self.0.borrow().by_kind[Kind::Pattern as usize];
         let matching = patterns.iter().filter(|(pattern, _)| kind == Kind::Channel && glob::matches(pattern, channel));
-        matching.map(|(_, count)| count).sum::<usize>() + self.count(kind, channel)
+        let known = matching.map(|(_, count)| count).sum::<usize>() + self.count(kind, channel);
+        // Libraries take 0 to mean that they can stop publishing.
+        known.max(self.0.borrow().is_partial.into())
     }
 }

@@ -407,7 +407,13 @@ impl SimEnvironment {
                     if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
                         self.quotas.on_report(local, from, progress.quota_bytes);
                     }
-                    inputs.extend(role.peer_input(request_id, frame));
+                    let (gateway, node) = (&mut self.gateway.gateway, &Node { machine, host: &self.sockets });
+                    match frame {
+                        Frame::Subscribers(report) => gateway.on_peer_subscribers(from, *report, local),
+                        Frame::Debug { line } => gateway.on_peer_command((connection, request_id), &line, node, local),
+                        Frame::DebugReply { text } => gateway.on_peer_answer(from, request_id, text),
+                        frame => inputs.extend(role.peer_input(request_id, frame)),
+                    }
                 }
                 (None, Frame::Hello(hello)) => {
                     let (channel, rest) = self.sockets.release(connection).expect("it has just sent a frame");

@@ -15,8 +15,8 @@ use synod_gateway::config::{Config, Member, TlsConfig, TlsMode};
 use synod_gateway::{Action, Gateway, Handover, Held, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::wire::Hello;
-use synod_proto::wire::frame::bytes_missing;
+use synod_proto::wire::frame::{bytes_missing, encode_to_bytes};
+use synod_proto::wire::{Frame, Hello};
 
 /// The address of every client.
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -227,8 +227,9 @@ impl SimGateway {
                 Action::ShutWrite(_) | Action::Close(_) => {}
                 Action::Listen(port, true) => drop(self.closed_ports.remove(&port)),
                 Action::Listen(port, false) => drop(self.closed_ports.insert(port)),
-                // The claims of blocked pops are only hints, and are lost here. No simulated client asks other nodes.
-                Action::Send(_, question, _) => assert_eq!(question, 0, "a simulated client awaits a peer's answer"),
+                // The claims of blocked pops are only hints, and are lost here.
+                Action::Send(_, 0, frame) if matches!(*frame, Frame::Debug { .. }) => {}
+                Action::Send(id, request, frame) => self.queued.push(Out::Frame(id, encode_to_bytes(&frame, request))),
             }
         }
     }

@@ -37,6 +37,7 @@ pub(super) fn frame(frame: &Frame) -> Option<String> {
         | Frame::Roster { .. }
         | Frame::Progress(_)
         | Frame::FreeMemory { .. }
+        | Frame::Subscribers(_)
         | Frame::Ping { .. }
         | Frame::Pong { .. }
         | Frame::Debug { .. }

@@ -258,6 +258,19 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
             }),
         ),
         ("free-memory", 0, Frame::FreeMemory { bytes: 384 << 20, usage: 64 << 20 }),
+        (
+            "subscribers",
+            0,
+            Frame::Subscribers(Box::new(synod::wire::SubscriberReport {
+                run: 7,
+                stamp: 4096,
+                wants_answer: true,
+                lease_ms: 10_000,
+                version: 1,
+                counts: vec![synod::wire::SubscriberCount { kind: 0, name: Bytes::from_static(b"news"), count: 1 }],
+                ..Default::default()
+            })),
+        ),
         ("debug", 12, Frame::Debug { line: Bytes::from_static(b"json slots 9 1") }),
         ("debug-reply", 12, Frame::DebugReply { text: Bytes::from_static(b"{\"last\":8,\"slots\":[]}\nOK\n") }),
         ("snapshot-offer", 0, Frame::Transfer(offer)),

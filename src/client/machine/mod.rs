@@ -226,6 +226,7 @@ impl ClientMachine {
             | Frame::Roster { .. }
             | Frame::Progress(_)
             | Frame::FreeMemory { .. }
+            | Frame::Subscribers(_)
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_)

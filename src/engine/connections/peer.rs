@@ -28,8 +28,10 @@ pub struct Peer {
     pub outgoing: Option<ConnectionId>,
     /// When the handshake on `outgoing` was completed.
     pub up_since: Option<Time>,
-    /// Whether the peer answers DEBUG on `outgoing`.
-    takes_debug: bool,
+    /// The feature bits that both sides have on `outgoing`.
+    features: u64,
+    /// Whether the last dial was refused.
+    was_refused: bool,
     /// Whether this node dials it. Otherwise the peer is forgotten once its connections have closed.
     pub(super) is_wanted: bool,
     /// `None` while `outgoing` exists.
@@ -60,7 +62,8 @@ impl Peer {
             takes_answers: false,
             outgoing: None,
             up_since: None,
-            takes_debug: false,
+            features: 0,
+            was_refused: false,
             is_wanted: true,
             dial_at: Some(now),
             failed_dials: 0,
@@ -89,6 +92,16 @@ impl Peer {
         self.up_since.is_some()
     }
 
+    /// Whether both sides have a feature, while the peer [is up](Peer::is_up).
+    pub fn knows(&self, feature: u64) -> bool {
+        self.features & feature != 0
+    }
+
+    /// Whether the peer's address refuses connections, and the peer has none with this node.
+    pub fn is_absent(&self) -> bool {
+        self.was_refused && self.incoming.is_none()
+    }
+
     /// The connection for a frame to the peer, if there is one. A short answer leaves on the connection of its
     /// question, so that one packet carries both the answer and the TCP acknowledgement. This requires that the peer
     /// can be dialled, too: a leader that its followers cannot reach on their own connections can serve no client
@@ -104,7 +117,7 @@ impl Peer {
     pub fn debug_link(&self) -> Result<ConnectionId, &'static str> {
         match self.outgoing.filter(|_| self.is_up()) {
             None => Err("no connection"),
-            Some(_) if !self.takes_debug => Err("an older build, which does not answer"),
+            Some(_) if !self.knows(FEATURE_DEBUG) => Err("an older build, which does not answer"),
             Some(connection) => Ok(connection),
         }
     }
@@ -113,6 +126,7 @@ impl Peer {
     /// that this one replaces.
     pub(super) fn accepted(&mut self, connection: ConnectionId, features: u64) -> Option<ConnectionId> {
         self.takes_answers = features & FEATURE_ANSWERS != 0;
+        self.was_refused = false;
         self.incoming.replace(connection)
     }
 
@@ -124,7 +138,7 @@ impl Peer {
     /// The handshake on the dialled connection succeeded. Both sides have these feature bits.
     pub(super) fn came_up(&mut self, now: Time, features: u64) {
         self.up_since = Some(now);
-        self.takes_debug = features & FEATURE_DEBUG != 0;
+        (self.features, self.was_refused) = (features, false);
         self.failed_dials = 0;
         self.has_closed = false;
     }
@@ -135,6 +149,7 @@ impl Peer {
         self.up_since = None;
         self.dial_at = Some(now + backoff(self.failed_dials, rng));
         self.failed_dials = self.failed_dials.saturating_add(1);
+        self.was_refused = failure == DialFailure::Refused;
         failure == DialFailure::Refused && std::mem::take(&mut self.has_closed)
     }
 

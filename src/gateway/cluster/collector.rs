@@ -21,6 +21,9 @@ pub(crate) type Answer = Result<Bytes, String>;
 /// The reason if the link with a node closed while a question was open.
 pub(crate) const CONNECTION_LOST: &str = "the connection closed before it answered";
 
+/// The beginning of the reason if a connected node has not answered in time.
+pub(crate) const NO_ANSWER: &str = "no answer within";
+
 /// Whom a question serves. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -123,7 +126,7 @@ impl Collector {
         let number = *number;
         let question = self.questions.remove(&number)?;
         let patience = format_duration(question.until.since(question.began));
-        let silent = || Err(format!("no answer within {patience}"));
+        let silent = || Err(format!("{NO_ANSWER} {patience}"));
         let answers = question.answers.into_iter();
         Some(Answered {
             connection: question.connection,

@@ -93,7 +93,9 @@ pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> V
 /// The sessions that have news: from [`open_ports`], or from what the machine has applied.
 pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
     shared.redis.shared.on_time(now);
+    connection::observe_peers(shared, node, now);
     let mut sessions = shared.redis.shared.advance(node.machine.state(), || node.machine.scratch(now));
+    connection::send_counts(shared);
     connection::send_claims(shared, node);
     if !sessions.is_empty() {
         connection::observe(shared, node, now);

@@ -4,7 +4,7 @@
 use crate::access::Users;
 use crate::budget::Pressure;
 use crate::client::Client;
-use crate::cluster::collector::{Answer, Purpose};
+use crate::cluster::collector::{Answer, NO_ANSWER, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::{Action, Node};
 use crate::kept_replies::Occasion;
@@ -12,7 +12,8 @@ use crate::limits::{
     FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX,
 };
 use crate::local_client::{LocalClient, Next, Task};
-use crate::redis::questions::Question;
+use crate::redis::count_exchange::{Link, Peers};
+use crate::redis::questions::{self, Question};
 use crate::redis::sentinel::{Sentinel, Switch, View};
 use crate::redis::session::{self, Ask, ClientInfo, Facts};
 use crate::redis::subscribers::Position;
@@ -21,8 +22,10 @@ use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_engine::connections::Peer;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
+use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Reply, Request};
 
@@ -129,7 +132,8 @@ impl RedisSession {
         let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
         let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
         let line = question.line();
-        let timeout = context.shared.redis.shared.timeout() / REDIS_QUESTION_TIMEOUT_DIVISOR;
+        let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
+        let timeout = context.shared.redis.shared.timeout() / divisor;
         if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
@@ -179,7 +183,11 @@ impl Session for RedisSession {
     }
 
     fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
-        let answers: Vec<Bytes> = answers.into_values().flatten().collect();
+        let content = |(node, answer): (NodeId, Answer)| match answer {
+            Ok(answer) => Some(answer),
+            Err(reason) => reason.starts_with(NO_ANSWER).then(|| questions::silence(node)),
+        };
+        let answers: Vec<Bytes> = answers.into_iter().filter_map(content).collect();
         self.wake(context, |session, context| {
             run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
             None
@@ -325,6 +333,33 @@ pub(crate) fn send_claims(shared: &mut Shared, node: &Node<'_>) {
     let line = Bytes::from(question.line());
     for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
         shared.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
+    }
+}
+
+/// Shows the exchange of subscriber counts the peers, if its next step is due.
+pub(crate) fn observe_peers(shared: &mut Shared, node: &Node<'_>, now: Time) {
+    let exchange = &mut shared.redis.shared.subscribers.exchange;
+    if !exchange.is_due(now) {
+        return;
+    }
+    let link = |peer: &Peer| match peer.outgoing.filter(|_| peer.is_up()) {
+        Some(connection) if peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
+        Some(_) => Link::Older,
+        None if peer.is_absent() => Link::Absent,
+        None => Link::Down,
+    };
+    let replica = node.machine.replica();
+    exchange.peers = Peers {
+        own: shared.config.node,
+        leader: replica.leader().map(|ballot| ballot.node),
+        voters: replica.membership().voters().to_vec(),
+        links: node.host.peers().values().map(|peer| (peer.node, link(peer))).collect(),
+    };
+}
+
+pub(crate) fn send_counts(shared: &mut Shared) {
+    while let Some((link, report)) = shared.redis.shared.subscribers.exchange.outbox.pop() {
+        shared.actions.push(Action::Send(link, 0, Box::new(Frame::Subscribers(Box::new(report)))));
     }
 }
 

@@ -5,6 +5,7 @@
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
+//! * `count_table`, `count_exchange`: the numbers of subscribers, and how nodes keep each other informed of them.
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
 //! * `port`: the figures of the node, and when the ports are open.
@@ -15,6 +16,8 @@ pub mod channels;
 mod claims;
 pub mod command;
 pub(crate) mod connection;
+mod count_exchange;
+mod count_table;
 pub mod keyspace;
 pub mod notifications;
 pub(crate) mod port;

@@ -1,4 +1,5 @@
-//! What a node asks its peers on behalf of a Redis client: scripts, subscribers, and settings that apply to all nodes.
+//! What a node asks its peers on behalf of a Redis client: scripts, slow commands, and settings that apply to all nodes.
+//! It asks for subscribers only if its own totals lack some (`count_exchange`).
 //!
 //! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
 //! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
@@ -12,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use synod_paxos::NodeId;
 use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
 use synod_redis::glob;
@@ -20,6 +22,9 @@ use synod_redis::subscribers::Kind;
 
 /// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
+
+/// The beginning of what stands for the answer of a peer that is connected, and has not answered in time.
+const SILENT: &str = "-silent ";
 
 /// Maximum number of comparisons of bytes with which a node matches its channels against a pattern: some 50 ms.
 const COMPARISONS_MAX: u64 = 10_000_000;
@@ -71,6 +76,23 @@ impl Question {
             false if self.kind() == Kind::Shard => Question::ShardChannels("*".into()).line(),
             false => Question::Channels("*".into()).line(),
         }
+    }
+
+    /// Whether it changes something at the peers.
+    pub(super) fn has_effect(&self) -> bool {
+        matches!(self, Question::FlushScripts | Question::Notify(_) | Question::SlowLog(SlowLogCommand::Reset))
+    }
+
+    /// Whether the reply would be wrong without the answer of a connected peer. A silent peer still carries out a change
+    /// when it reads the question, and a client loads a missing script again.
+    pub(crate) fn needs_all_answers(&self) -> bool {
+        !matches!(
+            self,
+            Question::Script(_)
+                | Question::FlushScripts
+                | Question::Notify(_)
+                | Question::SlowLog(SlowLogCommand::Reset)
+        )
     }
 
     /// The kind of the subscriptions that it counts, if it counts any.
@@ -130,24 +152,30 @@ impl Question {
         let owned = |(name, count): (&Bytes, usize)| (name.clone(), count);
         Some(match self {
             Question::Channels(pattern) | Question::ShardChannels(pattern) => {
-                let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
-                let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
-                for (name, count) in subscribers.counts(self.kind()) {
-                    if glob::matches_within(pattern, name, &mut spend).ok()? {
-                        matching.insert(name.clone(), count);
-                    }
-                }
-                matching
+                matching(pattern, subscribers.counts(self.kind()).map(owned))?
             }
             Question::Subscribers(names) | Question::ShardSubscribers(names) => {
                 names.iter().map(|name| (name.clone(), subscribers.count(self.kind(), name))).collect()
             }
             Question::Patterns => subscribers.counts(self.kind()).map(owned).collect(),
-            Question::Script(_)
-            | Question::FlushScripts
-            | Question::Notify(_)
-            | Question::SlowLog(_)
-            | Question::Claims(_) => BTreeMap::new(),
+            _ => BTreeMap::new(),
+        })
+    }
+
+    /// The numbers of subscribers at all nodes, from this node's totals.
+    pub(super) fn totals(&self, subscribers: &Subscribers) -> Result<BTreeMap<Bytes, usize>, Error> {
+        let (totals, kind) = (subscribers.shared_counts(), self.kind());
+        let counted = |name: Bytes| (name.clone(), totals.count(kind, &name));
+        Ok(match self {
+            Question::Channels(pattern) | Question::ShardChannels(pattern) => {
+                matching(pattern, totals.names(kind).into_iter().map(counted)).ok_or(Error::new(
+                    "ERR the channels exceed the limit of 10 million comparisons: use a simpler pattern",
+                ))?
+            }
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                names.iter().cloned().map(counted).collect()
+            }
+            _ => totals.names(kind).into_iter().map(counted).collect(),
         })
     }
 
@@ -166,6 +194,29 @@ impl Question {
         }
         Ok(counts)
     }
+}
+
+/// The rows whose names match. `None`: that takes too long.
+fn matching(pattern: &[u8], rows: impl Iterator<Item = (Bytes, usize)>) -> Option<BTreeMap<Bytes, usize>> {
+    let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
+    let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
+    for (name, count) in rows {
+        if glob::matches_within(pattern, &name, &mut spend).ok()? {
+            matching.insert(name, count);
+        }
+    }
+    Some(matching)
+}
+
+/// What stands for the answer of a peer that is connected, and has not answered in time.
+pub(crate) fn silence(node: NodeId) -> Bytes {
+    format!("{SILENT}{}", node.0).into()
+}
+
+/// The first such peer.
+pub(super) fn silent_node(answers: &[Bytes]) -> Option<NodeId> {
+    let number = answers.iter().find_map(|answer| answer.strip_prefix(SILENT.as_bytes()))?;
+    str::from_utf8(number).ok()?.parse().ok().map(NodeId)
 }
 
 /// The contents of the answers that are no errors.
@@ -188,7 +239,7 @@ mod tests {
             Question::Subscribers(vec!["".into(), "x".into()]),
             Question::Patterns,
             Question::SlowLog(SlowLogCommand::Reset),
-            Question::Claims(ClaimList { node: synod_paxos::NodeId(2), claims: vec![(7, 30); 256] }),
+            Question::Claims(ClaimList { node: NodeId(2), claims: vec![(7, 30); 256] }),
             Question::ShardChannels("*".into()),
             Question::ShardSubscribers(vec!["x".into()]),
         ] {

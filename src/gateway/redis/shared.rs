@@ -1,5 +1,6 @@
 //! What all Redis connections of a node share, and the work that it does for them in each turn.
 
+use super::count_exchange::Stepped;
 use super::error::Error;
 use super::keyspace::Cursors;
 use super::questions::Question;
@@ -19,7 +20,7 @@ use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::{UNIT_BYTES, View};
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
@@ -53,7 +54,7 @@ pub struct Shared {
     pub killed: Vec<u64>,
     pub(crate) requests: RequestMemory,
     pub(super) spare_lists: SpareLists,
-    pub(super) subscribers: Subscribers,
+    pub(crate) subscribers: Subscribers,
     pub(super) waiters: Waiters,
     pub(super) slow_log: SlowLog,
     /// The units that were refused at a limit in this step of a connection. The owner takes them out.
@@ -73,6 +74,7 @@ pub struct Shared {
     pub(crate) unit_bytes: Option<usize>,
     /// Whether the cluster ran programs in the last turn.
     had_programs: bool,
+    now: Time,
 }
 
 /// Something that has happened to a connection outside its own steps.
@@ -140,6 +142,7 @@ impl Shared {
         !self.signals.is_empty()
             || !self.killed.is_empty()
             || self.subscribers.is_behind(state)
+            || self.subscribers.exchange.is_due(self.now)
             || self.trackers.is_behind(state)
             || self.waiters.is_due(state)
     }
@@ -155,12 +158,27 @@ impl Shared {
             self.end_subscriptions("this node has missed messages");
             Vec::new()
         });
+        if self.subscribers.exchange.is_due(self.now) {
+            noticed.extend(self.exchange_counts());
+        }
         noticed.extend(self.trackers.advance(state));
         if self.waiters.is_due(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }
         noticed.extend(self.signals.keys());
         noticed
+    }
+
+    /// Returns the connections whose wait has ended.
+    #[cold]
+    fn exchange_counts(&mut self) -> Vec<u64> {
+        let Stepped { decided, has_lost_lease } = self.subscribers.exchange.step(self.now, self.timeout());
+        if has_lost_lease {
+            for connection in self.subscribers.connections() {
+                self.signal(connection, Signal::EndSubscriptions("the other nodes have not heard from this node"));
+            }
+        }
+        decided
     }
 
     /// Drops what is left for a connection after its notice, which happens if it has closed.
@@ -189,12 +207,13 @@ impl Shared {
 
     /// Sets the time, before [`Shared::advance`] and [`Shared::answer`].
     pub(crate) fn on_time(&mut self, now: Time) {
+        self.now = now;
         self.waiters.on_time(now);
     }
 
     /// When [`Shared::advance`] is due, even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.waiters.claims.deadline()
+        earliest([self.waiters.claims.deadline(), self.subscribers.exchange.deadline()])
     }
 
     /// What the peers of `node` should be told about its waiters, after [`Shared::advance`].

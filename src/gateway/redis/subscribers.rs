@@ -9,6 +9,7 @@
 //! Not here: writing them to a connection (`session::pubsub`).
 
 use super::channels::{Channel, Topic};
+use super::count_exchange::Exchange;
 use super::notifications::{Event, Flags};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,9 +50,12 @@ pub struct Subscribers {
     /// The number of channels and patterns on which keyspace notifications may arrive.
     keyspace_channels: usize,
     lock_channels: BTreeSet<Channel>,
-    shared_counts: SubscriberCounts,
+    /// The numbers of subscribers, here and at the peers.
+    pub(crate) exchange: Exchange,
     /// Everything up to here was delivered.
     position: Position,
+    /// The connections that wait until the messages up to a position are delivered.
+    awaited: BTreeMap<u64, Position>,
     inboxes: BTreeMap<u64, Vec<Delivery>>,
     /// The work of the current turn.
     work: usize,
@@ -79,30 +83,25 @@ impl Subscribers {
         &self.by_kind[kind as usize]
     }
 
-    /// The names of one kind, with their numbers of subscribers.
+    /// The names of one kind, with their numbers of subscribers at this node.
     pub(super) fn counts(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&Bytes, usize)> {
         self.of_kind(kind).iter().map(|(name, connections)| (name, connections.len()))
     }
 
-    /// The subscribers of exactly this name.
+    /// The subscribers of exactly this name at this node.
     pub(super) fn count(&self, kind: Kind, name: &[u8]) -> usize {
-        self.shared_counts.count(kind, name)
+        self.of_kind(kind).get(name).map_or(0, Connections::len)
     }
 
-    /// How many deliveries a message on this channel has.
-    pub(super) fn receivers(&self, channel: &Topic) -> usize {
-        self.shared_counts.receivers(channel.kind, &channel.name)
-    }
-
-    /// The numbers of subscribers, which stay up to date.
+    /// The numbers of subscribers of all nodes, which stay up to date.
     pub(super) fn shared_counts(&self) -> SubscriberCounts {
-        self.shared_counts.clone()
+        self.exchange.totals.clone()
     }
 
     /// Sets notify-keyspace-events.
     pub(super) fn set_flags(&mut self, flags: Flags) {
         self.flags = Some(flags);
-        self.shared_counts.want_new_keys(flags.has(Event::NEW.class));
+        self.exchange.totals.want_new_keys(flags.has(Event::NEW.class));
     }
 
     /// All connections that have a subscription.
@@ -117,7 +116,7 @@ impl Subscribers {
         }
         let connections = self.by_kind[topic.kind as usize].entry(topic.name.clone()).or_default();
         connections.insert(connection, since);
-        self.shared_counts.set(topic.kind, &topic.name, connections.len());
+        self.exchange.set(topic, connections.len());
         if connections.len() == 1 && topic.kind != Kind::Shard {
             let channel = topic.channel();
             self.keyspace_channels += usize::from(channel.is_keyspace());
@@ -132,7 +131,7 @@ impl Subscribers {
             return;
         };
         connections.remove(&connection);
-        self.shared_counts.set(topic.kind, &topic.name, connections.len());
+        self.exchange.set(topic, connections.len());
         if connections.is_empty() && all.remove(&topic.name).is_some() && topic.kind != Kind::Shard {
             self.keyspace_channels -= usize::from(topic.channel().is_keyspace());
             self.lock_channels.remove(&topic.channel());
@@ -144,6 +143,22 @@ impl Subscribers {
     /// Takes the messages for a connection.
     pub(super) fn take(&mut self, connection: u64) -> Vec<Delivery> {
         self.inboxes.remove(&connection).unwrap_or_default()
+    }
+
+    /// Whether all messages up to a position were distributed.
+    pub(super) fn has_passed(&self, position: Position) -> bool {
+        self.position.slot >= position.slot && self.position.revision >= position.revision
+    }
+
+    /// Has [`advance`](Self::advance) return a connection once a position is passed.
+    pub(super) fn await_position(&mut self, connection: u64, position: Position) {
+        self.awaited.insert(connection, position);
+    }
+
+    /// Ends all waits of a connection.
+    pub(super) fn forget(&mut self, connection: u64) {
+        self.awaited.remove(&connection);
+        self.exchange.forget(connection);
     }
 
     /// Whether the state may have messages that were not delivered.
@@ -199,7 +214,8 @@ impl Subscribers {
                 break;
             }
         }
-        Ok(self.inboxes.keys().copied().collect())
+        let served = self.awaited.iter().filter(|(_, position)| self.has_passed(**position));
+        Ok(self.inboxes.keys().chain(served.map(|(connection, _)| connection)).copied().collect())
     }
 
     /// Whether all notices of the last slot were delivered. The programs of one entry have different revisions.

@@ -160,6 +160,11 @@ impl Server {
             Frame::Debug { line } => {
                 self.with_node(machine, |gateway, node| gateway.on_peer_command(asked, &line, node, now))
             }
+            Frame::Subscribers(report) => {
+                if let Some(peer) = role.peer() {
+                    self.gateway.on_peer_subscribers(peer, *report, now);
+                }
+            }
             Frame::DebugReply { text } => {
                 if let Some(peer) = role.peer() {
                     self.gateway.on_peer_answer(peer, header.request_id, text);

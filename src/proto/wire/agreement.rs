@@ -175,6 +175,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         | FrameType::Roster
         | FrameType::Progress
         | FrameType::FreeMemory
+        | FrameType::Subscribers
         | FrameType::Forward
         | FrameType::ForwardReply
         | FrameType::Debug

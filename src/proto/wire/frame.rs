@@ -235,6 +235,7 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             put_roster(roster, out);
         }
         Frame::Progress(report) => progress::put_progress(report, out),
+        Frame::Subscribers(report) => super::subscribers::put_report(report, out),
         Frame::FreeMemory { bytes, usage } => {
             out.u64(*bytes);
             out.u64(*usage);
@@ -275,6 +276,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         },
         FrameType::Progress => Frame::Progress(progress::take_progress(from)?),
         FrameType::FreeMemory => Frame::FreeMemory { bytes: from.u64("bytes")?, usage: from.u64("usage")? },
+        FrameType::Subscribers => Frame::Subscribers(Box::new(super::subscribers::take_report(from)?)),
         FrameType::Roster => Frame::Roster { founded: from.flag("founded")?, roster: take_roster(from)? },
         FrameType::SnapshotOffer => Frame::Transfer(transfer::take_offer(from)?),
         FrameType::SnapshotAsk => Frame::Transfer(transfer::take_ask(from)?),

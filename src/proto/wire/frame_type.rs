@@ -41,6 +41,7 @@ pub enum FrameType {
     DebugReply = 0x29,
     Progress = 0x2a,
     Pause = 0x2b,
+    Subscribers = 0x2d,
     FreeMemory = 0x2f,
     Request = 0x30,
     Reply = 0x31,
@@ -48,7 +49,7 @@ pub enum FrameType {
 
 impl FrameType {
     /// Every type, ordered by byte.
-    pub const ALL: [FrameType; 35] = [
+    pub const ALL: [FrameType; 36] = [
         FrameType::Hello,
         FrameType::Ping,
         FrameType::Pong,
@@ -81,6 +82,7 @@ impl FrameType {
         FrameType::DebugReply,
         FrameType::Progress,
         FrameType::Pause,
+        FrameType::Subscribers,
         FrameType::FreeMemory,
         FrameType::Request,
         FrameType::Reply,
@@ -164,6 +166,7 @@ impl FrameType {
             FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
             FrameType::Progress => hello::FEATURE_PROGRESS,
             FrameType::FreeMemory => hello::FEATURE_FREE_MEMORY,
+            FrameType::Subscribers => hello::FEATURE_SUBSCRIBERS,
             FrameType::Pause => hello::FEATURE_PAUSE,
             _ => 0,
         }

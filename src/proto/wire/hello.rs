@@ -64,6 +64,8 @@ pub const FEATURE_JOIN: u64 = 2048;
 pub const FEATURE_PROBE: u64 = 1 << 20;
 /// Feature bit: the node has lost its durable state. Its HELLO may not be founded, but it was a member of a cluster.
 pub const FEATURE_LOST_STATE: u64 = 1 << 21;
+/// Feature bit: the node reads and answers SUBSCRIBERS.
+pub const FEATURE_SUBSCRIBERS: u64 = 1 << 23;
 /// Feature bits that every node of this build offers.
 pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_SNAPSHOTS
@@ -75,6 +77,7 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_READ_CONFIRMATION
     | FEATURE_PROGRESS
     | FEATURE_FREE_MEMORY
+    | FEATURE_SUBSCRIBERS
     | FEATURE_PAUSE;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.

@@ -61,6 +61,8 @@ pub enum Frame {
     },
     /// Between nodes, after a PROGRESS: how far the sender's process is below its memory limit, and its usage at that time.
     FreeMemory { bytes: u64, usage: u64 },
+    /// The numbers of Redis subscribers at the sender.
+    Subscribers(Box<super::subscribers::SubscriberReport>),
 }
 
 impl Frame {
@@ -72,6 +74,7 @@ impl Frame {
             Frame::Roster { .. } => "ROSTER",
             Frame::Progress(_) => "PROGRESS",
             Frame::FreeMemory { .. } => "FREE_MEMORY",
+            Frame::Subscribers(_) => "SUBSCRIBERS",
             Frame::Transfer(transfer) => transfer.name(),
             Frame::Forward { .. } => "FORWARD",
             Frame::ForwardReply(_) => "FORWARD_REPLY",
@@ -95,6 +98,7 @@ impl FrameType {
             Frame::Roster { .. } => FrameType::Roster,
             Frame::Progress(_) => FrameType::Progress,
             Frame::FreeMemory { .. } => FrameType::FreeMemory,
+            Frame::Subscribers(_) => FrameType::Subscribers,
             Frame::Transfer(transfer) => transfer.frame_type(),
             Frame::Forward { .. } => FrameType::Forward,
             Frame::ForwardReply(_) => FrameType::ForwardReply,

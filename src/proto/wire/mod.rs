@@ -7,7 +7,7 @@
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
 //!   them), [`secret`] (of a user), `needs` (the version that a request needs).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
-//!   `agreement` and `author` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
+//!   `agreement`, `author` and `subscribers` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
 //!   `code` and `cause` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
@@ -40,6 +40,7 @@ mod progress;
 pub mod record;
 pub mod request;
 pub mod secret;
+mod subscribers;
 pub mod transfer;
 mod txn;
 
@@ -54,6 +55,7 @@ pub use progress::{Progress, QuotaLimit};
 pub use record::Record;
 pub use request::{Code, Outcome, Reply, Request, RequestOp, Served};
 pub use secret::Secret;
+pub use subscribers::{SubscriberCount, SubscriberReport, TableVersion};
 pub use transfer::Transfer;
 
 #[cfg(test)]

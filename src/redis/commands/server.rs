@@ -60,6 +60,7 @@ fn channels(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, E
     if args.len() > 1 {
         return Err(Error::subcommand_syntax("PUBSUB", if kind == Shard { "shardchannels" } else { "channels" }));
     }
+    cx.options.subscribers.check_complete()?;
     let (pattern, mut names) = (args.first().map_or(&b"*"[..], |pattern| pattern), Vec::new());
     for name in cx.options.subscribers.names(kind) {
         cx.spend(CHANNEL_STEPS)?;
@@ -71,10 +72,12 @@ fn channels(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, E
 }
 
 fn numpat(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+    cx.options.subscribers.check_complete()?;
     Ok(Reply::count(cx.options.subscribers.patterns()))
 }
 
 fn numsub(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+    cx.options.subscribers.check_complete()?;
     let mut items = Vec::new();
     for name in args {
         may_read(cx, name)?;

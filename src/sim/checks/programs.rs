@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Terms;
 use synod_paxos::Slot;
-use synod_proto::kv::{Command, Op};
+use synod_proto::kv::{Command, Effect, Op};
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
 use synod_redis::Executor;
@@ -69,7 +69,9 @@ impl Programs {
         let outcomes = self.executor.run_program(&program, &mut view);
         let encoded = view.finish();
         self.checked += 1;
-        if outcomes == logged && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
+        // The number of subscribers is not in the log.
+        let publishes = effects.iter().any(|effect| matches!(effect, Effect::Publish { .. }));
+        if (outcomes == logged || publishes) && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
             return Ok(());
         }
         let (units, ran) = (&program.units, Vec::from_iter(effects.iter()));

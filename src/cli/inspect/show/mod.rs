@@ -66,6 +66,9 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             "config": of.config.as_ref().map(ToString::to_string),
         }),
         Frame::FreeMemory { bytes, usage } => json!({ "bytes": bytes, "usage": usage }),
+        Frame::Subscribers(report) => {
+            json!({ "base": report.base, "version": report.version, "counts": report.counts.len() })
+        }
         Frame::Transfer(of) => transfer(of),
         Frame::Forward { principal, request: of, heartbeat } => {
             let mut fields = Map::new();

@@ -1,14 +1,14 @@
 //! What the node answers without the cluster, so also without a leader.
 
 use super::rights::DEFAULT_USER;
-use super::{Context, Session, info, scripts, subscriptions};
+use super::{Context, Session, info, peers, scripts};
 use crate::access::{Identity, SecretHash, Users};
 use crate::redis::command::table::ENCODING_SETTINGS;
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode, catalog};
 use crate::redis::error::Error;
 use crate::redis::glob;
 use crate::redis::notifications::Flags;
-use crate::redis::questions::Question;
+use crate::redis::questions::{self, Question};
 use crate::redis::resp::Protocol;
 use crate::redis::resp::reply::{OK, Reply};
 use bytes::Bytes;
@@ -33,18 +33,6 @@ pub(super) fn is_immediate(command: &Command) -> bool {
         command,
         Command::Connection(ConnectionCommand::Quit | ConnectionCommand::Reset | ConnectionCommand::ClientReply(_))
     )
-}
-
-/// The question to the peers that a command needs. Within a transaction, it concerns only this node.
-pub(super) fn question(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
-    match command {
-        ConnectionCommand::Pubsub(question) => Some(question.clone()),
-        ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),
-        // All users share the scripts, and not every client loads one again after NOSCRIPT.
-        ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
-        ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
-        _ => None,
-    }
 }
 
 pub(super) fn notifications(context: &Context<'_>) -> Flags {
@@ -100,14 +88,20 @@ impl Session {
                 catalog::keys(&words, with_flags).unwrap_or_else(Reply::Error)
             }
             ConnectionCommand::ConfigGet { patterns } => settings(&patterns, context),
-            ConnectionCommand::Pubsub(question) => subscriptions::describe(&question, &[], context),
-            ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
-                if let Some(question) = question(&command, context) {
-                    context.shared.answer(&question);
-                }
-                OK
+            ConnectionCommand::Pubsub(question) => {
+                self.describe_subscribers(&question, context).unwrap_or_else(Reply::Error)
             }
-            ConnectionCommand::SlowLog(command) => command.reply(&context.shared.slow_log, std::iter::empty()),
+            ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
+                let Some(question) = peers::question_of(&command, context) else { return OK };
+                self.answers_to(&question, context).map_or_else(Reply::Error, |_| {
+                    context.shared.answer(&question);
+                    OK
+                })
+            }
+            ConnectionCommand::SlowLog(command) => match self.answers_to(&Question::SlowLog(command), context) {
+                Ok(answers) => command.reply(&context.shared.slow_log, questions::contents(&answers)),
+                Err(error) => error.into(),
+            },
             ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context),
             ConnectionCommand::ClientUnblock { id, is_error } => self.unblock_client(id, is_error, context),
             ConnectionCommand::Tracking(command) => self.track(command, context).unwrap_or_else(Reply::Error),

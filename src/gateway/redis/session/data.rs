@@ -19,7 +19,7 @@ const PENDING_MAX: usize = 8192;
 pub(super) enum Pending {
     Ready(Reply),
     Command,
-    /// PUBLISH on this channel. Its reply is the number of subscribers at this node.
+    /// PUBLISH on this channel. See [`receivers`].
     Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
@@ -48,9 +48,11 @@ pub(super) fn published(command: &RedisCommand) -> Option<Topic> {
     Some(Topic { kind, name: command.words[1].clone() })
 }
 
-/// The reply to PUBLISH, unless that has failed.
+/// The reply to PUBLISH in place of the leader's, if an older build may have counted only its own subscribers.
 pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) -> Option<Reply> {
-    reply.starts_with(b":").then(|| Reply::count(context.shared.subscribers.receivers(channel)))
+    let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
+    let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
+    Some(Reply::count(at_leader.max(exchange.totals.receivers(channel.kind, &channel.name))))
 }
 
 impl Session {

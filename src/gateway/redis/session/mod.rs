@@ -6,7 +6,7 @@
 //!
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
 //! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
-//! * `tracking`: the keys that the client has cached.
+//! * `tracking`: the keys that the client has cached. `peers`: commands that concern all nodes.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
 //! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
@@ -20,6 +20,7 @@ mod data;
 mod failure;
 mod info;
 mod other_ports;
+mod peers;
 mod pubsub;
 mod rights;
 mod scripts;
@@ -147,6 +148,7 @@ struct Prepared {
     /// The end of the log at some moment after the request arrived.
     cluster_position: Option<Position>,
     asked: scripts::Asked,
+    learned: Option<Box<peers::Learned>>,
 }
 
 /// What the session waits for.
@@ -160,6 +162,7 @@ enum Work {
     /// A read that brings this node up to date, before the next request runs or a blocked command times out.
     CatchUp,
     Peers(Question),
+    Pubsub(pubsub::Wait),
 }
 
 impl Session {
@@ -234,6 +237,7 @@ impl Session {
     pub fn held_bytes(&self) -> usize {
         let of_task = match &self.work {
             Work::Keyspace(task) => task.held_bytes(),
+            Work::Pubsub(wait) => wait.held_bytes(),
             _ => 0,
         };
         of_task
@@ -312,7 +316,7 @@ impl Session {
                 self.on_caught_up(outcome, context);
                 None
             }
-            other @ (Work::Nothing | Work::Peers(_)) => {
+            other @ (Work::Nothing | Work::Peers(_) | Work::Pubsub(_)) => {
                 self.work = other;
                 None
             }
@@ -327,21 +331,12 @@ impl Session {
         let Work::Peers(question) = std::mem::take(&mut self.work) else {
             return;
         };
-        let reply = match (&question, answers) {
-            (Question::Script(hash), _) => {
-                return self.prepared.asked.on_answers(hash, answers.unwrap_or_default(), context.shared);
+        match question {
+            Question::Script(hash) => {
+                self.prepared.asked.on_answers(&hash, answers.unwrap_or_default(), context.shared)
             }
-            (_, None) => self.fail(&overload("too many questions to other nodes"), context.now).0.into(),
-            (Question::FlushScripts | Question::Notify(_), _) => {
-                context.shared.answer(&question);
-                super::resp::reply::OK
-            }
-            (Question::SlowLog(command), Some(answers)) => {
-                command.reply(&context.shared.slow_log, super::questions::contents(answers))
-            }
-            (_, Some(answers)) => subscriptions::describe(&question, answers, context),
-        };
-        self.reply(&reply, context);
+            question => self.learn(question, answers),
+        }
     }
 
     /// Handles what [`Shared::advance`] has found for this connection.
@@ -357,6 +352,7 @@ impl Session {
             }
         }
         self.deliver(context);
+        self.end_wait(context);
         self.invalidate(context);
         self.count_commands(context.shared);
         ask
@@ -365,6 +361,7 @@ impl Session {
     /// The connection has closed.
     pub fn close(&mut self, shared: &mut Shared) {
         self.subscriptions.clear(self.id, shared);
+        shared.subscribers.forget(self.id);
         self.end_tracking(shared);
         shared.trackers.targets.remove(&self.id);
         self.end_block(shared);
@@ -421,10 +418,14 @@ impl Session {
     fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
         match self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
             true => Some(Work::CatchUp),
-            false => {
-                let missing = self.prepared.asked.next_missing(item.script_hashes()?, context.shared);
-                missing.map(|hash| Work::Peers(Question::Script(hash)))
-            }
+            false => match item.script_hashes() {
+                Some(hashes) => {
+                    let missing = self.prepared.asked.next_missing(hashes, context.shared);
+                    missing.map(|hash| Work::Peers(Question::Script(hash)))
+                }
+                None if matches!(item, Item::Data(_)) => None,
+                None => self.due_messages(item, context).or_else(|| self.peer_work(item, context)),
+            },
         }
     }
 
@@ -435,10 +436,14 @@ impl Session {
         }
         if let Some(work) = self.preparation(&item, context) {
             self.ahead = Some(item);
-            return Some(match work {
-                Work::Peers(question) => self.ask_peers(question),
-                _ => self.catch_up(context),
-            });
+            return match work {
+                Work::Peers(question) => Some(self.ask_peers(question)),
+                Work::Pubsub(wait) => {
+                    self.begin_wait(wait, context);
+                    None
+                }
+                _ => Some(self.catch_up(context)),
+            };
         }
         if let Some(error) = self.upgrade_refusal(&item, context) {
             self.refuse(&item, error, context);
@@ -481,13 +486,10 @@ impl Session {
             ConnectionCommand::Unsubscribe { names, is_pattern } => {
                 self.unsubscribe(names, if is_pattern { Kind::Pattern } else { Kind::Channel }, context)
             }
-            command => match answers::question(&command, context) {
-                Some(question) => return Some(self.ask_peers(question)),
-                None => {
-                    let reply = self.answer(command, context);
-                    self.reply(&reply, context);
-                }
-            },
+            command => {
+                let reply = self.answer(command, context);
+                self.reply(&reply, context);
+            }
         }
         None
     }
@@ -508,6 +510,8 @@ impl Session {
         match Failure::check(outcome) {
             Ok(done) if self.blocked.is_some() => self.try_last_time(done.revision, context),
             Ok(Done { slot, revision, .. }) => self.prepared.cluster_position = Some(Position { slot, revision }),
+            // UNSUBSCRIBE tries again, for as long as the node keeps its subscribers.
+            Err(failure) if self.blocked.is_none() && self.is_unsubscribing() && failure.final_error().is_none() => {}
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 let was_blocked = self.end_block(context.shared);

@@ -3,18 +3,20 @@
 //! A subscriber gets every message after its confirmation. If that is impossible, because it reads too slowly or the node
 //! has missed messages, is cut off or shuts down, the connection ends: clients then connect and subscribe again.
 //!
+//! `acknowledged-message-arrives`: UNSUBSCRIBE first finds the end of the log, and waits for the messages up to there.
+//!
 //! Not here: which connections get a message (`redis::subscribers`).
 
 use super::tracking::Tracking;
-use super::{Context, Session};
+use super::{Context, Item, Session, Work};
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Topic;
-use crate::redis::command::{NO_TARGET, TrackingCommand};
+use crate::redis::command::{Command, ConnectionCommand, NO_TARGET, TrackingCommand};
 use crate::redis::error::Error;
 use crate::redis::resp::reply::OK;
 use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::{Shared, Signal};
-use crate::redis::subscribers::Delivery;
+use crate::redis::subscribers::{Delivery, Position};
 use bytes::Bytes;
 use synod_redis::subscribers::Kind;
 
@@ -24,15 +26,94 @@ const UNREAD_BYTES_MAX: usize = 32 << 20;
 /// Where RESP2 clients get redirected invalidations.
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
+/// What a connection waits for, until a notice.
+#[derive(Debug)]
+pub(super) enum Wait {
+    /// The peers count its change of subscriptions. The confirmations, and the messages behind them, are held back meanwhile.
+    Counted(Vec<u8>),
+    /// It has the messages up to here.
+    Messages(Position),
+    /// The node's totals of subscribers are complete.
+    Totals,
+}
+
+impl Wait {
+    pub(super) fn held_bytes(&self) -> usize {
+        if let Wait::Counted(held) = self { held.len() } else { 0 }
+    }
+}
+
 impl Session {
     pub(super) fn subscribe(&mut self, topics: impl Iterator<Item = Topic>, context: &mut Context<'_>) {
         let since = context.node.position().max(self.prepared.cluster_position.unwrap_or_default());
-        for topic in topics {
-            match self.subscriptions.add(self.id, &topic, since, context) {
-                Ok(()) => self.confirm("subscribe", topic.kind, Reply::Bulk(topic.name), context),
-                Err(error) => self.push(&error.into(), context),
+        self.change_subscriptions(context, |session, context| {
+            for topic in topics {
+                match session.subscriptions.add(session.id, &topic, since, context) {
+                    Ok(()) => session.confirm("subscribe", topic.kind, Reply::Bulk(topic.name), context),
+                    Err(error) => session.push(&error.into(), context),
+                }
             }
+        });
+    }
+
+    /// Holds back what `change` writes until the peers know of it (`subscription-is-counted`). Before the cluster runs
+    /// programs, it has no PUBLISH, and subscriptions need no leader.
+    fn change_subscriptions(&mut self, context: &mut Context<'_>, change: impl FnOnce(&mut Self, &mut Context<'_>)) {
+        let (version, written) = (context.shared.subscribers.exchange.version(), context.out.len());
+        change(self, context);
+        if context.node.has_programs() && context.shared.subscribers.exchange.version() != version {
+            let held = context.out.split_off(written);
+            self.begin_wait(Wait::Counted(held), context);
         }
+    }
+
+    pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut Context<'_>) {
+        let subscribers = &mut context.shared.subscribers;
+        match wait {
+            // The end of the lease closes only connections that have a subscription.
+            Wait::Counted(_) => subscribers.exchange.await_counted(self.id, self.subscriptions.is_empty(), context.now),
+            Wait::Messages(position) => subscribers.await_position(self.id, position),
+            Wait::Totals => subscribers.exchange.await_current(self.id, context.now),
+        }
+        self.work = Work::Pubsub(wait);
+    }
+
+    /// Ends the wait, if the connection has one and it is over.
+    pub(super) fn end_wait(&mut self, context: &mut Context<'_>) {
+        let Work::Pubsub(wait) = &mut self.work else { return };
+        let subscribers = &mut context.shared.subscribers;
+        match (wait, subscribers.exchange.take_verdict(self.id)) {
+            (Wait::Counted(held), Some(_)) => context.out.append(held),
+            (Wait::Totals, Some(verdict)) => self.prepared.learned.get_or_insert_default().totals = Some(verdict),
+            (Wait::Messages(position), _) if subscribers.has_passed(*position) => subscribers.forget(self.id),
+            _ => return,
+        }
+        self.work = Work::Nothing;
+    }
+
+    /// Whether a command may end one of the connection's subscriptions now.
+    pub(super) fn ends_subscription(&self, command: &ConnectionCommand) -> bool {
+        matches!(command, ConnectionCommand::Unsubscribe { .. } | ConnectionCommand::ShardUnsubscribe { .. })
+            && !self.subscriptions.is_empty()
+            && self.transaction.is_none()
+    }
+
+    /// Whether the request that is being prepared is such a command.
+    pub(super) fn is_unsubscribing(&self) -> bool {
+        matches!(&self.ahead, Some(Item::Command(_, Command::Connection(command))) if self.ends_subscription(command))
+    }
+
+    /// The wait for the messages that must precede the reply to a request.
+    pub(super) fn due_messages(&self, item: &Item, context: &Context<'_>) -> Option<Work> {
+        let position = self.prepared.cluster_position?;
+        let is_due = matches!(item, Item::Command(_, Command::Connection(command)) if self.ends_subscription(command))
+            && !context.shared.subscribers.has_passed(position);
+        is_due.then_some(Work::Pubsub(Wait::Messages(position)))
+    }
+
+    /// Bytes of output that the client has not read, or that are held back.
+    fn unread_bytes(&self, context: &Context<'_>) -> usize {
+        context.unread_bytes() + if let Work::Pubsub(wait) = &self.work { wait.held_bytes() } else { 0 }
     }
 
     /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
@@ -44,21 +125,23 @@ impl Session {
         if topics.is_empty() {
             return self.confirm("unsubscribe", kind, Reply::Null, context);
         }
-        for topic in topics {
-            self.subscriptions.remove(self.id, &topic, context.shared);
-            self.confirm("unsubscribe", kind, Reply::Bulk(topic.name), context);
-        }
+        self.change_subscriptions(context, |session, context| {
+            for topic in topics {
+                session.subscriptions.remove(session.id, &topic, context.shared);
+                session.confirm("unsubscribe", kind, Reply::Bulk(topic.name), context);
+            }
+        });
     }
 
     /// Writes the messages that are due to this connection.
     pub(super) fn deliver(&mut self, context: &mut Context<'_>) {
-        let unread_before = context.unread_bytes();
+        let unread_before = self.unread_bytes(context);
         if unread_before == 0 {
             self.burst_bytes = 0;
         }
         for Delivery { to, channel, message } in context.shared.subscribers.take(self.id) {
             // `large-entry-ends-no-watch`: nobody can read the messages of one unit before all of them are written.
-            let burst_bytes = (context.unread_bytes() - unread_before).min(context.shared.burst_bytes_max);
+            let burst_bytes = (self.unread_bytes(context) - unread_before).min(context.shared.burst_bytes_max);
             self.burst_bytes = self.burst_bytes.max(burst_bytes);
             if !self.keeps_up(message.len(), context) {
                 return;
@@ -71,9 +154,10 @@ impl Session {
 
     /// Whether the connection takes another message. One that is too far behind is closed.
     fn keeps_up(&mut self, message_bytes: usize, context: &mut Context<'_>) -> bool {
+        let unread_bytes = self.unread_bytes(context);
         // At the node's memory limit, only clients that keep up get more, and only a little.
-        let is_over_budget = context.is_memory_full && context.unread_bytes() + message_bytes > SMALL_ANSWER_BYTES;
-        if !self.has_ended && (is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX + self.burst_bytes) {
+        let is_over_budget = context.is_memory_full && unread_bytes + message_bytes > SMALL_ANSWER_BYTES;
+        if !self.has_ended && (is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes) {
             // It would not read an error either.
             context.shared.killed.push(self.id);
             self.has_ended = true;
@@ -150,6 +234,10 @@ impl Session {
 
     /// Ends the connection, because it would miss messages or invalidations.
     pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut Context<'_>) {
+        if matches!(self.work, Work::Pubsub(_)) {
+            context.shared.subscribers.forget(self.id);
+            (self.work, self.has_ended) = (Work::Nothing, true);
+        }
         if let Some(tracking) = &self.tracking {
             if let Some(target) = tracking.redirect() {
                 context.shared.signal(target, Signal::Invalidate(Reply::Null));
@@ -180,7 +268,10 @@ impl Session {
 
     /// Writes a push message. CLIENT REPLY OFF does not suppress these.
     fn push(&mut self, reply: &Reply, context: &mut Context<'_>) {
-        reply.write(self.protocol, context.out);
+        match &mut self.work {
+            Work::Pubsub(Wait::Counted(held)) => reply.write(self.protocol, held),
+            _ => reply.write(self.protocol, context.out),
+        }
     }
 
     /// Why a command may not run while the connection has subscriptions. Older clients could not tell its reply from a

@@ -1,8 +1,9 @@
 //! The channels and patterns of one connection, with their limits, and the replies of PUBSUB.
 
-use super::context::Context;
+use super::{Context, Session};
 use crate::access::Right;
 use crate::redis::channels::Topic;
+use crate::redis::count_exchange::Verdict;
 use crate::redis::error::Error;
 use crate::redis::questions::Question;
 use crate::redis::resp::Reply;
@@ -105,21 +106,26 @@ fn starred_bytes(topic: &Topic) -> usize {
     star.map_or(0, |star| topic.name.len() - star)
 }
 
-/// The reply to PUBSUB, from the subscribers of this node and the answers of its peers.
-pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context<'_>) -> Reply {
-    let counts = match question.counts(&context.shared.subscribers, answers) {
-        Ok(counts) => counts,
-        Err(error) => return error.into(),
-    };
-    match question {
-        Question::Channels(_) | Question::ShardChannels(_) => {
-            let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
-            Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
-        }
-        Question::Subscribers(names) | Question::ShardSubscribers(names) => {
-            let pair = |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
-            Reply::Array(names.iter().flat_map(pair).collect())
-        }
-        _ => Reply::count(counts.len()),
+impl Session {
+    /// The reply to PUBSUB.
+    pub(super) fn describe_subscribers(&mut self, question: &Question, context: &Context<'_>) -> Result<Reply, Error> {
+        let subscribers = &context.shared.subscribers;
+        let counts = match self.prepared.learned.as_ref().and_then(|learned| learned.totals) {
+            Some(Verdict::Unreachable(node)) => return Err(self.unreachable(node)),
+            Some(Verdict::AskPeers) => question.counts(subscribers, &self.answers_to(question, context)?)?,
+            Some(Verdict::Done) | None => question.totals(subscribers)?,
+        };
+        Ok(match question {
+            Question::Channels(_) | Question::ShardChannels(_) => {
+                let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
+                Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
+            }
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                let pair =
+                    |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
+                Reply::Array(names.iter().flat_map(pair).collect())
+            }
+            _ => Reply::count(counts.len()),
+        })
     }
 }

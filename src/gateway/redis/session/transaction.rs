@@ -74,6 +74,12 @@ impl Transaction {
         self.queue(Slot::Both(Box::new(command)), in_unit, bytes)
     }
 
+    /// The commands that the node answers itself.
+    pub(super) fn local_commands(&self) -> impl Iterator<Item = &ConnectionCommand> {
+        let slots = if self.has_local_commands { &self.slots[..] } else { &[] };
+        slots.iter().filter_map(|slot| if let Slot::Local(command) = slot { Some(&**command) } else { None })
+    }
+
     /// Number of commands.
     pub(super) fn len(&self) -> i64 {
         i64::try_from(self.slots.len()).unwrap_or(i64::MAX)
@@ -130,10 +136,13 @@ impl Session {
         let reply = match command {
             ConnectionCommand::Subscribe { .. }
             | ConnectionCommand::Unsubscribe { .. }
-            | ConnectionCommand::ShardSubscribe { .. }
             | ConnectionCommand::ShardUnsubscribe { .. }
             | ConnectionCommand::Tracking(TrackingCommand::On(_)) => {
                 transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
+            }
+            ConnectionCommand::ShardSubscribe { .. } => {
+                let error = Error::new("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+                transaction.queue(Slot::Local(Box::new(ConnectionCommand::Invalid(error))), None, self.request_bytes)
             }
             ConnectionCommand::Select(db) if context.node.has_programs() => {
                 transaction.db = Some(db);

@@ -53,6 +53,7 @@ impl Session {
                 _,
                 Command::Connection(ConnectionCommand::Subscribe { .. } | ConnectionCommand::ShardSubscribe { .. }),
             ) => (has_programs || is_unsure()) && self.transaction.is_none(),
+            Item::Command(_, Command::Connection(command)) if self.ends_subscription(command) => has_programs,
             // These and scripts always ask, because the upgrade may have ended just now.
             _ if self.upgrade_refusal(item, context).is_some() => true,
             _ if has_programs => false,

@@ -373,6 +373,16 @@ pub(super) fn any_frame() -> impl Strategy<Value = Frame> {
         1 => (any::<bool>(), roster()).prop_map(|(founded, roster)| Frame::Roster { founded, roster }),
         1 => progress().prop_map(Frame::Progress),
         1 => any::<(u64, u64)>().prop_map(|(bytes, usage)| Frame::FreeMemory { bytes, usage }),
+        1 => (any::<[u64; 7]>(), any::<[bool; 3]>(), any::<u32>(), 0..3_u8).prop_map(|(numbers, flags, count, kind)| {
+            use crate::wire::{SubscriberCount, SubscriberReport, TableVersion};
+            let [run, stamp, heard_run, heard_stamp, held, base, version] = numbers;
+            let [wants_answer, has_gap, is_partial] = flags;
+            let copies = vec![TableVersion { node: NodeId(2), run: held, version: base }; kind.into()];
+            let counts = vec![SubscriberCount { kind, name: "news".into(), count }; kind.into()];
+            Frame::Subscribers(Box::new(SubscriberReport {
+                run, stamp, heard_run, heard_stamp, held, wants_answer, has_gap, is_partial, lease_ms: count, base, version, copies, counts,
+            }))
+        }),
         1 => transfer().prop_map(Frame::Transfer),
         1 => forward,
         1 => reply().prop_map(Frame::ForwardReply),

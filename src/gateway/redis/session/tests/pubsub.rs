@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::redis::channels::Channel;
+use crate::redis::count_exchange::Link;
+use synod_paxos::NodeId;
 
 fn subscriber(store: &mut Store, id: u64, line: &str) -> Client {
     let mut client = Client::numbered(id);
@@ -131,8 +133,11 @@ fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spri
 }
 
 #[test]
-fn pubsub_counts_the_subscribers_of_all_nodes() {
+fn beside_an_older_build_pubsub_asks_all_nodes() {
     let mut store = Store::new();
+    let peers = &mut store.shared.subscribers.exchange.peers;
+    (peers.leader, peers.voters) = (Some(NodeId(2)), vec![NodeId(2)]);
+    peers.links.insert(NodeId(2), Link::Older);
     let _own = subscriber(&mut store, 2, "SUBSCRIBE a | PSUBSCRIBE p*");
     for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
         store.peer.subscribers.add(
@@ -145,6 +150,29 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
     let replies =
         Client::new().talk(&mut store, "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT");
     assert_eq!(replies, "*4 $1 a :2 $1 c :0 *2 $1 a $1 b *1 $1 b :2");
+    // Such a leader counts only its own subscribers.
+    store.executor = store.peer.executor(None);
+    assert_eq!(Client::new().talk(&mut store, "PUBLISH a 1 | PUBLISH q 1 | PUBLISH c 1"), ":1 :1 :0");
+}
+
+#[test]
+fn a_node_that_is_behind_delivers_the_acknowledged_messages_before_it_unsubscribes() {
+    let mut store = Store::new();
+    let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
+    store.plan = [Some(not_done(Code::NoLeader, "")), Some(store.forwarded_read(0))].into();
+    for input in ["UNSUBSCRIBE\n", "", ""] {
+        let ask = client.step(&mut store, |session, _, context| session.receive(&mut input.into(), context));
+        client.serve(&mut store, ask);
+    }
+    assert!(client.session.is_waiting());
+    Client::new().talk(&mut store, "PUBLISH news a");
+    assert_eq!(client.listen(&mut store), "*3 $7 message $4 news $1 a *3 $11 unsubscribe $4 news :0");
+}
+
+#[test]
+fn a_transaction_queues_ssubscribe_and_runs_without_it() {
+    let replies = Client::new().talk(&mut Store::new(), "MULTI | SSUBSCRIBE a | INCR n | EXEC");
+    assert_eq!(replies, "+OK +QUEUED +QUEUED *2 -ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client :1");
 }
 
 #[test]

@@ -1,0 +1,399 @@
+//! How nodes keep each other informed of their numbers of subscribers, with SUBSCRIBERS frames.
+//!
+//! Every node has a copy of every table, so commands count without asking. Without subscribers and PUBSUB, no frame is sent.
+//! Frames may be lost, repeated and reordered. Invariants:
+//! * `subscription-is-counted`: A subscription is confirmed only after the leader and a majority count it. Any other peer is
+//!   awaited too, unless it has stopped answering.
+//! * `silent-subscribers-count`: A node drops a silent peer's copy only after that peer's lease. A node closes its
+//!   subscribers when the leader and a majority have answered no report that it sent within its lease.
+//! * `counts-are-complete`: PUBSUB first hears from all peers, or from a majority of which none has a newer copy of a silent
+//!   node's table. Otherwise it fails.
+//!
+//! Not here: the tables (`count_table`), and the commands that wait (`session::pubsub`, `session::peers`).
+
+use super::channels::Topic;
+use super::count_table::{CopiedTable, OwnTable};
+use crate::limits::SUBSCRIBER_LEADERLESS_MAX;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::{SubscriberReport, TableVersion};
+use synod_redis::subscribers::SubscriberCounts;
+
+/// Time between two steps while there is something to watch, and between two reports to a peer that a command waits for.
+const RETRY_EVERY: Duration = Duration::from_millis(100);
+/// Time between two reports that renew the lease. A peer that takes this long to answer is *late*.
+const RENEW_EVERY: Duration = Duration::from_millis(500);
+/// The lease exceeds the time for which subscribers wait for a leader by this, so that it outlasts an announced pause.
+const LEASE_MARGIN: Duration = Duration::from_secs(7);
+
+/// How this node can reach a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Link {
+    /// On this connection.
+    Open(u64),
+    /// Its build does not know the frame.
+    Older,
+    /// Not at all, but it may be running.
+    #[default]
+    Down,
+    /// No process listens at its address, so it has no subscribers.
+    Absent,
+}
+
+/// The cluster as this node sees it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Peers {
+    pub(super) own: NodeId,
+    pub(super) leader: Option<NodeId>,
+    pub(super) voters: Vec<NodeId>,
+    pub(super) links: BTreeMap<NodeId, Link>,
+}
+
+/// How a wait has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The peers count this node's subscribers, or the totals here are complete.
+    Done,
+    /// The totals lack subscribers of an older build or of a partial table, so the peers must be asked.
+    AskPeers,
+    /// This node may have subscribers that are not counted here.
+    Unreachable(NodeId),
+}
+
+/// What a connection waits for.
+#[derive(Clone, Copy, Debug)]
+enum Wait {
+    /// The peers have this version of the own table.
+    Counted { version: u64, may_give_up: bool },
+    /// The peers have answered a report with at least this stamp.
+    Current { stamp: u64 },
+}
+
+/// The exchange with one peer.
+#[derive(Debug, Default)]
+struct Contact {
+    link: Link,
+    /// Of its last report.
+    run: u64,
+    stamp: u64,
+    copy: CopiedTable,
+    expires_at: Time,
+    has_gap: bool,
+    is_owed_answer: bool,
+    /// Its copies of the tables of others.
+    copies: Vec<TableVersion>,
+    /// The version of the own table that was sent to it, and the one that it has.
+    sent: u64,
+    held: u64,
+    /// The first stamp since changes were last repeated. A gap that an earlier report has met needs no further repeat.
+    repeated_at: u64,
+    /// The time and stamp of the last report that wanted an answer.
+    asked: Option<(Time, u64)>,
+    unanswered_since: Option<Time>,
+    /// The last own stamp that it has answered; the last with which its copy was complete; and the last after which this
+    /// node's copy was.
+    answered: u64,
+    renewed: u64,
+    current: u64,
+}
+
+/// The own table, the copies, and the connections that wait for either.
+#[derive(Debug, Default)]
+pub(crate) struct Exchange {
+    /// Differs for every start.
+    pub(crate) run: u64,
+    /// As of the last step.
+    pub(super) peers: Peers,
+    /// The reports to send, with their connections. The owner takes them out.
+    pub(super) outbox: Vec<(u64, SubscriberReport)>,
+    /// The sums of all tables.
+    pub(super) totals: SubscriberCounts,
+    table: OwnTable,
+    contacts: BTreeMap<NodeId, Contact>,
+    /// That of the last step.
+    stamp: u64,
+    /// When the lease was last renewed; `None`: there are no subscribers.
+    lease_from: Option<Time>,
+    /// Until when a peer may still count subscribers that are gone.
+    copies_expire_at: Time,
+    waits: BTreeMap<u64, (Wait, Time)>,
+    verdicts: BTreeMap<u64, Verdict>,
+    /// When the next step is due; `None`: there is nothing to watch.
+    step_at: Option<Time>,
+}
+
+/// The result of a step.
+#[derive(Debug, Default)]
+pub(super) struct Stepped {
+    /// The connections that must [take a verdict](Exchange::take_verdict).
+    pub(super) decided: Vec<u64>,
+    /// The peers may have stopped counting this node's subscribers, so those must be closed.
+    pub(super) has_lost_lease: bool,
+}
+
+impl Contact {
+    fn is_late(&self, now: Time) -> bool {
+        self.unanswered_since.is_some_and(|since| now.since(since) >= RENEW_EVERY)
+    }
+
+    /// Whether a wait that began at `since` still includes this peer, even if a majority can do without it.
+    fn is_awaited(&self, since: Time, now: Time) -> bool {
+        matches!(self.link, Link::Open(_)) && !self.is_late(now) && now.since(since) < RENEW_EVERY
+    }
+
+    fn version(&self, node: NodeId) -> TableVersion {
+        TableVersion { node, run: self.run, version: self.copy.version }
+    }
+}
+
+/// What connections do.
+impl Exchange {
+    /// Sets the number of this node's subscribers.
+    pub(super) fn set(&mut self, topic: &Topic, count: usize) {
+        self.table.set(topic, u32::try_from(count).unwrap_or(u32::MAX), &self.totals);
+        self.step_at = Some(Time::ZERO);
+    }
+
+    /// Changes with every [`Exchange::set`].
+    pub(super) fn version(&self) -> u64 {
+        self.table.version
+    }
+
+    pub(super) fn has_older_peers(&self) -> bool {
+        self.peers.links.values().any(|link| *link == Link::Older)
+    }
+
+    /// Waits until the peers count this node's subscribers as they are now. Unless the wait `may_give_up` after the timeout,
+    /// only the end of the lease limits it.
+    pub(super) fn await_counted(&mut self, connection: u64, may_give_up: bool, now: Time) {
+        self.waits.insert(connection, (Wait::Counted { version: self.table.version, may_give_up }, now));
+        self.step_at = Some(Time::ZERO);
+    }
+
+    /// Waits until the totals have all subscriptions that were confirmed before now.
+    pub(super) fn await_current(&mut self, connection: u64, now: Time) {
+        self.waits.insert(connection, (Wait::Current { stamp: self.stamp + 1 }, now));
+        self.step_at = Some(Time::ZERO);
+    }
+
+    pub(super) fn take_verdict(&mut self, connection: u64) -> Option<Verdict> {
+        self.verdicts.remove(&connection)
+    }
+
+    pub(super) fn forget(&mut self, connection: u64) {
+        self.waits.remove(&connection);
+        self.verdicts.remove(&connection);
+    }
+}
+
+/// What peers and time do.
+impl Exchange {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.step_at
+    }
+
+    #[inline]
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        self.step_at.is_some_and(|at| at <= now)
+    }
+
+    pub(crate) fn on_report(&mut self, from: NodeId, report: SubscriberReport, now: Time) {
+        let contact = self.contacts.entry(from).or_default();
+        if contact.run != report.run {
+            contact.copy.clear(&self.totals);
+            (contact.run, contact.held) = (report.run, 0);
+        } else if report.stamp <= contact.stamp {
+            return;
+        }
+        let lease = Duration::from_millis(report.lease_ms.into());
+        (contact.stamp, contact.expires_at) = (report.stamp, now + lease + lease / 8);
+        contact.has_gap = report.base > contact.copy.version;
+        contact.is_owed_answer |= report.wants_answer || contact.has_gap;
+        if !contact.has_gap {
+            if report.base == 0 {
+                contact.copy.clear(&self.totals);
+            }
+            contact.copy.update(report.counts, &self.totals);
+            (contact.copy.version, contact.copy.is_partial) = (report.version, report.is_partial);
+        }
+        if report.heard_run == self.run && report.heard_stamp <= self.stamp {
+            let stamp = report.heard_stamp;
+            if std::mem::replace(&mut contact.answered, stamp) < stamp {
+                contact.unanswered_since = None;
+            }
+            (contact.held, contact.copies) = (report.held, report.copies);
+            if !contact.has_gap {
+                contact.current = stamp;
+            }
+            if !report.has_gap {
+                contact.renewed = stamp;
+            } else if stamp >= contact.repeated_at {
+                (contact.sent, contact.repeated_at, contact.is_owed_answer) = (report.held, self.stamp + 1, true);
+            }
+        }
+        self.step_at = Some(Time::ZERO);
+    }
+
+    /// Does what is due, with the current [`Exchange::peers`]. `timeout`: that of a command.
+    pub(super) fn step(&mut self, now: Time, timeout: Duration) -> Stepped {
+        let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
+        self.stamp = now.0.max(self.stamp + 1);
+        self.update_contacts(now);
+        let has_lost_lease = self.renew_lease(now, lease);
+        let verdict = |(connection, (wait, since)): (&u64, &(Wait, Time))| {
+            let verdict = match *wait {
+                Wait::Counted { may_give_up: true, .. } if now.since(*since) >= timeout => Verdict::Done,
+                Wait::Counted { version, .. } if !has_lost_lease && self.is_counted(version, *since, now) => {
+                    Verdict::Done
+                }
+                Wait::Counted { .. } => return None,
+                Wait::Current { stamp } => match self.missing_node(stamp, *since, now) {
+                    None if self.has_older_peers() || self.has_partial_copies() => Verdict::AskPeers,
+                    None => Verdict::Done,
+                    Some(node) if now.since(*since) >= timeout => Verdict::Unreachable(node),
+                    Some(_) => return None,
+                },
+            };
+            Some((*connection, verdict))
+        };
+        let verdicts: BTreeMap<u64, Verdict> = self.waits.iter().filter_map(verdict).collect();
+        self.waits.retain(|connection, _| !verdicts.contains_key(connection));
+        self.send(now, lease);
+        let has_copies = self.contacts.values().any(|contact| !contact.copy.is_empty());
+        let is_active = has_copies || now < self.copies_expire_at || !self.waits.is_empty();
+        self.step_at = is_active.then(|| now + RETRY_EVERY);
+        let decided = verdicts.keys().copied().collect();
+        self.verdicts.extend(verdicts);
+        Stepped { decided, has_lost_lease }
+    }
+
+    fn has_partial_copies(&self) -> bool {
+        self.contacts.values().any(|contact| contact.copy.is_partial)
+    }
+
+    /// Notes new links, and drops the copies whose subscribers must be gone.
+    fn update_contacts(&mut self, now: Time) {
+        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_default());
+        self.contacts.retain(|node, contact| {
+            let link = self.peers.links.get(node).copied();
+            if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
+                (contact.asked, contact.unanswered_since) = (None, None);
+            }
+            let is_gone = now >= contact.expires_at || matches!(contact.link, Link::Absent | Link::Older);
+            if is_gone && !contact.copy.is_empty() {
+                contact.copy.clear(&self.totals);
+            }
+            link.is_some() || !contact.copy.is_empty()
+        });
+        self.totals.set_partial(self.has_partial_copies());
+    }
+
+    /// The highest value that a majority of the voters has reached. This node and older builds have reached any.
+    fn at_majority(&self, value: impl Fn(&Contact) -> u64) -> u64 {
+        let mut values: Vec<u64> = self.peers.voters.iter().map(|node| self.at(*node, &value)).collect();
+        values.sort_unstable();
+        values.iter().rev().nth(values.len() / 2).copied().unwrap_or(0)
+    }
+
+    /// The same if the leader must be part of it.
+    fn at_leader_and_majority(&self, value: impl Fn(&Contact) -> u64) -> u64 {
+        match self.peers.leader {
+            _ if self.peers.links.is_empty() => u64::MAX,
+            Some(leader) => self.at(leader, &value).min(self.at_majority(value)),
+            None => 0,
+        }
+    }
+
+    fn at(&self, node: NodeId, value: impl Fn(&Contact) -> u64) -> u64 {
+        match self.contacts.get(&node) {
+            _ if node == self.peers.own => u64::MAX,
+            Some(contact) if contact.link == Link::Older => u64::MAX,
+            contact => contact.map_or(0, value),
+        }
+    }
+
+    /// Returns whether the lease has run out.
+    fn renew_lease(&mut self, now: Time, lease: Duration) -> bool {
+        if self.table.is_empty() {
+            self.lease_from = None;
+            return false;
+        }
+        let renewed = Time(self.at_leader_and_majority(|contact| contact.renewed)).min(now);
+        let from = self.lease_from.unwrap_or(now).max(renewed);
+        (self.lease_from, self.copies_expire_at) = (Some(from), now + 2 * lease);
+        now.since(from) >= lease
+    }
+
+    fn is_counted(&self, version: u64, since: Time, now: Time) -> bool {
+        self.at_leader_and_majority(|contact| contact.held) >= version
+            && self.contacts.values().all(|contact| contact.held >= version || !contact.is_awaited(since, now))
+    }
+
+    /// A node that may have subscribers which were confirmed before `stamp`, and are not in the totals.
+    fn missing_node(&self, stamp: u64, since: Time, now: Time) -> Option<NodeId> {
+        let has_majority = self.at_majority(|contact| contact.current) >= stamp;
+        let is_missing = |(node, contact): &(&NodeId, &Contact)| {
+            let heard = self.contacts.values().filter(|other| other.current >= stamp);
+            let mut copies = heard.flat_map(|other| &other.copies).filter(|copy| copy.node == **node);
+            match contact.link {
+                _ if contact.current >= stamp => false,
+                Link::Older => false,
+                // It may have started again since the last dial.
+                Link::Absent => copies.any(|copy| copy.run != contact.run),
+                Link::Open(_) | Link::Down => {
+                    let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
+                    contact.is_awaited(since, now) || !has_majority || copies.any(is_newer)
+                }
+            }
+        };
+        self.contacts.iter().find(is_missing).map(|(node, _)| *node)
+    }
+
+    fn send(&mut self, now: Time, lease: Duration) {
+        let stamp_of = |(wait, _): &(Wait, Time)| if let Wait::Current { stamp } = wait { Some(*stamp) } else { None };
+        let (wanted_stamp, version) = (self.waits.values().filter_map(stamp_of).max(), self.table.version);
+        let has_rows = |(_, contact): &(&NodeId, &Contact)| !contact.copy.is_empty();
+        let copies = self.contacts.iter().filter(has_rows).map(|(node, contact)| contact.version(*node));
+        let copies: Vec<TableVersion> = copies.collect();
+        for contact in self.contacts.values_mut() {
+            let Link::Open(connection) = contact.link else { continue };
+            let is_behind = contact.held < version && (now < self.copies_expire_at || !self.waits.is_empty());
+            let is_needed = is_behind || wanted_stamp.is_some();
+            let is_time = |(at, stamp): (Time, u64)| match contact.is_late(now) || !is_needed {
+                true => now.since(at) >= RENEW_EVERY,
+                false => contact.sent < version || Some(stamp) < wanted_stamp || now.since(at) >= RETRY_EVERY,
+            };
+            let wants_answer = (is_needed || !self.table.is_empty()) && contact.asked.is_none_or(is_time);
+            if !std::mem::take(&mut contact.is_owed_answer) && !wants_answer {
+                continue;
+            }
+            if wants_answer {
+                contact.asked = Some((now, self.stamp));
+                contact.unanswered_since.get_or_insert(now);
+            }
+            let (base, counts) = self.table.changes_after(contact.sent);
+            let report = SubscriberReport {
+                run: self.run,
+                stamp: self.stamp,
+                heard_run: contact.run,
+                heard_stamp: contact.stamp,
+                held: contact.copy.version,
+                wants_answer: wants_answer || contact.sent < version,
+                has_gap: contact.has_gap,
+                is_partial: self.table.is_partial(),
+                lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX),
+                base,
+                version,
+                copies: copies.clone(),
+                counts,
+            };
+            contact.sent = version;
+            self.outbox.push((connection, report));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

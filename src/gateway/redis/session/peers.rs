@@ -1,0 +1,107 @@
+//! What the peers must say or do before a command that concerns all nodes can be answered.
+//!
+//! The peers are asked while the command, or the EXEC of its transaction, is prepared. The command then runs without a wait.
+//!
+//! `no-partial-answer`: If a connected peer does not answer in time, a command whose reply would lack its part fails.
+//!
+//! Not here: the questions (`redis::questions`), and scripts that a node lacks (`scripts`).
+
+use super::pubsub::Wait;
+use super::{Context, Item, Session, Work, overload};
+use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
+use crate::redis::count_exchange::Verdict;
+use crate::redis::error::Error;
+use crate::redis::questions::{self, Question};
+use bytes::Bytes;
+use synod_paxos::NodeId;
+
+/// Maximum number of questions for one command or transaction.
+const QUESTIONS_MAX: usize = 64;
+
+/// What the peers have said for the current request.
+#[derive(Debug, Default)]
+pub(super) struct Learned {
+    /// Whether the node's totals of subscribers are complete; `None`: it has not found out.
+    pub(super) totals: Option<Verdict>,
+    /// `None`: the node had too many open questions.
+    answers: Vec<(Question, Option<Vec<Bytes>>)>,
+}
+
+impl Learned {
+    fn find(&self, question: &Question) -> Option<&Option<Vec<Bytes>>> {
+        self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answers)| answers)
+    }
+}
+
+impl Session {
+    /// What the next request still needs from the peers.
+    pub(super) fn peer_work(&self, item: &Item, context: &Context<'_>) -> Option<Work> {
+        match (item, &self.transaction) {
+            (Item::Command(_, Command::Connection(command)), None) if !self.is_sentinel => {
+                self.work_for(command, context)
+            }
+            (Item::Command(_, Command::Transaction(TransactionCommand::Exec)), Some(transaction)) => {
+                // A transaction that may not run must have no effect beforehand.
+                let is_conditional = !self.watched.is_empty() || self.has_failed_watch;
+                let mut works = transaction.local_commands().filter_map(|command| self.work_for(command, context));
+                works.find(|work| !(is_conditional && matches!(work, Work::Peers(question) if question.has_effect())))
+            }
+            _ => None,
+        }
+    }
+
+    fn work_for(&self, command: &ConnectionCommand, context: &Context<'_>) -> Option<Work> {
+        let learned = self.prepared.learned.as_deref();
+        let question = match command {
+            ConnectionCommand::Pubsub(question) => match learned.and_then(|learned| learned.totals) {
+                None => return Some(Work::Pubsub(Wait::Totals)),
+                Some(Verdict::AskPeers) => question.clone(),
+                Some(Verdict::Done | Verdict::Unreachable(_)) => return None,
+            },
+            command => question_of(command, context)?,
+        };
+        let is_new = |learned: &Learned| learned.answers.len() < QUESTIONS_MAX && learned.find(&question).is_none();
+        learned.is_none_or(is_new).then_some(Work::Peers(question))
+    }
+
+    pub(super) fn learn(&mut self, question: Question, answers: Option<&[Bytes]>) {
+        self.prepared.learned.get_or_insert_default().answers.push((question, answers.map(<[Bytes]>::to_vec)));
+    }
+
+    /// The answers that the peers have given while the current request was prepared.
+    pub(super) fn answers_to(&mut self, question: &Question, context: &Context<'_>) -> Result<Vec<Bytes>, Error> {
+        let learned = self.prepared.learned.as_deref();
+        match learned.and_then(|learned| learned.find(question)).cloned() {
+            Some(Some(answers)) => match questions::silent_node(&answers).filter(|_| question.needs_all_answers()) {
+                Some(node) => Err(self.unreachable(node)),
+                None => Ok(answers),
+            },
+            Some(None) => Err(self.fail(&overload("too many questions to other nodes"), context.now).0),
+            None if learned.is_some_and(|learned| learned.answers.len() >= QUESTIONS_MAX) => Err(Error::new(format!(
+                "ERR a transaction can ask the other nodes {QUESTIONS_MAX} questions: send this command on its own"
+            ))),
+            None if context.node.facts().nodes <= 1 => Ok(Vec::new()),
+            None => Err(Error::new(
+                "ERR this command changes other nodes, which it cannot do after WATCH: send it on its own",
+            )),
+        }
+    }
+
+    /// The error for a reply that would lack the part of this node.
+    pub(super) fn unreachable(&self, node: NodeId) -> Error {
+        // `no-blind-repeat`
+        let code = if self.pipeline.has_changed_keys { "NOTDONE" } else { "TRYAGAIN" };
+        Error::new(format!("{code} node {} does not answer, so the reply would be incomplete", node.0))
+    }
+}
+
+/// The question that a command other than PUBSUB needs.
+pub(super) fn question_of(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
+    match command {
+        ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),
+        // All users share the scripts, and not every client loads one again after NOSCRIPT.
+        ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
+        ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
+        _ => None,
+    }
+}

@@ -1,0 +1,182 @@
+//! Redis commands that concern all nodes, in simulated clusters: each gives the answer of one server, or an error.
+
+use fastrand::Rng;
+use std::time::Duration;
+use synod::paxos::NodeId;
+use synod_gateway::Port;
+use synod_sim::Scenario;
+use synod_sim::scenario::{Served, Socket};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Longer than a lease, and than the time for which peers keep their copies.
+const AFTER_LEASE: Duration = Duration::from_secs(13);
+
+/// A cluster that serves, with its leader and two followers.
+fn healthy(nodes: usize, seed: u64) -> (Scenario, [NodeId; 3]) {
+    let mut cluster = Scenario::new(nodes, seed);
+    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some(), "seed {seed}");
+    cluster.run_for(SECOND);
+    let leader = cluster.leader().expect("there is no fault");
+    let followers: Vec<NodeId> = cluster.ids().into_iter().filter(|node| *node != leader).collect();
+    (cluster, [leader, followers[0], followers[1]])
+}
+
+/// Sends lines, and returns all output up to their last reply in one line. `None`: the connection has closed, or is silent.
+fn talk(cluster: &mut Scenario, socket: Socket, lines: &str) -> Option<String> {
+    cluster.send(socket, format!("{}\nPING end\n", lines.replace(" | ", "\n")).as_bytes());
+    let mut output = Vec::new();
+    for _ in 0..4_000 {
+        cluster.run_for(Duration::from_millis(1));
+        output.extend(cluster.receive(socket));
+        let words = String::from_utf8_lossy(&output).split_whitespace().collect::<Vec<_>>().join(" ");
+        if let Some(replies) = words.strip_suffix(" $3 end") {
+            return Some(replies.trim_end_matches(" *2 $4 pong").into());
+        }
+        if !cluster.is_open(socket) {
+            break;
+        }
+    }
+    None
+}
+
+/// The same on a new connection.
+fn ask(cluster: &mut Scenario, node: NodeId, lines: &str) -> String {
+    let socket = cluster.connect(node, Port::Redis);
+    talk(cluster, socket, lines).expect("the node answers")
+}
+
+/// A connection whose subscription is confirmed.
+fn subscribe(cluster: &mut Scenario, node: NodeId, line: &str) -> Option<Socket> {
+    cluster.machine(node)?;
+    let socket = cluster.connect(node, Port::Redis);
+    talk(cluster, socket, line).filter(|reply| reply.starts_with("*3")).map(|_| socket)
+}
+
+#[test]
+fn publish_and_pubsub_count_all_nodes_also_in_scripts_and_transactions() {
+    let (mut cluster, nodes @ [leader, one, other]) = healthy(3, 1);
+    for (node, line) in [(leader, "SUBSCRIBE a"), (one, "SUBSCRIBE a"), (one, "SSUBSCRIBE a"), (other, "PSUBSCRIBE a*")]
+    {
+        subscribe(&mut cluster, node, line).unwrap();
+    }
+    for node in nodes {
+        for (lines, replies) in [
+            ("PUBLISH a 1 | SPUBLISH a 1 | PUBLISH b 1", ":3 :1 :0"),
+            ("PUBSUB NUMSUB a | PUBSUB NUMPAT | PUBSUB SHARDCHANNELS", "*2 $1 a :2 :1 *1 $1 a"),
+            ("MULTI | PUBLISH a 1 | PUBSUB NUMSUB a | EXEC", "+OK +QUEUED +QUEUED *2 :3 *2 $1 a :2"),
+            ("EVAL \"return redis.call('publish', 'a', 1)\" 0", ":3"),
+            ("EVAL_RO \"return redis.call('pubsub', 'numsub', 'a')\" 0", "*2 $1 a :2"),
+        ] {
+            assert_eq!(ask(&mut cluster, node, lines), replies, "{lines} at {node}");
+        }
+    }
+    cluster.kill(one);
+    cluster.run_for(SECOND / 2);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 1"), "*2 $1 a :1 :2");
+}
+
+#[test]
+fn the_subscribers_of_a_paused_node_count_until_it_must_close_them() {
+    let (mut cluster, [leader, paused, other]) = healthy(3, 2);
+    let subscriber = subscribe(&mut cluster, paused, "SUBSCRIBE a").unwrap();
+    cluster.pause(paused, AFTER_LEASE + 7 * SECOND);
+    cluster.run_for(5 * SECOND);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 1"), "*2 $1 a :1 :1");
+    subscribe(&mut cluster, leader, "SUBSCRIBE b").expect("a silent follower prevents no subscription");
+    cluster.run_for(AFTER_LEASE - 5 * SECOND);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 2"), "*2 $1 a :0 :0");
+    cluster.run_for(8 * SECOND);
+    assert!(!cluster.is_open(subscriber));
+}
+
+#[test]
+fn a_node_that_cannot_know_all_subscribers_says_so() {
+    let (mut cluster, [_, one, other]) = healthy(3, 3);
+    cluster.cut(one, other);
+    cluster.cut(other, one);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :0");
+    subscribe(&mut cluster, one, "SUBSCRIBE a").unwrap();
+    let refusal = format!("-TRYAGAIN node {} does not answer, so the reply would be incomplete", one.0);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 1"), refusal + " :1");
+    cluster.heal();
+    cluster.run_for(3 * SECOND);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :1");
+}
+
+/// Brings a fault, and returns how long it should last.
+fn fault(cluster: &mut Scenario, rng: &mut Rng) -> Duration {
+    let mut nodes = cluster.ids();
+    rng.shuffle(&mut nodes);
+    let span = [SECOND / 4, SECOND, 2 * SECOND, AFTER_LEASE][rng.usize(..4)];
+    match rng.u8(..6) {
+        0 => cluster.pause(nodes[0], span),
+        1 => cluster.isolate(nodes[0]),
+        2 => cluster.cut(nodes[0], nodes[1]),
+        3 => cluster.kill(nodes[0]),
+        4 => cluster.hang_disk(nodes[0], span),
+        _ => return Duration::ZERO,
+    }
+    span
+}
+
+/// `subscription-is-counted`, `silent-subscribers-count`, `counts-are-complete` and `acknowledged-message-arrives`.
+#[test]
+fn under_faults_a_subscriber_that_stays_is_counted_and_gets_every_message() {
+    let seeds: u64 = std::env::var("SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
+    let (mut counted, mut stayed) = (0, 0);
+    for seed in 0..seeds {
+        let ((mut cluster, _), mut rng) = (healthy([3, 3, 5][seed as usize % 3], seed), Rng::with_seed(seed));
+        for round in 0..6 {
+            // Each subscriber with the number of earlier events. An event is a count, perhaps with its message.
+            let (mut subscribers, mut events, mut attempts) = (Vec::new(), Vec::new(), 0);
+            let mut span = Duration::ZERO;
+            for step in 0..12 {
+                if step == 3 {
+                    span = fault(&mut cluster, &mut rng);
+                }
+                cluster.write_for(Duration::from_millis(rng.u64(..10)));
+                cluster.run_for(span / 9);
+                let Some(node) = rng.choice(cluster.ids()).filter(|node| cluster.machine(*node).is_some()) else {
+                    continue;
+                };
+                let message = format!("m{step}.");
+                let (line, message) = match if step < 2 { 0 } else { rng.u8(..4) } {
+                    0 => {
+                        attempts += 1;
+                        let socket = subscribe(&mut cluster, node, &format!("SUBSCRIBE c{round}"));
+                        subscribers.extend(socket.map(|socket| (socket, events.len())));
+                        continue;
+                    }
+                    1 => (format!("PUBLISH c{round} {message}"), message),
+                    2 => (format!("EVAL \"return redis.call('publish', 'c{round}', '{message}')\" 0"), message),
+                    _ => (format!("PUBSUB NUMSUB c{round}"), String::new()),
+                };
+                let socket = cluster.connect(node, Port::Redis);
+                let reply = talk(&mut cluster, socket, &line).filter(|reply| !reply.starts_with('-'));
+                if let Some(count) = reply.map(|reply| reply.rsplit(':').next().unwrap().parse::<usize>().unwrap()) {
+                    assert!(count <= attempts, "seed {seed}: {line} at {node} counts {count} of {attempts}");
+                    events.push((count, message, format!("{line} at {node}")));
+                }
+            }
+            cluster.heal();
+            let killed: Vec<NodeId> =
+                cluster.ids().into_iter().filter(|node| cluster.machine(*node).is_none()).collect();
+            killed.into_iter().for_each(|node| cluster.start(node));
+            subscribers.retain(|(socket, first)| {
+                let output = talk(&mut cluster, *socket, "UNSUBSCRIBE").unwrap_or_default();
+                let Some((messages, _)) = output.split_once("unsubscribe") else { return false };
+                for (_, message, what) in &events[*first..] {
+                    assert!(messages.contains(message), "seed {seed}: {what} is not in {messages}");
+                }
+                true
+            });
+            for (index, (count, _, what)) in events.iter().enumerate() {
+                let least = subscribers.iter().filter(|(_, first)| *first <= index).count();
+                assert!(*count >= least, "seed {seed}: {what} counts {count} of {least}");
+            }
+            (counted, stayed) = (counted + events.len(), stayed + subscribers.len());
+            assert!(cluster.served(Served::ByAll, 30 * SECOND).is_some(), "seed {seed}");
+        }
+    }
+    assert!(counted > 50 && stayed > 20, "{counted} counts, {stayed} subscribers");
+}
