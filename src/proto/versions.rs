@@ -71,6 +71,7 @@ capabilities! {
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
 
     5 ReplyLimits "Redis commands that name the longest reply that their node can take",
+    5 KeyReports "reports of the keys that a Redis script has used",
     5 Authors "writes that name their user",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
 }

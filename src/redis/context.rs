@@ -13,6 +13,7 @@ use crate::options::Options;
 use crate::program::Program;
 use crate::reply::{Protocol, Reply};
 use crate::spec::Spec;
+use crate::tracking::{self, Accesses};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
 use synod_engine::kv::Tree;
@@ -57,6 +58,8 @@ pub struct Context<'a> {
     pub(crate) allowance: Allowance,
     /// The allowance of a command that is denied at the quota. Only a script raises it.
     pub(crate) denied_allowance: Allowance,
+    /// The keys that the unit has used, if its client tracks them.
+    pub(crate) accesses: Option<Box<Accesses>>,
 }
 
 /// Why a unit ends without effect.
@@ -139,6 +142,7 @@ impl<'a> Context<'a> {
             blocked: None,
             allowance: Allowance::Reserve,
             denied_allowance: Allowance::Quota,
+            accesses: None,
         }
     }
 
@@ -153,6 +157,9 @@ impl<'a> Context<'a> {
         }
         if spec.is_denied_at_quota() {
             self.allowance = self.allowance.min(self.denied_allowance);
+        }
+        if self.accesses.is_some() {
+            tracking::note_command(self, spec, words);
         }
         self.reply_bytes = 0;
         let reply = (spec.run)(self, spec.arguments(words));
@@ -389,6 +396,9 @@ impl Context<'_> {
         match self.view.emit(effect) {
             Ok(()) => {
                 self.has_emitted = true;
+                if self.accesses.is_some() {
+                    tracking::note_effect(self, effect);
+                }
                 let code = Event::New as u8;
                 created.map_or(Ok(()), |key| self.emit(Effect::Event { key, code }))
             }

@@ -62,6 +62,8 @@ pub enum Event {
     New = 55,
     Restore = 56,
     Pfadd = 57,
+    /// FLUSHDB or FLUSHALL, for tracking clients. It names no real key, and no setting reports it to subscribers.
+    Flush = 58,
 }
 
 /// Each event with its name and its class in `notify-keyspace-events`, in the order of the codes.
@@ -123,6 +125,7 @@ const EVENTS: &[(Event, &str, u8)] = &[
     (Event::New, "new", b'n'),
     (Event::Restore, "restore", b'g'),
     (Event::Pfadd, "pfadd", b'$'),
+    (Event::Flush, "flush", 0),
 ];
 
 impl Event {

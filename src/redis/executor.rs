@@ -231,7 +231,7 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
 
 /// Runs one command of a transaction. A blocking command does not wait there.
 fn run_queued(cx: &mut Context<'_>, words: &[Bytes]) -> Result<Reply, Error> {
-    let reply = cx.run(table::find(words)?, words);
+    let reply = cx.run(table::find(words).or_else(|unknown| crate::tracking::find(words, unknown))?, words);
     cx.blocked = None;
     reply
 }

@@ -48,6 +48,7 @@ pub mod table;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod tracking;
 
 pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
 pub use commands::keyspace::{ScanOptions, check_flush, cursor_after};

@@ -20,10 +20,11 @@ use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::Removal;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
-use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
+use synod_proto::kv::{Answer, Done, Op, Page, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::spec::is;
+use synod_redis::tracking::FLUSHED;
 use synod_redis::{ScanOptions, check_flush, cursor_after, database};
 
 /// Most bytes of keys in the answer of KEYS.
@@ -59,6 +60,8 @@ enum Kind {
     Flush {
         ranges: Ranges,
         current: Option<Removal>,
+        /// Whether tracking clients have yet to be told, which is the last request.
+        must_announce: bool,
     },
 }
 
@@ -140,7 +143,7 @@ impl Task {
                 Kind::Random { pages: Pages::new(db, b""), rng: Rng::with_seed(seed), seen: 0, chosen: None }
             }
             "dbsize" => Kind::Count { ranges, current: None, keys: 0 },
-            _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None })?,
+            _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None, must_announce: has_types })?,
         });
         task.begin_next_range();
         Ok(task)
@@ -157,6 +160,11 @@ impl Task {
                 Some(RequestOp::Query(Query::Range(Range { content, limit: 1, ..other_databases() })))
             }
             Kind::Count { current, .. } => current.as_ref()?.next_op(),
+            Kind::Flush { .. } if self.is_announcing() => {
+                let body = Body::Transaction { watched: Vec::new(), commands: vec![vec![FLUSHED.name.into()]] };
+                let program = Program { units: vec![RedisUnit { db: 0, body }], ..Program::default() };
+                Some(RequestOp::Write(Op::Program(program.encode())))
+            }
             Kind::Flush { current, .. } => current.as_ref()?.next_op(),
         }
     }
@@ -182,6 +190,7 @@ impl Task {
             Kind::Flush { current: Some(removal), .. } => {
                 removal.receive(Served::Done(done)).map_err(|_| Unexpected)?
             }
+            Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Count { ranges, .. } | Kind::Flush { ranges, .. } => {
                 *ranges =
                     Ranges::Known(if page_of(done)?.count == 0 { vec![Range::default()] } else { first_database() });
@@ -200,9 +209,14 @@ impl Task {
                 *keys += current.take().and_then(|count| count.into_count()).map_or(0, |(keys, _)| keys);
                 *current = ranges.pop().map(|range| Box::new(Count::new(range)));
             }
-            Kind::Flush { ranges: Ranges::Known(ranges), current } => *current = ranges.pop().map(Removal::new),
+            Kind::Flush { ranges: Ranges::Known(ranges), current, .. } => *current = ranges.pop().map(Removal::new),
             _ => {}
         }
+    }
+
+    /// Whether all keys are deleted, so that the command has succeeded even if its last request fails.
+    pub(crate) fn is_announcing(&self) -> bool {
+        matches!(&self.0, Kind::Flush { ranges: Ranges::Known(left), current: None, must_announce: true } if left.is_empty())
     }
 
     /// Bytes of the keys in memory.

@@ -143,7 +143,8 @@ impl Shared {
             || !self.killed.is_empty()
             || self.subscribers.is_behind(state)
             || self.subscribers.exchange.is_due(self.now)
-            || self.trackers.is_behind(state)
+            || !self.tracking.is_empty()
+                && (self.trackers.is_behind(state) || self.trackers.flushes_after != state.applied())
             || self.waiters.is_due(state)
     }
 
@@ -161,7 +162,13 @@ impl Shared {
         if self.subscribers.exchange.is_due(self.now) {
             noticed.extend(self.exchange_counts());
         }
-        noticed.extend(self.trackers.advance(state));
+        if !self.tracking.is_empty() {
+            if self.trackers.take_flush(state) {
+                self.tracking.iter().for_each(|connection| self.trackers.invalidate_all(*connection));
+                noticed.extend(&self.tracking);
+            }
+            noticed.extend(self.trackers.advance(state));
+        }
         if self.waiters.is_due(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }

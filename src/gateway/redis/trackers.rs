@@ -8,8 +8,10 @@
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use synod_engine::kv::State;
+use synod_engine::kv::{State, What};
+use synod_paxos::Slot;
 use synod_redis::database;
+use synod_redis::event::Event;
 
 /// A turn goes on to no further change after this many look-ups and matches.
 const TURN_WORK_MAX: usize = 50_000;
@@ -19,8 +21,8 @@ const STALE_BYTES_MAX: usize = 1 << 20;
 /// What a client must drop from its cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stale {
-    /// These stored keys, and the memory that they take here.
-    Keys(BTreeSet<Bytes>, usize),
+    /// These stored keys, and the memory that they take here. A key that has changed only once has that change's revision.
+    Keys(BTreeMap<Bytes, Option<u64>>, usize),
     Everything,
 }
 
@@ -44,27 +46,34 @@ pub(super) struct Trackers {
     /// The changes up to this revision were handled, and this many after it.
     position: (u64, usize),
     stale: BTreeMap<u64, Stale>,
+    /// The new interests that began before `position`, perhaps.
+    late: BTreeMap<Bytes, Connections>,
+    /// The changes after `position` that a connection with NOLOOP has made itself, by revision and connection.
+    own_changes: BTreeMap<(u64, u64), BTreeSet<Bytes>>,
+    /// The flushes up to this slot were announced. It is valid while a connection tracks.
+    pub(super) flushes_after: Slot,
     /// The open connections that were named by REDIRECT.
     pub(super) targets: BTreeSet<u64>,
 }
 
 impl Stale {
-    fn add(&mut self, key: &[u8]) {
-        if let Stale::Keys(keys, bytes) = self
-            && !keys.contains(key)
-        {
-            keys.insert(Bytes::copy_from_slice(key));
-            *bytes += size_of::<Bytes>() + key.len();
-            if *bytes > STALE_BYTES_MAX {
-                *self = Stale::Everything;
-            }
+    fn add(&mut self, key: &[u8], revision: Option<u64>) {
+        let Stale::Keys(keys, bytes) = self else { return };
+        if let Some(only) = keys.get_mut(key) {
+            *only = only.filter(|_| *only == revision);
+            return;
+        }
+        keys.insert(Bytes::copy_from_slice(key), revision);
+        *bytes += size_of::<Bytes>() + key.len();
+        if *bytes > STALE_BYTES_MAX {
+            *self = Stale::Everything;
         }
     }
 }
 
 impl Default for Stale {
     fn default() -> Stale {
-        Stale::Keys(BTreeSet::new(), 0)
+        Stale::Keys(BTreeMap::new(), 0)
     }
 }
 
@@ -101,7 +110,30 @@ impl Trackers {
 
     /// Notes a key that is stale, or will be by the time that the connection is told.
     pub(super) fn invalidate(&mut self, connection: u64, key: &[u8]) {
-        self.stale.entry(connection).or_default().add(key);
+        self.stale.entry(connection).or_default().add(key, None);
+    }
+
+    /// Also reports the changes after `since` that were handled before the connection's interest in this key was added.
+    pub(super) fn look_back(&mut self, connection: u64, key: Bytes, since: u64) {
+        self.late.entry(key).or_default().entry(connection).or_insert(since);
+    }
+
+    /// Does not report the change of a key in this revision to the connection that has made it.
+    pub(super) fn skip_own_change(&mut self, connection: u64, key: &Bytes, revision: u64) {
+        if let Some(Stale::Keys(keys, _)) = self.stale.get_mut(&connection)
+            && keys.get(key) == Some(&Some(revision))
+        {
+            keys.remove(key);
+        } else if revision > self.position.0 {
+            self.own_changes.entry((revision, connection)).or_default().insert(key.clone());
+        }
+    }
+
+    /// Whether the keys were flushed since the last call, or that cannot be ruled out.
+    pub(super) fn take_flush(&mut self, state: &State) -> bool {
+        let is_flush = |what: &What| matches!(what, What::Event { code, .. } if *code == Event::Flush as u8);
+        let notices = state.notices_after(std::mem::replace(&mut self.flushes_after, state.applied()));
+        notices.is_none_or(|mut notices| notices.any(|notice| is_flush(&notice.what)))
     }
 
     pub(super) fn invalidate_all(&mut self, connection: u64) {
@@ -115,7 +147,30 @@ impl Trackers {
 
     /// Whether the state may have changes that were not handled.
     pub(super) fn is_behind(&self, state: &State) -> bool {
-        !self.is_empty() && self.position.0 != state.revision()
+        !self.is_empty() && (self.position.0 != state.revision() || !self.late.is_empty())
+    }
+
+    fn check_late_interests(&mut self, state: &State) {
+        let mut late = std::mem::take(&mut self.late);
+        late.iter_mut().for_each(|(key, connections)| {
+            connections.retain(|connection, _| self.keys.get(key).is_some_and(|all| all.contains_key(connection)));
+        });
+        let Some(after) = late.values().flat_map(Connections::values).min() else { return };
+        let Some(changes) = state.changes_after(*after) else {
+            return late.values().flat_map(Connections::keys).for_each(|connection| self.invalidate_all(*connection));
+        };
+        for change in changes {
+            let connections = late.get(change.key()).into_iter().flatten();
+            for (connection, _) in connections.filter(|(_, since)| change.revision() > **since) {
+                self.report(*connection, change.key(), change.revision());
+            }
+        }
+    }
+
+    fn report(&mut self, connection: u64, key: &[u8], revision: u64) {
+        if !self.own_changes.get(&(revision, connection)).is_some_and(|keys| keys.contains(key)) {
+            self.stale.entry(connection).or_default().add(key, Some(revision));
+        }
     }
 
     /// Handles the next changes, and returns the connections that must [`take`](Self::take) something.
@@ -123,6 +178,7 @@ impl Trackers {
         if !self.is_behind(state) {
             return Vec::new();
         }
+        self.check_late_interests(state);
         let (after, handled) = std::mem::replace(&mut self.position, (state.revision(), 0));
         let Some(changes) = state.changes_after(after) else {
             let all = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
@@ -131,6 +187,7 @@ impl Trackers {
         };
         // One revision can have any number of changes, so a turn may end within it.
         let (mut work, mut position, mut revision) = (0, (after, handled), None);
+        let mut concerned = Vec::new();
         for change in changes.skip(handled) {
             if let Some(last) = revision.replace(change.revision()).filter(|last| *last < change.revision()) {
                 position = (last, 0);
@@ -141,13 +198,13 @@ impl Trackers {
             }
             let by_prefix = matching(&self.prefixes, database::split(change.key()).1);
             for (connection, since) in self.keys.get(change.key()).into_iter().chain(by_prefix).flatten() {
-                if change.revision() > *since {
-                    self.stale.entry(*connection).or_default().add(change.key());
-                }
+                concerned.extend((change.revision() > *since).then_some(*connection));
                 work += 1;
             }
+            concerned.drain(..).for_each(|connection| self.report(connection, change.key(), change.revision()));
             (work, position.1) = (work + 1, position.1 + 1);
         }
+        self.own_changes.retain(|(revision, _), _| *revision > self.position.0);
         self.stale.keys().copied().collect()
     }
 }

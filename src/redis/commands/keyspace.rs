@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::error::{self, Error};
 use crate::layout::type_name;
 use crate::number::integer;
-use crate::reply::{OK, Reply};
+use crate::reply::Reply;
 use crate::spec::{NO_KEY, READ, Spec, WRITE, is, spec};
 use crate::{database, glob};
 use bytes::Bytes;
@@ -176,5 +176,5 @@ fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -
             }
         }
     }
-    Ok(OK)
+    crate::tracking::announce_flush(cx)
 }

@@ -64,6 +64,10 @@ impl Blocked {
         2 * self.command.bytes()
     }
 
+    pub(super) fn is_write(&self) -> bool {
+        self.command.spec.is_write()
+    }
+
     pub(super) fn note_revision(&mut self, outcome: &Outcome) {
         if let Outcome::Done(Served::Done(done)) = outcome {
             self.revision = done.revision;
@@ -169,6 +173,9 @@ impl Session {
     fn attempt(&mut self, context: &mut Context<'_>) -> Option<Ask> {
         let blocked = self.blocked.as_mut()?;
         (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
+        if let Some(tracking) = self.tracking.as_mut().filter(|_| !blocked.command.spec.is_write()) {
+            tracking.on_command(&blocked.command, self.db, context);
+        }
         self.batch.push(self.db, blocked.command.clone());
         self.pending.push_back(Pending::Attempt);
         self.begin_batch(context)

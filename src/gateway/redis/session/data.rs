@@ -1,5 +1,6 @@
 //! Data commands: how they form batches, and how their replies are written in order.
 
+use super::observed::Observed;
 use super::transaction::Slot;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
 use crate::redis::channels::Topic;
@@ -23,6 +24,8 @@ pub(super) enum Pending {
     Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
+    /// A command or transaction that reports its keys.
+    Observed(Box<Observed>),
     /// A command that runs as several units.
     Split(Box<Split>),
     /// An attempt of the blocked command.
@@ -77,11 +80,8 @@ impl Session {
         if let Err(error) = scripts::resolve(&mut command, context) {
             return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
         }
-        if let Some(tracking) = &mut self.tracking
-            && self.transaction.is_none()
-            && !blocking::may_block(&command)
-        {
-            tracking.on_command(&command, self.db, context);
+        if self.tracking.is_some() && self.transaction.is_none() && self.track_command(&command, context) {
+            return None;
         }
         if self.transaction.is_some() {
             self.queue_data(command, context);
@@ -207,6 +207,9 @@ impl Session {
                 let reply = self.committed(slots, replies, context);
                 self.write(&reply, context);
             }
+            (Some(Pending::Observed(observed)), Ended::Program(program::Outcome::Committed(replies))) => {
+                self.end_observed(*observed, replies, context)
+            }
             (Some(Pending::Publish(channel)), Ended::Program(program::Outcome::Reply(reply))) => {
                 match receivers(&channel, &reply, context) {
                     Some(count) => self.write(&count, context),
@@ -235,7 +238,7 @@ impl Session {
         self.write(&reply, context);
     }
 
-    fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
+    pub(super) fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
         if let Some(error) = reply.strip_prefix(b"-") {
             self.note_error(error, context);
             if let Some(why) = error.strip_prefix(b"NOPERM ") {
@@ -259,6 +262,11 @@ impl Session {
         self.pipeline.has_changed_keys |= task.has_changed_keys();
         match received {
             Ok(()) => self.go_on_keyspace(task, context),
+            // Tracking clients still hear of each key.
+            Err(_) if task.is_announcing() => {
+                self.reply(&crate::redis::resp::reply::OK, context);
+                None
+            }
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 self.reply(&error.into(), context);

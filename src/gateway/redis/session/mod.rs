@@ -6,7 +6,8 @@
 //!
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
 //! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
-//! * `tracking`: the keys that the client has cached. `peers`: commands that concern all nodes.
+//! * `tracking`: the keys that the client has cached. `observed`: units that report theirs.
+//! * `peers`: commands that concern all nodes.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
 //! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
@@ -19,6 +20,7 @@ mod context;
 mod data;
 mod failure;
 mod info;
+mod observed;
 mod other_ports;
 mod peers;
 mod pubsub;

@@ -192,22 +192,25 @@ impl Session {
 
     /// Tells the client which cached keys have changed, unless the reply to a read may still be due.
     pub(super) fn invalidate(&mut self, context: &mut Context<'_>) {
-        let Some(tracking) = self.tracking.as_mut().filter(|_| self.batch.is_empty() || self.blocked.is_some()) else {
+        let may_tell = || self.batch.is_empty() || self.blocked.as_ref().is_some_and(|blocked| blocked.is_write());
+        let Some(tracking) = self.tracking.as_mut().filter(|_| may_tell()) else {
             return;
         };
-        let Some(keys) = tracking.take_stale(context) else { return };
-        match tracking.redirect().filter(|target| *target != self.id) {
-            Some(target) if context.shared.trackers.targets.contains(&target) => {
-                context.shared.signal(target, Signal::Invalidate(keys));
+        tracking.has_observed = false;
+        let redirect = tracking.redirect();
+        for keys in tracking.take_stale(context) {
+            match redirect {
+                Some(target) if target == self.id => self.push_invalidation(keys, context),
+                Some(target) if context.shared.trackers.targets.contains(&target) => {
+                    context.shared.signal(target, Signal::Invalidate(keys));
+                }
+                _ if self.protocol == Protocol::Resp2 => {}
+                Some(target) if self.keeps_up(0, context) => {
+                    let message = vec![Reply::text("tracking-redir-broken"), Reply::Number(target as i64)];
+                    self.push(&Reply::Push(message), context);
+                }
+                _ => self.push_invalidation(keys, context),
             }
-            _ if self.protocol == Protocol::Resp2 => {}
-            Some(target) if self.keeps_up(0, context) => {
-                self.push(
-                    &Reply::Push(vec![Reply::text("tracking-redir-broken"), Reply::Number(target as i64)]),
-                    context,
-                );
-            }
-            _ => self.push_invalidation(keys, context),
         }
     }
 

@@ -10,6 +10,7 @@ mod programs;
 mod pubsub;
 mod rights;
 mod tracking;
+mod tracking_model;
 
 use super::*;
 use crate::access::{Identity, SecretHash};

@@ -3,7 +3,8 @@
 //! `cached-read-is-invalidated`: If a key changes after a tracked read, the client gets an invalidation after the read's
 //! reply, or the connection ends. A read may run at the leader, so this node can apply a later change before the reply
 //! arrives. Therefore a key is tracked before its read is sent, and invalidations wait while replies are due. One that is
-//! too cautious only costs the client a read.
+//! too cautious only costs the client a read. The keys of a script are known only from its reply, so the node then looks for
+//! changes after that reply's revision.
 //!
 //! Not here: finding the keys that have changed (`redis::trackers`).
 
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_redis::database;
+use synod_redis::tracking::Access;
 
 /// Maximum memory of the keys of a connection. Beyond it, the client is told to drop its cache.
 const BYTES_MAX: usize = 16 << 20;
@@ -39,6 +41,8 @@ pub(super) struct Tracking {
     pub(super) is_exception: bool,
     /// The latest revision of a reply. Later reads see it, even if this node has yet to apply it.
     pub(super) revision_seen: u64,
+    /// Whether the batch may have an observed unit.
+    pub(super) has_observed: bool,
 }
 
 impl Tracking {
@@ -56,6 +60,9 @@ impl Tracking {
             prefixes.push(Bytes::new());
         }
         context.shared.trackers.targets.extend(options.redirect);
+        if context.shared.tracking.is_empty() {
+            context.shared.trackers.flushes_after = context.node.position().slot;
+        }
         context.shared.tracking.insert(connection);
         let tracking = tracking.get_or_insert_default();
         (tracking.connection, tracking.options) = (connection, options);
@@ -79,6 +86,20 @@ impl Tracking {
         self.options.redirect
     }
 
+    pub(super) fn is_broadcast(&self) -> bool {
+        self.options.is_broadcast
+    }
+
+    pub(super) fn is_no_loop(&self) -> bool {
+        self.options.is_no_loop
+    }
+
+    /// Whether the client caches what the next command or transaction reads.
+    pub(super) fn caches_next(&self) -> bool {
+        let TrackingOptions { is_broadcast, is_opt_in, is_opt_out, .. } = self.options;
+        !is_broadcast && if self.is_exception { !is_opt_out } else { !is_opt_in }
+    }
+
     /// Checks CLIENT CACHING.
     pub(super) fn check_caching(tracking: Option<&Tracking>, is_yes: bool) -> Result<(), Error> {
         Err(Error::new(match tracking.map(|tracking| &tracking.options) {
@@ -100,8 +121,7 @@ impl Tracking {
     /// The keys of a write are invalidated now. So the client hears of its own change right behind the reply, even if this
     /// node applies it later.
     pub(super) fn on_command(&mut self, command: &RedisCommand, db: u8, context: &mut Context<'_>) {
-        let TrackingOptions { is_broadcast, is_opt_in, is_opt_out, is_no_loop, .. } = self.options;
-        let is_cached = !is_broadcast && if self.is_exception { !is_opt_out } else { !is_opt_in };
+        let (is_cached, is_no_loop) = (self.caches_next(), self.options.is_no_loop);
         for named in command.spec.keys(&command.words) {
             // This is a copy, which does not keep the input in memory.
             let key = Bytes::from([database::prefix(db), &named.key[..named.key.len().min(KEY_BYTES_MAX)]].concat());
@@ -123,6 +143,29 @@ impl Tracking {
         }
     }
 
+    /// Tracks the keys that an observed unit has read, as of its reply. `None`: they were too many to report.
+    pub(super) fn on_report(&mut self, accesses: Option<Vec<Access<'_>>>, is_cached: bool, context: &mut Context<'_>) {
+        let (connection, revision, is_no_loop) = (self.connection, self.revision_seen, self.options.is_no_loop);
+        if accesses.is_none() && is_cached {
+            context.shared.trackers.invalidate_all(connection);
+        }
+        for access in accesses.into_iter().flatten() {
+            let key = Bytes::copy_from_slice(access.key);
+            let interest = Interest::Key(key.clone());
+            let (was_tracked, is_tracked) = (self.interests.contains(&interest), is_cached && access.was_read);
+            let trackers = &mut context.shared.trackers;
+            if !is_no_loop && (was_tracked && access.was_changed || is_tracked && access.was_changed_after_read) {
+                trackers.invalidate(connection, &key);
+            } else if is_no_loop && access.was_changed && (was_tracked || self.options.is_broadcast) {
+                trackers.skip_own_change(connection, &key, revision);
+            }
+            if is_tracked && !was_tracked {
+                trackers.look_back(connection, key, revision);
+                self.add(interest, context);
+            }
+        }
+    }
+
     fn add(&mut self, interest: Interest, context: &mut Context<'_>) {
         if self.interests.contains(&interest) {
             return;
@@ -137,17 +180,21 @@ impl Tracking {
         self.interests.insert(interest);
     }
 
-    /// Takes the keys that the client must drop: an array, or null for all. They are not tracked any more, so no reply of
-    /// a read may be due.
-    pub(super) fn take_stale(&mut self, context: &mut Context<'_>) -> Option<Reply> {
-        let (forgotten, reply): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection)? {
-            Stale::Everything if self.options.is_broadcast => (Vec::new(), Some(Reply::Null)),
-            Stale::Everything => (self.interests.iter().cloned().collect(), Some(Reply::Null)),
-            Stale::Keys(keys, _) => {
+    /// Takes the keys that the client must drop: for each message an array, or null for all. They are not tracked any more,
+    /// so no reply of a read may be due.
+    pub(super) fn take_stale(&mut self, context: &mut Context<'_>) -> Vec<Reply> {
+        let (forgotten, messages): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection) {
+            None => return Vec::new(),
+            Some(Stale::Everything) if self.options.is_broadcast => (Vec::new(), vec![Reply::Null]),
+            Some(Stale::Everything) => (self.interests.iter().cloned().collect(), vec![Reply::Null]),
+            Some(Stale::Keys(keys, _)) => {
                 let is_shown = |key: &&Bytes| !self.options.is_broadcast || context.judge(Right::Read(key)).is_ok();
                 let name = |key: &Bytes| Reply::Bulk(key.slice_ref(database::split(key).1));
-                let names: Vec<Reply> = keys.iter().filter(is_shown).map(name).collect();
-                (keys.into_iter().map(Interest::Key).collect(), (!names.is_empty()).then_some(Reply::Array(names)))
+                let names: Vec<Reply> = keys.keys().filter(is_shown).map(name).collect();
+                // Without BCAST, clients read only the first key of a message.
+                let messages = names.chunks(if self.options.is_broadcast { usize::MAX } else { 1 });
+                let messages = messages.map(|names| Reply::Array(names.to_vec())).collect();
+                (keys.into_keys().map(Interest::Key).collect(), messages)
             }
         };
         for interest in forgotten {
@@ -156,7 +203,7 @@ impl Tracking {
                 self.bytes -= bytes_of(&interest);
             }
         }
-        reply
+        messages
     }
 
     /// The reply to CLIENT GETREDIR.

@@ -327,11 +327,12 @@ impl Session {
             let reply = self.committed(slots, Vec::new(), context);
             self.reply(&reply, context);
         } else {
-            if let Some(tracking) = &mut self.tracking {
-                tracking.on_transaction(&commands, self.db, context);
+            if self.tracking.is_some() && self.track_transaction(&commands, context) {
+                self.push_observed(commands, Some(slots));
+            } else {
+                self.batch.push_transaction(self.db, commands, &self.watched);
+                self.pending.push_back(Pending::Transaction(slots));
             }
-            self.batch.push_transaction(self.db, commands, &self.watched);
-            self.pending.push_back(Pending::Transaction(slots));
             if is_watching || has_local_commands {
                 ask = self.begin_batch(context);
             }

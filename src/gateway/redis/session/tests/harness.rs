@@ -155,8 +155,8 @@ pub(super) struct Client {
     pub(super) is_memory_full: bool,
     /// Its node has not applied the upgrade, and has not heard of it.
     pub(super) is_behind: bool,
-    input: BytesMut,
-    out: Vec<u8>,
+    pub(super) input: BytesMut,
+    pub(super) out: Vec<u8>,
 }
 
 impl Client {

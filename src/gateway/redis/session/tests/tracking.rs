@@ -145,3 +145,72 @@ fn the_changes_of_one_revision_are_spread_over_turns() {
     let heard = [(); 2].map(|()| clients[0].listen(&mut store)).join(" ");
     assert_eq!(heard.matches("key").count(), 1_000);
 }
+
+#[test]
+fn without_bcast_each_invalidation_names_one_key() {
+    let mut store = Store::new();
+    let mut client = caching(&mut store, "");
+    client.talk(&mut store, "MGET a k");
+    assert_eq!(after("MSET a 1 k 1", &mut client, &mut store), format!(">2 $10 invalidate *1 $1 a {K}"));
+}
+
+#[test]
+fn a_resp2_client_can_redirect_its_invalidations_to_itself() {
+    let (mut store, mut client) = (Store::new(), Client::numbered(2));
+    client.talk(&mut store, "CLIENT TRACKING ON REDIRECT 2 BCAST | SUBSCRIBE __redis__:invalidate");
+    assert_eq!(after("SET k 1", &mut client, &mut store), "*3 $7 message $20 __redis__:invalidate *1 $1 k");
+}
+
+#[test]
+fn every_flush_is_announced_to_tracking_clients_and_to_no_subscriber() {
+    let (mut store, mut subscriber) = (Store::new(), Client::numbered(3));
+    let mut client = caching(&mut store, "");
+    subscriber.talk(&mut store, "PSUBSCRIBE *");
+    for flush in ["FLUSHALL", "SELECT 2 | FLUSHDB", "MULTI | FLUSHDB | EXEC", "EVAL \"redis.call('flushall')\" 0"] {
+        assert_eq!(after(flush, &mut client, &mut store), EVERYTHING, "{flush}");
+        assert_eq!(subscriber.listen(&mut store), "");
+    }
+}
+
+#[test]
+fn a_script_tracks_the_keys_that_it_reads_whichever_it_declares() {
+    let mut store = Store::new();
+    let mut client = caching(&mut store, "");
+    for (call, reply) in [
+        ("EVAL \"return redis.call('exists', 'k')\" 1 a", ":0"),
+        ("EVAL_RO \"return redis.call('exists', 'k')\" 1 a", ":1"),
+        ("EVAL \"#!lua flags=no-writes\\nreturn redis.call('exists', 'k')\" 0", ":1"),
+        ("EVAL \"redis.call('set', 'k', 1) return redis.call('exists', 'k')\" 1 k", ":1"),
+        ("EVAL \"redis.call('get', 'k') return redis.call('setnx', 'k', 2)\" 1 k", ":0"),
+        ("MULTI | EVAL \"return redis.call('exists', 'k')\" 0 | PING | EXEC", "+OK +QUEUED +QUEUED *2 :1 +PONG"),
+    ] {
+        assert_eq!(client.talk(&mut store, call), reply);
+        assert_eq!(after("MSET a 1 k 1", &mut client, &mut store), K, "{call}");
+    }
+    assert_eq!(client.talk(&mut store, "EVAL \"redis.call('get', 'k') redis.call('del', 'k')\" 0"), format!("_ {K}"));
+    let many = "EVAL \"for n = 1, 1100 do redis.call('get', string.rep('x', 1000) .. n) end\" 0";
+    assert_eq!(client.talk(&mut store, many), format!("_ {EVERYTHING}"));
+    assert!(client.talk(&mut store, "synod.report").starts_with("-ERR unknown command"));
+}
+
+#[test]
+fn with_noloop_a_client_hears_only_of_the_changes_of_others() {
+    for options in ["NOLOOP", "NOLOOP BCAST"] {
+        let mut store = Store::new();
+        let mut client = caching(&mut store, options);
+        let renewal = "EVAL \"redis.call('incr', 'k') return redis.call('exists', 'k')\" 0";
+        for line in [renewal, renewal, "SET k 5", "MULTI | INCR k | EXEC"] {
+            assert!(!client.talk(&mut store, line).contains("invalidate"), "{options}: {line}");
+        }
+        assert_eq!(after("DEL k", &mut client, &mut store), K);
+    }
+}
+
+#[test]
+fn a_blocked_read_is_tracked() {
+    let mut store = Store::new();
+    let mut client = caching(&mut store, "");
+    Client::new().talk(&mut store, "XADD k * f v");
+    client.talk(&mut store, "XREAD BLOCK 0 STREAMS k 0");
+    assert_eq!(after("DEL k", &mut client, &mut store), K);
+}

@@ -1,0 +1,92 @@
+//! The units of a tracking connection whose words do not show which keys they read or change.
+//!
+//! Such a unit is *observed*: it runs as a transaction that ends with a [report](synod_redis::tracking) of its keys. This concerns
+//! scripts, and writes whose own invalidations NOLOOP leaves out. It also concerns a write behind an observed unit, because all
+//! units of a request share a revision, and only the reports show their order.
+//!
+//! Not here: what the connection then tracks (`tracking`).
+
+use super::data::Pending;
+use super::transaction::Slot;
+use super::{Context, Session, blocking, scripts};
+use crate::redis::keyspace;
+use crate::redis::run::{RedisCommand, Split};
+use bytes::Bytes;
+use synod_proto::versions::Capability;
+use synod_redis::spec::Spec;
+use synod_redis::tracking::{Access, OBSERVE, REPORT};
+
+/// What is needed for the reply of an observed unit.
+#[derive(Debug)]
+pub(super) struct Observed {
+    /// `None`: the client has sent one command.
+    slots: Option<Vec<Slot>>,
+    is_cached: bool,
+}
+
+impl Session {
+    /// Tracks the keys of a command outside a transaction. Returns whether it has added it to the batch as an observed unit.
+    #[cold]
+    pub(super) fn track_command(&mut self, command: &RedisCommand, context: &mut Context<'_>) -> bool {
+        if blocking::may_block(command) {
+            return false; // each attempt is tracked
+        }
+        let is_one_unit = !keyspace::is_paged(command) && Split::of(command, true).is_none();
+        let is_observed = is_one_unit && self.must_observe(command, context);
+        match &mut self.tracking {
+            Some(tracking) if !is_observed => tracking.on_command(command, self.db, context),
+            _ => self.push_observed(vec![command.clone()], None),
+        }
+        is_observed
+    }
+
+    /// Tracks the keys of a transaction. Returns whether it must be observed instead.
+    #[cold]
+    pub(super) fn track_transaction(&mut self, commands: &[RedisCommand], context: &mut Context<'_>) -> bool {
+        let is_observed = commands.iter().any(|command| self.must_observe(command, context));
+        if let Some(tracking) = self.tracking.as_mut().filter(|_| !is_observed) {
+            tracking.on_transaction(commands, self.db, context);
+        }
+        is_observed
+    }
+
+    fn must_observe(&self, command: &RedisCommand, context: &Context<'_>) -> bool {
+        let Some(tracking) = self.tracking.as_ref().filter(|_| Capability::KeyReports.is_in(context.node.version()))
+        else {
+            return false;
+        };
+        let must_report_changes = tracking.is_no_loop() || tracking.has_observed && !self.batch.is_empty();
+        match scripts::is_call(command) {
+            true => !tracking.is_broadcast() || must_report_changes,
+            false => must_report_changes && command.spec.keys(&command.words).iter().any(|named| named.is_written),
+        }
+    }
+
+    pub(super) fn push_observed(&mut self, commands: Vec<RedisCommand>, slots: Option<Vec<Slot>>) {
+        let Some(tracking) = &mut self.tracking else { return };
+        tracking.has_observed = true;
+        let added = |spec: &'static Spec| [RedisCommand { spec, words: vec![spec.name.into()], script: None }];
+        let commands = added(&OBSERVE).into_iter().chain(commands).chain(added(&REPORT)).collect();
+        self.batch.push_transaction(self.db, commands, if slots.is_some() { &self.watched } else { &[] });
+        self.pending.push_back(Pending::Observed(Box::new(Observed { slots, is_cached: tracking.caches_next() })));
+    }
+
+    /// Tracks the reported keys, and writes the reply that the client expects.
+    #[cold]
+    pub(super) fn end_observed(&mut self, observed: Observed, replies: Vec<Bytes>, context: &mut Context<'_>) {
+        let (replies, report) = match &replies[..] {
+            [_, replies @ .., report] => (replies, &report[..]),
+            _ => (&[][..], &[][..]),
+        };
+        if let Some(tracking) = &mut self.tracking {
+            tracking.on_report(Access::all_of(report), observed.is_cached, context);
+        }
+        match (observed.slots, replies) {
+            (None, [reply]) => self.write_encoded(reply, context),
+            (slots, _) => {
+                let reply = self.committed(slots.unwrap_or_default(), replies.to_vec(), context);
+                self.write(&reply, context);
+            }
+        }
+    }
+}
