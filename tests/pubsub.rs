@@ -103,6 +103,48 @@ fn a_node_that_cannot_know_all_subscribers_says_so() {
     assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :1");
 }
 
+#[test]
+fn clients_are_listed_unblocked_and_killed_at_other_nodes() {
+    let (mut cluster, [leader, one, other]) = healthy(3, 4);
+    let worker = cluster.connect(one, Port::Redis);
+    let id = talk(&mut cluster, worker, "CLIENT SETNAME worker | CLIENT ID").unwrap().replace("+OK :", "");
+    assert!(id.len() == 12 && id.starts_with(&one.0.to_string()), "client-ids-are-unique: {id}");
+    // Their lines take more than one answer.
+    for _ in 0..20 {
+        ask(&mut cluster, leader, &format!("CLIENT SETNAME {}", "x".repeat(60_000)));
+    }
+    cluster.send(worker, b"BLPOP jobs 0\n");
+    for lines in ["CLIENT LIST", "MULTI | CLIENT LIST TYPE normal | EXEC"] {
+        let list = ask(&mut cluster, other, lines);
+        assert_eq!([" name=worker ", " name=xxx"].map(|name| list.matches(name).count()), [1, 20], "{lines}");
+    }
+    assert_eq!(ask(&mut cluster, other, &format!("CLIENT LIST ID {id}")).matches("id=").count(), 1);
+    assert!(ask(&mut cluster, other, &format!("CLIENT TRACKING ON REDIRECT {id}")).ends_with("to the same node"));
+    assert_eq!(ask(&mut cluster, other, &format!("CLIENT UNBLOCK {id}")), ":1");
+    assert_eq!(talk(&mut cluster, worker, "").unwrap(), "*-1");
+
+    let watching = ask(&mut cluster, other, &format!("WATCH k | MULTI | CLIENT KILL ID {id} | EXEC"));
+    assert!(watching.ends_with("send it on its own"), "{watching}");
+    ask(&mut cluster, other, "CLIENT KILL TYPE normal");
+    assert!(cluster.is_open(worker));
+    assert_eq!(ask(&mut cluster, other, &format!("CLIENT KILL ID {id} | CLIENT KILL ID {id}")), ":1 :0");
+    assert!(!cluster.is_open(worker));
+}
+
+/// `no-partial-answer`
+#[test]
+fn a_list_that_would_lack_a_busy_node_is_an_error() {
+    for command in ["CLIENT LIST", "SLOWLOG LEN", "CLIENT KILL ADDR 10.0.0.1:1"] {
+        let (mut cluster, [_, busy, other]) = healthy(3, 5);
+        cluster.pause(busy, 2 * SECOND);
+        let refusal = format!("-TRYAGAIN node {} does not answer, so the reply would be incomplete", busy.0);
+        assert_eq!(ask(&mut cluster, other, command), refusal);
+        cluster.kill(busy);
+        cluster.run_for(SECOND);
+        assert!(!ask(&mut cluster, other, command).starts_with('-'), "{command}");
+    }
+}
+
 /// Brings a fault, and returns how long it should last.
 fn fault(cluster: &mut Scenario, rng: &mut Rng) -> Duration {
     let mut nodes = cluster.ids();

@@ -15,6 +15,7 @@ use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
 use crate::protocols::{self, Requester, Room, binary};
+use crate::redis::connection::describe_clients;
 use crate::redis::questions::Question;
 use crate::session::Session;
 use crate::shared::Shared;
@@ -79,6 +80,11 @@ impl Gateway {
     /// Sets the size limit of a Redis command, transaction or script.
     pub fn set_redis_bytes(&mut self, bytes: usize) {
         self.shared.redis.shared.unit_bytes = Some(bytes);
+    }
+
+    /// Sets how INFO reads the figures of the process.
+    pub fn set_process(&mut self, read: fn() -> crate::redis::shared::Process) {
+        self.shared.redis.shared.process = Some(read);
     }
 
     /// Sets the addresses of `--join`, for `config` and for the host names that HTTP requests may use.
@@ -482,7 +488,8 @@ impl Gateway {
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
         if let Some(question) = Question::parse(line) {
             self.shared.redis.shared.on_time(now);
-            let frame = Frame::DebugReply { text: self.shared.redis.shared.answer(&question) };
+            let clients = || describe_clients(&self.table, self.shared.users.as_ref(), now);
+            let frame = Frame::DebugReply { text: self.shared.redis.shared.answer_with(&question, clients) };
             return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));
         }
         self.run_command(Requester::Peer { connection, request }, line, node, now);

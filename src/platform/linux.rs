@@ -160,6 +160,15 @@ pub fn resident_bytes() -> Option<u64> {
     labelled_bytes(Path::new("/proc/self/status"), "VmRSS:")
 }
 
+/// The CPU time of this process in user mode, and in the kernel.
+pub fn cpu_times() -> Option<[Duration; 2]> {
+    let stat = fs::read("/proc/self/stat").ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    // Fields 14 and 15 of `proc(5)`, in hundredths of a second.
+    let mut ticks = stat.rsplit_once(") ")?.1.split(' ').skip(14 - 3).map(|field| field.parse::<u64>().ok());
+    Some([ticks.next()??, ticks.next()??].map(|ticks| Duration::from_millis(10 * ticks)))
+}
+
 /// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
 pub fn is_signal_ignored(signal: i32) -> bool {
     let process = fs::read("/proc/self/stat").ok().and_then(|stat| parse_stat(&stat));

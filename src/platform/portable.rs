@@ -86,6 +86,11 @@ pub fn resident_bytes() -> Option<u64> {
     None
 }
 
+/// Unknown.
+pub fn cpu_times() -> Option<[Duration; 2]> {
+    None
+}
+
 /// Unknown, so false: `nohup` does not protect a process that handles SIGHUP.
 pub fn is_signal_ignored(_signal: i32) -> bool {
     false

@@ -8,15 +8,23 @@ use bytes::Bytes;
 /// The version of Redis that clients and scripts see. They use the features of that version, and no later ones.
 pub const REDIS_VERSION: &str = "7.2.4";
 /// The section `Replication`.
-pub const REPLICATION: &str = "role:master\nconnected_slaves:0\n";
+pub const REPLICATION: &str =
+    "role:master\nconnected_slaves:0\nmaster_failover_state:no-failover\nrepl_backlog_active:0\n";
 /// The section `Cluster`.
 pub const CLUSTER: &str = "cluster_enabled:0\n";
 
 /// The first lines of the section `Server`.
 pub fn server() -> String {
+    // Redisson takes a server without `os` for Windows.
+    let system = match std::env::consts::OS {
+        "linux" => "Linux",
+        "macos" => "Darwin",
+        other => other,
+    };
     format!(
-        "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\narch_bits:64\n",
+        "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\nos:{system} {}\narch_bits:64\n",
         env!("CARGO_PKG_VERSION"),
+        std::env::consts::ARCH,
     )
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
         Port::Http => Box::new(http::HttpSession::new(true, now)),
         Port::Api => return api::open(shared, client, false, now),
         Port::Redis => Box::new(RedisSession::new(shared, client, now)),
-        Port::Sentinel => Box::new(SentinelSession::new(client, now)),
+        Port::Sentinel => Box::new(SentinelSession::new(shared.config.node, client, now)),
     };
     (port, session)
 }

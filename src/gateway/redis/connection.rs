@@ -50,7 +50,7 @@ impl RedisSession {
         client.buffers.keep_input();
         shared.redis.shared.counts.connections += 1;
         let mut commands = session::Session::new(client.id, client.address(), now);
-        commands.local_address = client.local;
+        (commands.local_address, commands.node) = (client.local, shared.config.node.0);
         RedisSession { commands, cluster: LocalClient::default(), active_at: now, reserved_bytes: None }
     }
 
@@ -253,8 +253,8 @@ impl Session for RedisSession {
 }
 
 impl SentinelSession {
-    pub(crate) fn new(client: &Client, now: Time) -> SentinelSession {
-        SentinelSession(Sentinel::new(client.id, client.address(), now))
+    pub(crate) fn new(node: NodeId, client: &Client, now: Time) -> SentinelSession {
+        SentinelSession(Sentinel::new(client.id, client.address(), now).at_node(node.0))
     }
 }
 
@@ -457,9 +457,13 @@ impl session::Node for NodeView<'_> {
     }
 
     fn other_connections(&self) -> Vec<ClientInfo> {
-        self.others.describe(self.now, &|client| {
-            let user = self.users.and_then(|users| users.user(&client.identity));
-            user.map_or("default", |user| &user.name).into()
-        })
+        describe_clients(self.others, self.users, self.now)
     }
+}
+
+pub(crate) fn describe_clients(clients: &dyn OtherClients, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
+    clients.describe(now, &|client| {
+        let user = users.and_then(|users| users.user(&client.identity));
+        user.map_or("default", |user| &user.name).into()
+    })
 }

@@ -7,6 +7,7 @@
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
 //! * `count_table`, `count_exchange`: the numbers of subscribers, and how nodes keep each other informed of them.
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
+//! * `clients`: the ids of connections, and which of them a CLIENT command concerns.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
 //! * `port`: the figures of the node, and when the ports are open.
 //!
@@ -14,6 +15,7 @@
 
 pub mod channels;
 mod claims;
+mod clients;
 pub mod command;
 pub(crate) mod connection;
 mod count_exchange;

@@ -1,10 +1,11 @@
-//! What a node asks its peers on behalf of a Redis client: scripts, slow commands, and settings that apply to all nodes.
+//! What a node asks its peers on behalf of a Redis client: scripts, clients, slow commands, and settings for all nodes.
 //! It asks for subscribers only if its own totals lack some (`count_exchange`).
 //!
 //! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
 //! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
 
 use super::claims::ClaimList;
+use super::clients::{Action, ClientQuestion};
 use super::notifications::Flags;
 use super::scripts::Scripts;
 use super::slow_log::SlowLogCommand;
@@ -52,6 +53,8 @@ pub enum Question {
     ShardChannels(Bytes),
     /// [`Question::Subscribers`] for shard channels.
     ShardSubscribers(Vec<Bytes>),
+    /// List, close or unblock connections.
+    Clients(ClientQuestion),
 }
 
 impl Question {
@@ -69,6 +72,7 @@ impl Question {
             Question::Claims(list) => ("claims", &[list.encode()][..]),
             Question::ShardChannels(pattern) => ("shard-channels", std::slice::from_ref(pattern)),
             Question::ShardSubscribers(channels) => ("shard-subscribers", &channels[..]),
+            Question::Clients(question) => ("clients", &question.words()[..]),
         };
         let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
         match line.len() <= DEBUG_LINE_BYTES_MAX {
@@ -80,7 +84,12 @@ impl Question {
 
     /// Whether it changes something at the peers.
     pub(super) fn has_effect(&self) -> bool {
-        matches!(self, Question::FlushScripts | Question::Notify(_) | Question::SlowLog(SlowLogCommand::Reset))
+        match self {
+            Question::Clients(question) => !matches!(question.action, Action::List(_)),
+            _ => {
+                matches!(self, Question::FlushScripts | Question::Notify(_) | Question::SlowLog(SlowLogCommand::Reset))
+            }
+        }
     }
 
     /// Whether the reply would be wrong without the answer of a connected peer. A silent peer still carries out a change
@@ -122,6 +131,7 @@ impl Question {
             (b"claims", [list]) => Question::Claims(ClaimList::decode(list)?),
             (b"shard-channels", [pattern]) => Question::ShardChannels(pattern.clone()),
             (b"shard-subscribers", _) => Question::ShardSubscribers(names),
+            (b"clients", _) => Question::Clients(ClientQuestion::parse(&names)?),
             _ => return None,
         })
     }
@@ -132,7 +142,7 @@ impl Question {
         match self {
             Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
             Question::FlushScripts => scripts.clear(),
-            Question::Claims(_) => {} // the waiters take them
+            Question::Claims(_) | Question::Clients(_) => {} // the caller has the waiters and the clients
             Question::SlowLog(command) => answer.extend_from_slice(command.answer(slow_log).as_bytes()),
             Question::Notify(flags) => subscribers.set_flags(*flags),
             _ => {
@@ -220,7 +230,7 @@ pub(super) fn silent_node(answers: &[Bytes]) -> Option<NodeId> {
 }
 
 /// The contents of the answers that are no errors.
-pub(super) fn contents(answers: &[Bytes]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn contents(answers: &[Bytes]) -> impl Iterator<Item = &[u8]> + Clone {
     answers.iter().filter_map(|answer| answer.strip_prefix(b"+"))
 }
 
@@ -242,6 +252,11 @@ mod tests {
             Question::Claims(ClaimList { node: NodeId(2), claims: vec![(7, 30); 256] }),
             Question::ShardChannels("*".into()),
             Question::ShardSubscribers(vec!["x".into()]),
+            Question::Clients(ClientQuestion { user: None, action: Action::List(vec![7, 9]) }),
+            Question::Clients(ClientQuestion {
+                user: Some("a".into()),
+                action: Action::Unblock { id: 7, is_error: true },
+            }),
         ] {
             assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
         }

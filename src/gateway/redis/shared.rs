@@ -1,5 +1,6 @@
 //! What all Redis connections of a node share, and the work that it does for them in each turn.
 
+use super::clients::{self, Action, ClientInfo};
 use super::count_exchange::Stepped;
 use super::error::Error;
 use super::keyspace::Cursors;
@@ -72,9 +73,22 @@ pub struct Shared {
     pub(crate) timeout: Option<Duration>,
     /// `--redis-bytes`; `None`: [`UNIT_BYTES`].
     pub(crate) unit_bytes: Option<usize>,
+    /// Reads the figures of the process. A simulated node has none.
+    pub(crate) process: Option<fn() -> Process>,
     /// Whether the cluster ran programs in the last turn.
     had_programs: bool,
     now: Time,
+}
+
+/// What INFO shows of a node's process. `None`: the system does not report it.
+#[derive(Clone, Copy, Debug)]
+pub struct Process {
+    /// Its id.
+    pub id: u32,
+    /// Its CPU time in user mode, and in the kernel.
+    pub cpu_times: Option<[Duration; 2]>,
+    /// Its resident memory.
+    pub resident_bytes: Option<u64>,
 }
 
 /// Something that has happened to a connection outside its own steps.
@@ -230,10 +244,39 @@ impl Shared {
 
     /// Answers the question of a peer.
     pub fn answer(&mut self, question: &Question) -> Bytes {
+        self.answer_with(question, Vec::new)
+    }
+
+    /// The same at a node with these clients.
+    pub(crate) fn answer_with(&mut self, question: &Question, clients: impl FnOnce() -> Vec<ClientInfo>) -> Bytes {
         if let Question::Claims(list) = question {
             self.waiters.claims.on_list(list);
         }
-        question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log)
+        let Question::Clients(question) = question else {
+            return question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log);
+        };
+        let selected = question.select(clients());
+        let content = match question.action {
+            Action::List(_) => clients::page(&selected),
+            Action::Kill(_) => {
+                self.killed.extend(selected.iter().map(|client| client.connection));
+                selected.len().to_string()
+            }
+            Action::Unblock { is_error, .. } => {
+                selected.iter().filter(|client| self.unblock(client.connection, is_error)).count().to_string()
+            }
+        };
+        format!("+{content}").into()
+    }
+
+    /// CLIENT UNBLOCK. Returns whether the connection is blocked.
+    pub(super) fn unblock(&mut self, connection: u64, is_error: bool) -> bool {
+        let is_blocked = self.blocked.contains(&connection);
+        if is_blocked {
+            let error = is_error.then(|| Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
+            self.signal(connection, Signal::Unblock(error));
+        }
+        is_blocked
     }
 
     fn signal_subscribers(&mut self, signal: &Signal) {

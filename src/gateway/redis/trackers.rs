@@ -82,6 +82,11 @@ impl Trackers {
         self.keys.is_empty() && self.prefixes.is_empty()
     }
 
+    /// The numbers of tracked keys, of pairs of such a key and a connection, and of prefixes.
+    pub(super) fn sizes(&self) -> [usize; 3] {
+        [self.keys.len(), self.keys.values().map(Connections::len).sum(), self.prefixes.len()]
+    }
+
     fn table<'a>(&mut self, interest: &'a Interest) -> (&mut BTreeMap<Bytes, Connections>, &'a Bytes) {
         match interest {
             Interest::Key(key) => (&mut self.keys, key),

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use synod_engine::connections::{Connections, Peer, Role, Security};
 use synod_engine::machine::Machine;
 use synod_gateway::monitor::status::{SecurityStatus, Usage};
+use synod_gateway::redis::shared::Process;
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, Host, Node, SocketCounts};
 use synod_paxos::NodeId;
@@ -73,6 +74,15 @@ impl Server {
             }
         }
         self.actions = actions;
+    }
+}
+
+/// What the INFO of Redis shows of this process.
+pub(super) fn process_figures() -> Process {
+    Process {
+        id: std::process::id(),
+        cpu_times: synod_platform::cpu_times(),
+        resident_bytes: process::resident_bytes(),
     }
 }
 

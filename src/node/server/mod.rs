@@ -169,6 +169,7 @@ impl Server {
         let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
         let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
+        gateway.set_process(host::process_figures);
         listeners.addresses().for_each(|(port, address)| gateway.listening(port, address));
         let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
         connections.demand(config.security());

@@ -51,9 +51,10 @@ pub(in crate::redis) fn count() -> Reply {
     Reply::count(ROOTS.len())
 }
 
-pub(in crate::redis) fn list() -> Reply {
+pub(in crate::redis) fn list(pattern: &[u8]) -> Reply {
     let all = ROOTS.iter().flat_map(|root| std::iter::once(root).chain(subcommands(root.name)));
-    Reply::Array(all.map(|command| Reply::text(command.name)).collect())
+    let matching = all.filter(|command| synod_redis::glob::matches(pattern, command.name.as_bytes()));
+    Reply::Array(matching.map(|command| Reply::text(command.name)).collect())
 }
 
 pub(in crate::redis) fn info(names: &[Bytes]) -> Reply {
@@ -182,7 +183,8 @@ mod tests {
     #[test]
     fn subcommands_are_listed_under_their_parents() {
         assert!(ROOTS.iter().all(|root| !root.name.contains('|')));
-        let listed = shown(&list());
+        let listed = shown(&list(b"*"));
+        assert_eq!(shown(&list(b"strl*")), "strlen");
         assert!(table::descriptions().iter().all(|command| listed.split(' ').any(|name| name == command.name)));
         assert!(
             shown(&info(&["XINFO".into()])).starts_with("xinfo :-2 :0 :0 :0 xinfo|consumers :4 +readonly :2 :2 :1")

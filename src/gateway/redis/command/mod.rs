@@ -59,6 +59,10 @@ pub enum ConnectionCommand {
         sections: Vec<Bytes>,
     },
     CommandList,
+    /// COMMAND LIST with a filter, as a pattern in lower case.
+    CommandListLike {
+        pattern: Bytes,
+    },
     CommandCount,
     CommandInfo {
         names: Vec<Bytes>,

@@ -10,6 +10,9 @@ use crate::redis::slow_log::SlowLogCommand;
 use bytes::Bytes;
 
 const COMMAND_NAMES_MAX: usize = 1024;
+/// A pattern of channels must fit into a question to the other nodes.
+const PATTERN_BYTES_MAX: usize = 2048;
+const LONG_PATTERN: Error = error::fixed("ERR the pattern has at most 2048 bytes");
 
 pub(super) fn role(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Role.into())
@@ -55,8 +58,19 @@ pub(super) fn command_count(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::CommandCount.into())
 }
 
-pub(super) fn command_list(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandList.into())
+pub(super) fn command_list(words: Words<'_>) -> Parsed {
+    let pattern = match words {
+        [] => return Ok(ConnectionCommand::CommandList.into()),
+        [option, ..] if !is(option, "FILTERBY") => return Err(error::SYNTAX),
+        [_, kind, pattern] if is(kind, "PATTERN") && pattern.len() > PATTERN_BYTES_MAX => return Err(LONG_PATTERN),
+        [_, kind, pattern] if is(kind, "PATTERN") => pattern.to_ascii_lowercase().into(),
+        [_, kind, _] if is(kind, "MODULE") => Bytes::new(), // there are no modules
+        [_, kind, _] if is(kind, "ACLCAT") => {
+            return Err(Error::new("ERR Synod has no ACL categories: filter by PATTERN"));
+        }
+        _ => return Err(error::SYNTAX),
+    };
+    Ok(ConnectionCommand::CommandListLike { pattern }.into())
 }
 
 pub(super) fn command_info(words: Words<'_>) -> Parsed {
@@ -119,8 +133,7 @@ pub(super) fn pubsub_shardchannels(words: Words<'_>) -> Parsed {
 
 fn channel_pattern(words: Words<'_>, subcommand: &str) -> Parsed<Bytes> {
     match words {
-        // It must fit into the question to the other nodes.
-        [pattern] if pattern.len() > 2048 => Err(Error::new("ERR the pattern has at most 2048 bytes")),
+        [pattern] if pattern.len() > PATTERN_BYTES_MAX => Err(LONG_PATTERN),
         [] | [_] => Ok(words.first().cloned().unwrap_or("*".into())),
         _ => Err(Error::subcommand_syntax("PUBSUB", subcommand)),
     }

@@ -46,6 +46,12 @@ impl Sentinel {
         Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
     }
 
+    /// The same connection with an id that no other node gives.
+    pub(crate) fn at_node(mut self, node: u16) -> Sentinel {
+        self.session.node = node;
+        self
+    }
+
     /// The settings of the connection.
     pub fn session(&self) -> &Session {
         &self.session

@@ -81,7 +81,8 @@ impl Session {
             }
             ConnectionCommand::Info { sections } => info::reply(&sections, context),
             ConnectionCommand::CommandCount => catalog::count(),
-            ConnectionCommand::CommandList => catalog::list(),
+            ConnectionCommand::CommandList => catalog::list(b"*"),
+            ConnectionCommand::CommandListLike { pattern } => catalog::list(&pattern),
             ConnectionCommand::CommandInfo { names } => catalog::info(&names),
             ConnectionCommand::CommandDocs { names } => catalog::docs(&names),
             ConnectionCommand::CommandGetKeys { words, with_flags } => {
@@ -102,13 +103,17 @@ impl Session {
                 Ok(answers) => command.reply(&context.shared.slow_log, questions::contents(&answers)),
                 Err(error) => error.into(),
             },
-            ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context),
-            ConnectionCommand::ClientUnblock { id, is_error } => self.unblock_client(id, is_error, context),
+            ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context).unwrap_or_else(Reply::Error),
+            ConnectionCommand::ClientUnblock { id, is_error } => {
+                self.unblock_client(id, is_error, context).unwrap_or_else(Reply::Error)
+            }
             ConnectionCommand::Tracking(command) => self.track(command, context).unwrap_or_else(Reply::Error),
             ConnectionCommand::Help { container } => help(container),
-            ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX)),
+            ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.client_id()).unwrap_or(i64::MAX)),
             ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),
-            ConnectionCommand::ClientList { ids, flag } => self.list_clients(ids.as_deref(), flag, context),
+            ConnectionCommand::ClientList { ids, flag } => {
+                self.list_clients(ids.as_deref(), flag, context).unwrap_or_else(Reply::Error)
+            }
             ConnectionCommand::ClientGetName => match self.name.is_empty() {
                 true => Reply::Null,
                 false => Reply::Bulk(self.name.clone()),
@@ -167,7 +172,7 @@ impl Session {
             ("server", Reply::text("redis")),
             ("version", Reply::text(REDIS_VERSION)),
             ("proto", Reply::Number(self.protocol.number())),
-            ("id", Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX))),
+            ("id", Reply::Number(i64::try_from(self.client_id()).unwrap_or(i64::MAX))),
             ("mode", Reply::text(if self.is_sentinel { "sentinel" } else { "standalone" })),
             ("role", Reply::text("master")),
             ("modules", Reply::Array(vec![])),

@@ -1,9 +1,9 @@
 //! The node as a session sees it during one step.
 
 use crate::access::{Identity, Users};
+use crate::redis::clients::ClientInfo;
 use crate::redis::shared::Shared;
 use crate::redis::subscribers::Position;
-use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::versions::Capability;
@@ -41,18 +41,6 @@ pub trait Node {
     fn other_clients(&self) -> Vec<(u64, String)> {
         self.other_connections().into_iter().map(|other| (other.id, other.line)).collect()
     }
-}
-
-/// What CLIENT LIST and CLIENT KILL know of a connection.
-#[derive(Clone, Debug)]
-pub struct ClientInfo {
-    pub(super) id: u64,
-    pub(super) address: String,
-    pub(super) local_address: Option<SocketAddr>,
-    pub(super) user: String,
-    pub(super) is_subscriber: bool,
-    /// Its line in CLIENT LIST.
-    pub(super) line: String,
 }
 
 /// What INFO shows of a node.

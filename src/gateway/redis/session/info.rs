@@ -4,6 +4,7 @@
 
 use super::{COUNTED_ERRORS, Context, Facts};
 use crate::redis::resp::Reply;
+use crate::redis::shared::Process;
 use bytes::Bytes;
 use std::fmt::Write as _;
 use synod_redis::info::{self, chosen_sections};
@@ -12,13 +13,16 @@ use synod_redis::subscribers::Kind;
 /// All sections, or those with these names.
 pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
     let facts = &context.node.facts();
+    let process = context.shared.process.map(|read| read());
     let sections = [
-        ("Server", server(facts)),
+        ("Server", server(facts, process, context)),
         ("Clients", clients(facts, context)),
-        ("Memory", memory(facts, context)),
+        ("Memory", memory(facts, process, context)),
         ("Persistence", persistence(facts)),
         ("Stats", stats(facts, context)),
         ("Replication", info::REPLICATION.into()),
+        ("CPU", cpu(process)),
+        ("Modules", String::new()),
         ("Errorstats", errors(context)),
         ("Cluster", info::CLUSTER.into()),
         ("Keyspace", keyspace(context)),
@@ -26,10 +30,12 @@ pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
     Reply::Text(chosen_sections(&sections, wanted))
 }
 
-fn server(facts: &Facts) -> String {
-    let seconds = facts.uptime.as_secs();
+fn server(facts: &Facts, process: Option<Process>, context: &Context<'_>) -> String {
+    let (seconds, unix_us) = (facts.uptime.as_secs(), context.node.unix_us());
+    let process = process.map_or(String::new(), |process| format!("process_id:{}\n", process.id));
     format!(
-        "{}run_id:{:040x}\ntcp_port:{}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\nsynod_node:{}\n",
+        "{}{process}run_id:{:040x}\ntcp_port:{}\nserver_time_usec:{unix_us}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\n\
+         config_file:\nio_threads_active:0\nsynod_node:{}\n",
         info::server(),
         facts.run_id,
         facts.port,
@@ -40,17 +46,44 @@ fn server(facts: &Facts) -> String {
 
 fn clients(facts: &Facts, context: &Context<'_>) -> String {
     let ((connected, limit), blocked) = (facts.clients, context.shared.blocked.len());
-    format!("connected_clients:{connected}\nmaxclients:{limit}\nblocked_clients:{blocked}\n")
+    let tracking = context.shared.tracking.len();
+    format!(
+        "connected_clients:{connected}\ncluster_connections:0\nmaxclients:{limit}\nblocked_clients:{blocked}\n\
+         tracking_clients:{tracking}\n"
+    )
 }
 
-fn memory(facts: &Facts, context: &Context<'_>) -> String {
+fn memory(facts: &Facts, process: Option<Process>, context: &Context<'_>) -> String {
     let ((used, peak), (scripts, script_bytes)) = (facts.memory_bytes, context.shared.scripts.usage());
     let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
+    let resident = process.and_then(|process| Some(("used_memory_rss", process.resident_bytes?)));
+    let private = private.into_iter().chain(resident);
     let mut lines = String::new();
-    for (name, bytes) in private.into_iter().filter(|_| context.is_admin()).chain([("maxmemory", facts.quota_bytes)]) {
+    for (name, bytes) in private.filter(|_| context.is_admin()).chain([("maxmemory", facts.quota_bytes)]) {
         let _ = writeln!(lines, "{name}:{bytes}\n{name}_human:{}", human(bytes));
     }
-    lines + &format!("maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}\n")
+    if context.is_admin() {
+        let percent = if peak == 0 { 100.0 } else { 100.0 * used as f64 / peak as f64 };
+        let _ = writeln!(lines, "used_memory_peak_perc:{percent:.2}%");
+    }
+    let _ = writeln!(lines, "maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}");
+    lines + &zeros(&["number_of_functions", "number_of_libraries", "mem_replication_backlog", "active_defrag_running"])
+}
+
+/// The figures of what Synod never has or does.
+fn zeros(names: &[&str]) -> String {
+    names.iter().map(|name| format!("{name}:0\n")).collect()
+}
+
+/// A node starts no other processes.
+fn cpu(process: Option<Process>) -> String {
+    let Some([user, system]) = process.and_then(|process| process.cpu_times) else {
+        return String::new();
+    };
+    let [user, system] = [user, system].map(|time| time.as_secs_f64());
+    format!(
+        "used_cpu_sys:{system:.6}\nused_cpu_user:{user:.6}\nused_cpu_sys_children:0.000000\nused_cpu_user_children:0.000000\n"
+    )
 }
 
 /// A size as Redis shows it, such as `1.50M`.
@@ -66,11 +99,15 @@ fn human(bytes: u64) -> String {
 /// Clients that see `loading` wait, and ask again after `loading_eta_seconds`.
 fn persistence(facts: &Facts) -> String {
     let loading = if facts.has_leader { "loading:0" } else { "loading:1\nloading_eta_seconds:1" };
-    format!("{loading}\nrdb_bgsave_in_progress:0\naof_enabled:1\naof_rewrite_in_progress:0\n")
+    // Every acknowledged change is on disk.
+    let idle = ["async_loading", "rdb_changes_since_last_save", "rdb_bgsave_in_progress", "rdb_saves"];
+    let rewrites = ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "aof_rewrites"];
+    format!("{loading}\n{}aof_enabled:1\n{}", zeros(&idle), zeros(&rewrites))
 }
 
 fn stats(facts: &Facts, context: &Context<'_>) -> String {
     let (counts, subscribers) = (&context.shared.counts, &context.shared.subscribers);
+    let [keys, items, prefixes] = context.shared.trackers.sizes().map(|size| size as u64);
     let figures = [
         ("total_connections_received", counts.connections),
         ("total_commands_processed", counts.commands),
@@ -81,9 +118,20 @@ fn stats(facts: &Facts, context: &Context<'_>) -> String {
         ("pubsub_channels", subscribers.counts(Kind::Channel).len() as u64),
         ("pubsub_patterns", subscribers.counts(Kind::Pattern).len() as u64),
         ("pubsubshard_channels", subscribers.counts(Kind::Shard).len() as u64),
+        ("tracking_total_keys", keys),
+        ("tracking_total_items", items),
+        ("tracking_total_prefixes", prefixes),
         ("total_error_replies", counts.errors.iter().sum()),
     ];
     figures.map(|(name, value)| format!("{name}:{value}\n")).concat()
+        + &zeros(&[
+            "sync_full",
+            "sync_partial_ok",
+            "sync_partial_err",
+            "latest_fork_usec",
+            "total_forks",
+            "migrate_cached_sockets",
+        ])
 }
 
 fn errors(context: &Context<'_>) -> String {

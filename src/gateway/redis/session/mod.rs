@@ -33,8 +33,9 @@ mod tracking;
 mod transaction;
 mod upgrade;
 
+pub use super::clients::ClientInfo;
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
-pub use context::{ClientInfo, Context, Facts, Node};
+pub use context::{Context, Facts, Node};
 
 use super::channels::Topic;
 use super::command::table::{self, Spec};
@@ -92,6 +93,8 @@ pub struct Session {
     pub(super) is_sentinel: bool,
     /// The node's end of the connection, for CLIENT LIST.
     pub(super) local_address: Option<SocketAddr>,
+    /// The number of the node, which is part of the id that clients see.
+    pub(super) node: u16,
     id: u64,
     address: String,
     begun: Time,
@@ -173,6 +176,7 @@ impl Session {
         Session {
             is_sentinel: false,
             local_address: None,
+            node: 0,
             id,
             address,
             begun: now,

@@ -58,7 +58,7 @@ impl Session {
                 Some(Verdict::AskPeers) => question.clone(),
                 Some(Verdict::Done | Verdict::Unreachable(_)) => return None,
             },
-            command => question_of(command, context)?,
+            command => question_of(command, context).or_else(|| self.client_question(command, context))?,
         };
         let is_new = |learned: &Learned| learned.answers.len() < QUESTIONS_MAX && learned.find(&question).is_none();
         learned.is_none_or(is_new).then_some(Work::Peers(question))
@@ -66,6 +66,11 @@ impl Session {
 
     pub(super) fn learn(&mut self, question: Question, answers: Option<&[Bytes]>) {
         self.prepared.learned.get_or_insert_default().answers.push((question, answers.map(<[Bytes]>::to_vec)));
+    }
+
+    /// The answers to a question so far, whether or not they are complete.
+    pub(super) fn learned_answers(&self, question: &Question) -> &[Bytes] {
+        self.prepared.learned.as_ref().and_then(|learned| learned.find(question)?.as_deref()).unwrap_or_default()
     }
 
     /// The answers that the peers have given while the current request was prepared.
@@ -95,7 +100,7 @@ impl Session {
     }
 }
 
-/// The question that a command other than PUBSUB needs.
+/// The question of a command on the slow log, the scripts or a setting.
 pub(super) fn question_of(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
     match command {
         ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),

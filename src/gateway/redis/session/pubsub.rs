@@ -11,8 +11,9 @@ use super::tracking::Tracking;
 use super::{Context, Item, Session, Work};
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Topic;
+use crate::redis::clients::IDS_PER_NODE;
 use crate::redis::command::{Command, ConnectionCommand, NO_TARGET, TrackingCommand};
-use crate::redis::error::Error;
+use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::OK;
 use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::{Shared, Signal};
@@ -25,6 +26,10 @@ const UNREAD_BYTES_MAX: usize = 32 << 20;
 
 /// Where RESP2 clients get redirected invalidations.
 const INVALIDATIONS: &str = "__redis__:invalidate";
+
+const TARGET_ELSEWHERE: Error = error::fixed(
+    "ERR The client ID you want redirect to does not exist at this node: open both connections to the same node",
+);
 
 /// What a connection waits for, until a notice.
 #[derive(Debug)]
@@ -168,10 +173,12 @@ impl Session {
     pub(super) fn track(&mut self, command: TrackingCommand, context: &mut Context<'_>) -> Result<Reply, Error> {
         match command {
             TrackingCommand::On(options) => {
-                if options.redirect.is_some_and(|id| !self.sees(id, context)) {
-                    return Err(NO_TARGET);
-                }
-                Tracking::turn_on(&mut self.tracking, self.id, options, context)?;
+                let find = |id| match self.connection_of(id, context) {
+                    None if id >= IDS_PER_NODE && self.is_of_other_node(id) => Err(TARGET_ELSEWHERE),
+                    found => found.ok_or(NO_TARGET),
+                };
+                let target = options.redirect.map(find).transpose()?;
+                Tracking::turn_on(&mut self.tracking, (self.id, target), options, context)?;
             }
             TrackingCommand::Off => self.end_tracking(context.shared),
             TrackingCommand::Caching(is_yes) => {
@@ -206,7 +213,7 @@ impl Session {
                 }
                 _ if self.protocol == Protocol::Resp2 => {}
                 Some(target) if self.keeps_up(0, context) => {
-                    let message = vec![Reply::text("tracking-redir-broken"), Reply::Number(target as i64)];
+                    let message = vec![Reply::text("tracking-redir-broken"), Reply::Number(self.id_of(target) as i64)];
                     self.push(&Reply::Push(message), context);
                 }
                 _ => self.push_invalidation(keys, context),

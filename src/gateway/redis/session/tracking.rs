@@ -33,6 +33,8 @@ const PREFIXES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Tracking {
     connection: u64,
+    /// The connection that REDIRECT names.
+    target: Option<u64>,
     /// Without the prefixes, which are among the interests.
     options: TrackingOptions,
     interests: BTreeSet<Interest>,
@@ -46,10 +48,10 @@ pub(super) struct Tracking {
 }
 
 impl Tracking {
-    /// CLIENT TRACKING ON. Its REDIRECT names an open connection.
+    /// CLIENT TRACKING ON. `target`: the open connection that its REDIRECT names.
     pub(super) fn turn_on(
         tracking: &mut Option<Box<Tracking>>,
-        connection: u64,
+        (connection, target): (u64, Option<u64>),
         mut options: TrackingOptions,
         context: &mut Context<'_>,
     ) -> Result<(), Error> {
@@ -59,13 +61,13 @@ impl Tracking {
         if options.is_broadcast && prefixes.is_empty() {
             prefixes.push(Bytes::new());
         }
-        context.shared.trackers.targets.extend(options.redirect);
+        context.shared.trackers.targets.extend(target);
         if context.shared.tracking.is_empty() {
             context.shared.trackers.flushes_after = context.node.position().slot;
         }
         context.shared.tracking.insert(connection);
         let tracking = tracking.get_or_insert_default();
-        (tracking.connection, tracking.options) = (connection, options);
+        (tracking.connection, tracking.target, tracking.options) = (connection, target, options);
         prefixes.into_iter().for_each(|prefix| tracking.add(Interest::Prefix(prefix), context));
         Ok(())
     }
@@ -83,7 +85,12 @@ impl Tracking {
 
     /// The connection that gets the invalidations; `None`: this one.
     pub(super) fn redirect(&self) -> Option<u64> {
-        self.options.redirect
+        self.target
+    }
+
+    /// The id of that connection, or 0.
+    pub(super) fn redirect_id(&self) -> u64 {
+        self.options.redirect.unwrap_or(0)
     }
 
     pub(super) fn is_broadcast(&self) -> bool {
@@ -208,12 +215,12 @@ impl Tracking {
 
     /// The reply to CLIENT GETREDIR.
     pub(super) fn redirect_number(tracking: Option<&Tracking>) -> Reply {
-        Reply::Number(tracking.map_or(-1, |tracking| tracking.redirect().map_or(0, |id| id as i64)))
+        Reply::Number(tracking.map_or(-1, |tracking| tracking.redirect_id() as i64))
     }
 
     /// The reply to CLIENT TRACKINGINFO.
     pub(super) fn describe(tracking: Option<&Tracking>, shared: &Shared) -> Reply {
-        let flags = tracking.map_or(vec![("off", true)], |Tracking { options, is_exception, .. }| {
+        let flags = tracking.map_or(vec![("off", true)], |Tracking { options, is_exception, target, .. }| {
             vec![
                 ("on", true),
                 ("bcast", options.is_broadcast),
@@ -222,7 +229,7 @@ impl Tracking {
                 ("optout", options.is_opt_out),
                 ("caching-no", options.is_opt_out && *is_exception),
                 ("noloop", options.is_no_loop),
-                ("broken_redirect", options.redirect.is_some_and(|id| !shared.trackers.targets.contains(&id))),
+                ("broken_redirect", target.is_some_and(|id| !shared.trackers.targets.contains(&id))),
             ]
         });
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| Reply::text(flag));

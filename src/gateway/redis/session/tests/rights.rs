@@ -73,6 +73,12 @@ fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
         let list = client.talk(&mut store, "CLIENT LIST");
         assert!(list.contains("id=1 ") && list.contains("id=1002 "), "{list}");
         assert_eq!(list.contains("id=1003 "), is_admin, "{list}");
+        // A peer is asked for the same connections.
+        let ask = client.step(&mut store, |session, _, context| session.receive(&mut "CLIENT LIST\n".into(), context));
+        let Some(Ask::Peers(question)) = ask else { panic!("{ask:?}") };
+        let question = Question::parse(question.line().as_bytes()).unwrap();
+        let answer = store.peer.answer_with(&question, || client.node.other_clients.clone());
+        assert_eq!(String::from_utf8_lossy(&answer).lines().count(), 1 + usize::from(is_admin));
     }
 }
 

@@ -214,3 +214,13 @@ fn a_blocked_read_is_tracked() {
     client.talk(&mut store, "XREAD BLOCK 0 STREAMS k 0");
     assert_eq!(after("DEL k", &mut client, &mut store), K);
 }
+
+#[test]
+fn info_and_client_info_show_the_tracking() {
+    let mut store = Store::new();
+    let mut client = caching(&mut store, "BCAST REDIRECT 2");
+    let replies = client.talk(&mut store, "CLIENT INFO | INFO");
+    for fact in [" flags=tB ", " redir=2 ", " tracking_clients:1 ", " tracking_total_prefixes:1 ", " os:"] {
+        assert!(replies.contains(fact), "{fact}: {replies}");
+    }
+}
