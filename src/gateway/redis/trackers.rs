@@ -46,7 +46,7 @@ pub(super) struct Trackers {
     /// The changes up to this revision were handled, and this many after it.
     position: (u64, usize),
     stale: BTreeMap<u64, Stale>,
-    /// The new interests that began before `position`, perhaps.
+    /// The new interests that may have begun before `position`.
     late: BTreeMap<Bytes, Connections>,
     /// The changes after `position` that a connection with NOLOOP has made itself, by revision and connection.
     own_changes: BTreeMap<(u64, u64), BTreeSet<Bytes>>,
@@ -152,7 +152,7 @@ impl Trackers {
 
     /// Whether the state may have changes that were not handled.
     pub(super) fn is_behind(&self, state: &State) -> bool {
-        !self.is_empty() && (self.position.0 != state.revision() || !self.late.is_empty())
+        !self.late.is_empty() || !self.is_empty() && self.position.0 != state.revision()
     }
 
     fn check_late_interests(&mut self, state: &State) {
