@@ -222,7 +222,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 /// invariants of the store.
 ///
 /// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
-pub const RULES: [(&str, &str); 84] = [
+pub const RULES: [(&str, &str); 86] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -340,6 +340,8 @@ pub const RULES: [(&str, &str); 84] = [
     ("sound-disk-starts", "a node must start if its disk is undamaged"),
     ("halt-needs-cause", "no fault explains why the node stopped itself"),
     ("no-false-alarm", "no node may report a peer that keeps the protocol"),
+    ("subscription-is-counted", "a library takes a count of 0 to mean that a lock is free"),
+    ("acknowledged-message-arrives", "a subscriber loses a message that its publisher saw delivered"),
     ("send-only-known-features", "an older version closes a connection on a frame that it does not know"),
     ("hello-before-messages", "a node of another cluster or version must not take part in agreement"),
     ("node-shows-its-certificate", "whoever could speak as a node could vote in its name and forward writes"),

@@ -7,7 +7,8 @@
 //!
 //! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
 //! each port. `neighbour`: a client that misbehaves. `calls`: locks and ranges over HTTP. `workers`: slow readers
-//! that fill the buffers with jobs. `drain`: taking the data out. `load`: the phase that other runs end with.
+//! that fill the buffers with jobs. `subscribers`: their counts and messages.
+//! `drain`: taking the data out. `load`: the phase that other runs end with.
 
 mod calls;
 mod dialect;
@@ -16,6 +17,7 @@ pub(super) mod load;
 mod neighbour;
 mod refusals;
 mod resident;
+mod subscribers;
 mod workers;
 
 use super::checks::data_bytes;
@@ -63,13 +65,13 @@ struct Service<'a> {
 }
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
-/// written, one for each kind of misbehaviour, one for the HTTP calls, one for the drain, and those of the workers.
+/// written, one for each kind of misbehaviour, one for the HTTP calls, one for the drain, one for the subscribers, and those of the workers.
 pub fn service_events() -> impl Iterator<Item = &'static str> {
     REFUSALS
         .iter()
         .flat_map(|refusal| refusal.events)
         .chain(neighbour::EVENTS)
-        .chain([calls::EVENT, drain::EVENT])
+        .chain([calls::EVENT, drain::EVENT, subscribers::EVENT])
         .chain(workers::EVENTS)
 }
 
@@ -81,7 +83,9 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     service.rng.shuffle(&mut refusals);
     refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
     refusals.into_iter().try_for_each(|refusal| service.meet(refusal))?;
-    let checked = service.check_calls().and_then(|()| service.check_workers()).and_then(|()| service.drain());
+    let checked =
+        service.check_calls().and_then(|()| service.check_workers()).and_then(|()| service.check_subscribers());
+    let checked = checked.and_then(|()| service.drain());
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 

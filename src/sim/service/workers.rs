@@ -90,12 +90,12 @@ impl Service<'_> {
         Ok(length)
     }
 
-    fn command(&mut self, connection: u64, words: &[&str]) -> Result<Reply, Violation> {
+    pub(super) fn command(&mut self, connection: u64, words: &[&str]) -> Result<Reply, Violation> {
         self.send(connection, words);
         self.reply(connection)
     }
 
-    fn send(&mut self, connection: u64, words: &[&str]) {
+    pub(super) fn send(&mut self, connection: u64, words: &[&str]) {
         let cluster = &mut self.world.cluster;
         cluster.send(connection, Host::Client(self.host), resp(words).into(), cluster.now);
     }

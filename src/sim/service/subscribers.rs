@@ -1,0 +1,52 @@
+//! Subscribers come and go at all members, and each change is counted at once at any of them.
+//! * `subscription-is-counted`: PUBLISH and PUBSUB give the exact number.
+//! * `acknowledged-message-arrives`: A subscriber has all messages before the reply to its UNSUBSCRIBE.
+
+use super::calls::require;
+use super::{MOMENT, Service, connect};
+use crate::redis::Reply;
+use crate::report::Violation;
+use synod_gateway::Port;
+
+pub(super) const EVENT: &str = "subscribers counted at all members";
+const CHANNEL: &str = "news";
+
+impl Service<'_> {
+    pub(super) fn check_subscribers(&mut self) -> Result<(), Violation> {
+        let mut open = || {
+            let members = self.world.cluster.majority().into_iter();
+            Vec::from_iter(members.map(|node| connect(&mut self.world.cluster, self.host, node, Port::Redis)))
+        };
+        let (subscribers, publishers) = (open(), open());
+        self.world.run_for(MOMENT)?;
+        for (index, subscriber) in subscribers.iter().enumerate() {
+            let reply = self.command(*subscriber, &["SUBSCRIBE", CHANNEL])?;
+            require(reply.code().is_none(), "ordinary-requests-succeed", || format!("SUBSCRIBE gets {reply}"))?;
+            self.check_count(&publishers, index + 1)?;
+        }
+        // Each subscriber has got one message after every change since its own.
+        for (index, subscriber) in subscribers.iter().enumerate() {
+            self.send(*subscriber, &["UNSUBSCRIBE"]);
+            let text = self.read_until(*subscriber, |text| text.contains("unsubscribe"))?;
+            let is_complete = text.matches("message").count() == subscribers.len();
+            require(is_complete, "acknowledged-message-arrives", || format!("a subscriber gets only {text:?}"))?;
+            self.check_count(&publishers, subscribers.len() - index - 1)?;
+        }
+        self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
+        Ok(())
+    }
+
+    fn check_count(&mut self, publishers: &[u64], count: usize) -> Result<(), Violation> {
+        let count = Reply::Number(count as i64);
+        let listed = Reply::Array(vec![Reply::Bulk(CHANNEL.into()), count.clone()]);
+        let mut commands = [(["PUBLISH", CHANNEL, "1"], count), (["PUBSUB", "NUMSUB", CHANNEL], listed)];
+        self.rng.shuffle(&mut commands);
+        for (words, expected) in commands {
+            let publisher = publishers[self.rng.usize(..publishers.len())];
+            let reply = self.command(publisher, &words)?;
+            let text = || format!("{} gets {reply} instead of {expected}", words[0]);
+            require(reply == expected, "subscription-is-counted", text)?;
+        }
+        Ok(())
+    }
+}
