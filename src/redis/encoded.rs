@@ -124,6 +124,12 @@ impl Commands {
         self.count
     }
 
+    /// Adds the commands of another transaction.
+    pub fn append(&mut self, later: &Commands) {
+        self.count += later.count;
+        self.bytes.extend_from_slice(&later.bytes);
+    }
+
     /// Copies of the words of each command.
     pub fn to_words(&self) -> impl Iterator<Item = Vec<Bytes>> {
         let mut rest = &self.bytes[..];

@@ -221,7 +221,8 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>], out: &mut Outc
     let before = out.len();
     out.begin_committed(commands.len());
     for words in commands {
-        let reply = table::find(words).and_then(|spec| cx.run(spec, words)).unwrap_or_else(Reply::Error);
+        let spec = table::find(words).or_else(|unknown| crate::tracking::find(words, unknown));
+        let reply = spec.and_then(|spec| cx.run(spec, words)).unwrap_or_else(Reply::Error);
         cx.blocked = None; // a blocking command does not wait here
         out.push_item(&reply, cx.protocol); // HELLO may have changed it
         let bytes = out.len() - before;

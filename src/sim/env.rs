@@ -433,6 +433,7 @@ impl SimEnvironment {
                     }
                     let (gateway, node) = (&mut self.gateway.gateway, Node { machine, host: &self.sockets });
                     match frame {
+                        Frame::Subscribers(report) => gateway.on_peer_subscribers(from, *report, local),
                         Frame::Debug { line } => {
                             self.shared.counts.borrow_mut().mark("questions of peers");
                             gateway.on_peer_command((connection, request_id), &line, &node, local);

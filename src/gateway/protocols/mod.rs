@@ -61,7 +61,7 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
         Port::Http => Box::new(http::HttpSession::new(true, now)),
         Port::Api => return api::open(shared, client, false, now),
         Port::Redis => Box::new(RedisSession::new(shared, client, now)),
-        Port::Sentinel => Box::new(SentinelSession::new(client, now)),
+        Port::Sentinel => Box::new(SentinelSession::new(shared.config.node, client, now)),
     };
     (port, session)
 }
@@ -93,7 +93,9 @@ pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> V
 /// The sessions that have news: from [`open_ports`], or from what the machine has applied.
 pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
     shared.redis.shared.on_time(now);
+    connection::observe_peers(shared, node, now);
     let mut sessions = shared.redis.shared.advance(node.machine.state(), || node.machine.scratch(now));
+    connection::send_counts(shared);
     connection::send_claims(shared, node);
     if !sessions.is_empty() {
         connection::observe(shared, node, now);

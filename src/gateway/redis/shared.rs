@@ -1,5 +1,7 @@
 //! What all Redis connections of a node share, and the work that it does for them in each turn.
 
+use super::clients::{self, Action, ClientInfo};
+use super::count_exchange::Stepped;
 use super::error::Error;
 use super::keyspace::Cursors;
 use super::questions::Question;
@@ -18,7 +20,7 @@ use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::{UNIT_BYTES, View};
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
@@ -51,7 +53,7 @@ pub struct Shared {
     /// Connections that the owner must close now, and take out of here.
     pub killed: Vec<u64>,
     pub(crate) requests: RequestMemory,
-    pub(super) subscribers: Subscribers,
+    pub(crate) subscribers: Subscribers,
     pub(super) waiters: Waiters,
     pub(super) slow_log: SlowLog,
     /// The units that were refused at a limit in this step of a connection. The owner takes them out.
@@ -69,8 +71,22 @@ pub struct Shared {
     pub(crate) timeout: Option<Duration>,
     /// `--redis-bytes`; `None`: [`UNIT_BYTES`].
     pub(crate) unit_bytes: Option<usize>,
+    /// Reads the figures of the process. A simulated node has none.
+    pub(crate) process: Option<fn() -> Process>,
     /// Whether the cluster ran programs in the last turn.
     had_programs: bool,
+    now: Time,
+}
+
+/// What INFO shows of a node's process. `None`: the system does not report it.
+#[derive(Clone, Copy, Debug)]
+pub struct Process {
+    /// Its id.
+    pub id: u32,
+    /// Its CPU time in user mode, and in the kernel.
+    pub cpu_times: Option<[Duration; 2]>,
+    /// Its resident memory.
+    pub resident_bytes: Option<u64>,
 }
 
 /// Something that has happened to a connection outside its own steps.
@@ -138,7 +154,9 @@ impl Shared {
         !self.signals.is_empty()
             || !self.killed.is_empty()
             || self.subscribers.is_behind(state)
-            || self.trackers.is_behind(state)
+            || self.subscribers.exchange.is_due(self.now)
+            || !self.tracking.is_empty()
+                && (self.trackers.is_behind(state) || self.trackers.flushes_after != state.applied())
             || self.waiters.is_due(state)
     }
 
@@ -153,12 +171,33 @@ impl Shared {
             self.end_subscriptions("this node has missed messages");
             Vec::new()
         });
-        noticed.extend(self.trackers.advance(state));
+        if self.subscribers.exchange.is_due(self.now) {
+            noticed.extend(self.exchange_counts());
+        }
+        if !self.tracking.is_empty() {
+            if self.trackers.take_flush(state) {
+                self.tracking.iter().for_each(|connection| self.trackers.invalidate_all(*connection));
+                noticed.extend(&self.tracking);
+            }
+            noticed.extend(self.trackers.advance(state));
+        }
         if self.waiters.is_due(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }
         noticed.extend(self.signals.keys());
         noticed
+    }
+
+    /// Returns the connections whose wait has ended.
+    #[cold]
+    fn exchange_counts(&mut self) -> Vec<u64> {
+        let Stepped { decided, has_lost_lease } = self.subscribers.exchange.step(self.now, self.timeout());
+        if has_lost_lease {
+            for connection in self.subscribers.connections() {
+                self.signal(connection, Signal::EndSubscriptions("the other nodes have not heard from this node"));
+            }
+        }
+        decided
     }
 
     /// Drops what is left for a connection after its notice, which happens if it has closed.
@@ -187,12 +226,13 @@ impl Shared {
 
     /// Sets the time, before [`Shared::advance`] and [`Shared::answer`].
     pub(crate) fn on_time(&mut self, now: Time) {
+        self.now = now;
         self.waiters.on_time(now);
     }
 
     /// When [`Shared::advance`] is due, even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.waiters.claims.deadline()
+        earliest([self.waiters.claims.deadline(), self.subscribers.exchange.deadline()])
     }
 
     /// What the peers of `node` should be told about its waiters, after [`Shared::advance`].
@@ -202,10 +242,39 @@ impl Shared {
 
     /// Answers the question of a peer.
     pub fn answer(&mut self, question: &Question) -> Bytes {
+        self.answer_with(question, Vec::new)
+    }
+
+    /// The same at a node with these clients.
+    pub(crate) fn answer_with(&mut self, question: &Question, clients: impl FnOnce() -> Vec<ClientInfo>) -> Bytes {
         if let Question::Claims(list) = question {
             self.waiters.claims.on_list(list);
         }
-        question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log)
+        let Question::Clients(question) = question else {
+            return question.answer(&mut self.scripts, &mut self.subscribers, &self.slow_log);
+        };
+        let selected = question.select(clients());
+        let content = match question.action {
+            Action::List(_) => clients::page(&selected),
+            Action::Kill(_) => {
+                self.killed.extend(selected.iter().map(|client| client.connection));
+                selected.len().to_string()
+            }
+            Action::Unblock { is_error, .. } => {
+                selected.iter().filter(|client| self.unblock(client.connection, is_error)).count().to_string()
+            }
+        };
+        format!("+{content}").into()
+    }
+
+    /// CLIENT UNBLOCK. Returns whether the connection is blocked.
+    pub(super) fn unblock(&mut self, connection: u64, is_error: bool) -> bool {
+        let is_blocked = self.blocked.contains(&connection);
+        if is_blocked {
+            let error = is_error.then(|| Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
+            self.signal(connection, Signal::Unblock(error));
+        }
+        is_blocked
     }
 
     fn signal_subscribers(&mut self, signal: &Signal) {

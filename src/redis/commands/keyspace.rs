@@ -7,7 +7,7 @@ use crate::error::{self, Error};
 use crate::key_cursors::{Cursor, Resume};
 use crate::layout::type_name;
 use crate::number::integer;
-use crate::reply::{OK, Reply};
+use crate::reply::Reply;
 use crate::spec::{NO_KEY, READ, Spec, WRITE, is, spec};
 use crate::{database, glob};
 use bytes::Bytes;
@@ -187,5 +187,5 @@ fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -
             }
         }
     }
-    Ok(OK)
+    crate::tracking::announce_flush(cx)
 }

@@ -12,6 +12,7 @@
 //! | `neighbour` | a client that misbehaves meanwhile |
 //! | `calls` | locks and ranges over HTTP |
 //! | `kept_replies`, `workers` | clients that fill the room for kept replies, and slow readers that fill the buffers |
+//! | `subscribers` | their counts and messages |
 //! | `load` | large writes on slow links |
 //! | `drain`, `export` | taking the data out |
 //! | `dialect`, `commands` | the bytes of each port, and single Redis commands |
@@ -27,6 +28,7 @@ mod load;
 mod neighbour;
 mod refusals;
 mod resident;
+mod subscribers;
 mod workers;
 
 use super::checks::data_bytes;
@@ -88,7 +90,7 @@ pub fn service_events() -> impl Iterator<Item = &'static str> {
         .iter()
         .flat_map(|refusal| refusal.events)
         .chain(neighbour::EVENTS)
-        .chain([calls::EVENT, kept_replies::EVENT])
+        .chain([calls::EVENT, kept_replies::EVENT, subscribers::EVENT])
         .chain(workers::EVENTS)
         .chain(load::EVENTS)
         .chain(drain::EVENTS)
@@ -199,6 +201,7 @@ impl Service<'_> {
         self.step("kept replies", Self::fill_reply_room)?;
         self.step("slow workers", Self::check_slow_workers)?;
         self.step("waiting workers", Self::check_turns)?;
+        self.step("subscribers", Self::check_subscribers)?;
         let imported = self.step("export and import", Self::replace_by_import)?;
         self.step("large writes", Self::check_load)?;
         // One restart serves both checks.

@@ -88,6 +88,15 @@ impl Queued {
         }
     }
 
+    pub(crate) fn append(&mut self, later: Queued) {
+        self.commands.append(&later.commands);
+        self.may_write |= later.may_write;
+        self.bytes += later.bytes;
+        for (hash, text) in &later.scripts.0 {
+            self.scripts.add(hash, text);
+        }
+    }
+
     /// Copies of the commands, without their scripts.
     pub(crate) fn to_commands(&self) -> Vec<RedisCommand> {
         let command = |words: Vec<Bytes>| {

@@ -1,5 +1,6 @@
 //! Data commands: how they form batches, and how their replies are written in order.
 
+use super::observed::Observed;
 use super::transaction::Slot;
 use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
 use crate::redis::channels::Topic;
@@ -24,10 +25,12 @@ const WRONG_REPLY: Error = error::fixed("ERR the leader sent the reply to anothe
 pub(super) enum Pending {
     Ready(Reply),
     Command,
-    /// PUBLISH on this channel. Its reply is the number of subscribers at this node.
+    /// PUBLISH on this channel. See [`receivers`].
     Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
+    /// A command or transaction that reports its keys.
+    Observed(Box<Observed>),
     /// A command that runs as several units.
     Split(Box<Split>),
     /// An attempt of the blocked command.
@@ -52,14 +55,16 @@ pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
     })
 }
 
-/// The reply to PUBLISH, unless that has failed.
+/// The reply to PUBLISH in place of the leader's, if an older build may have counted only its own subscribers.
 pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) -> Option<Reply> {
-    reply.starts_with(b":").then(|| Reply::count(context.shared.subscribers.receivers(channel)))
+    let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
+    let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
+    Some(Reply::count(at_leader.max(exchange.totals.receivers(channel.kind, &channel.name))))
 }
 
 /// Whether a command shares its requests with no other.
 #[inline]
-fn runs_alone(command: &CommandRef<'_>) -> bool {
+pub(super) fn runs_alone(command: &CommandRef<'_>) -> bool {
     command.route == Route::Paged || blocking::may_block(command) || Split::may_concern(command)
 }
 
@@ -93,10 +98,8 @@ impl Session {
             self.queue_data(command, context);
             return None;
         }
-        if let Some(tracking) = &mut self.tracking
-            && !blocking::may_block(command)
-        {
-            tracking.on_command(&command.keep(), self.db, context);
+        if self.tracking.is_some() && self.track_command(command, context) {
+            return None;
         }
         if runs_alone(command) {
             return self.run_alone(command, context);
@@ -245,6 +248,9 @@ impl Session {
                 let reply = self.committed(slots, replies, context);
                 self.write(&reply, context);
             }
+            (Pending::Observed(observed), EndedRef::Program(OutcomeRef::Committed(replies))) => {
+                self.end_observed(*observed, replies, context)
+            }
             (Pending::Publish(channel), EndedRef::Program(OutcomeRef::Reply(reply))) => {
                 match receivers(&channel, reply, context) {
                     Some(count) => self.write(&count, context),
@@ -268,7 +274,7 @@ impl Session {
         }
     }
 
-    fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
+    pub(super) fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
         if let Some(error) = reply.strip_prefix(b"-") {
             self.note_error(error, context);
             if let Some(why) = error.strip_prefix(b"NOPERM ") {
@@ -292,6 +298,11 @@ impl Session {
         self.pipeline.has_changed_keys |= task.has_changed_keys();
         match received {
             Ok(()) => self.go_on_keyspace(task, context),
+            // Tracking clients still hear of each key.
+            Err(_) if task.is_announcing() => {
+                self.reply(&crate::redis::resp::reply::OK, context);
+                None
+            }
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 self.reply(&error.into(), context);

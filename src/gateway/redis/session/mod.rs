@@ -7,7 +7,8 @@
 //! * `input`: from bytes to requests.
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
 //! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
-//! * `tracking`: the keys that the client has cached.
+//! * `tracking`: the keys that the client has cached. `observed`: units that report theirs.
+//! * `peers`: commands that concern all nodes.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
 //! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
@@ -21,7 +22,9 @@ mod data;
 mod failure;
 mod info;
 mod input;
+mod observed;
 mod other_ports;
+mod peers;
 mod pubsub;
 mod rights;
 mod scripts;
@@ -32,8 +35,9 @@ mod tracking;
 mod transaction;
 mod upgrade;
 
+pub use super::clients::ClientInfo;
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
-pub use context::{ClientInfo, Context, Facts, Node};
+pub use context::{Context, Facts, Node};
 
 use super::channels::Topic;
 use super::command::table::LastRow;
@@ -92,6 +96,8 @@ pub struct Session {
     pub(super) is_sentinel: bool,
     /// The node's end of the connection, for CLIENT LIST.
     pub(super) local_address: Option<SocketAddr>,
+    /// The number of the node, which is part of the id that clients see.
+    pub(super) node: u16,
     id: u64,
     address: String,
     begun: Time,
@@ -136,20 +142,13 @@ pub struct Session {
     has_ended: bool,
 }
 
-/// What must be done before a request can run.
-enum Preparation {
-    /// This node must apply all that is chosen.
-    CatchUp,
-    /// It must ask its peers for the script with this hash.
-    Script(Bytes),
-}
-
 /// What has been done for the next request before it runs.
 #[derive(Debug, Default)]
 struct Prepared {
     /// The end of the log at some moment after the request arrived.
     cluster_position: Option<Position>,
     asked: scripts::Asked,
+    learned: Option<Box<peers::Learned>>,
 }
 
 /// What the session waits for.
@@ -163,6 +162,7 @@ enum Work {
     /// A read that brings this node up to date, before the next request runs or a blocked command times out.
     CatchUp,
     Peers(Question),
+    Pubsub(pubsub::Wait),
 }
 
 impl Session {
@@ -171,6 +171,7 @@ impl Session {
         Session {
             is_sentinel: false,
             local_address: None,
+            node: 0,
             id,
             address,
             begun: now,
@@ -239,6 +240,7 @@ impl Session {
     pub fn held_bytes(&self) -> usize {
         let of_task = match &self.work {
             Work::Keyspace(task) => task.held_bytes(),
+            Work::Pubsub(wait) => wait.held_bytes(),
             _ => 0,
         };
         of_task
@@ -295,7 +297,7 @@ impl Session {
                 self.on_caught_up(outcome, context);
                 None
             }
-            other @ (Work::Nothing | Work::Peers(_)) => {
+            other @ (Work::Nothing | Work::Peers(_) | Work::Pubsub(_)) => {
                 self.work = other;
                 None
             }
@@ -310,21 +312,12 @@ impl Session {
         let Work::Peers(question) = std::mem::take(&mut self.work) else {
             return;
         };
-        let reply = match (&question, answers) {
-            (Question::Script(hash), _) => {
-                return self.prepared.asked.on_answers(hash, answers.unwrap_or_default(), context.shared);
+        match question {
+            Question::Script(hash) => {
+                self.prepared.asked.on_answers(&hash, answers.unwrap_or_default(), context.shared)
             }
-            (_, None) => self.fail(&overload("too many questions to other nodes"), context.now).0.into(),
-            (Question::FlushScripts | Question::Notify(_), _) => {
-                context.shared.answer(&question);
-                super::resp::reply::OK
-            }
-            (Question::SlowLog(command), Some(answers)) => {
-                command.reply(&context.shared.slow_log, super::questions::contents(answers))
-            }
-            (_, Some(answers)) => subscriptions::describe(&question, answers, context),
-        };
-        self.reply(&reply, context);
+            question => self.learn(question, answers),
+        }
     }
 
     /// Handles what [`Shared::advance`] has found for this connection.
@@ -340,6 +333,7 @@ impl Session {
             }
         }
         self.deliver(context);
+        self.end_wait(context);
         self.invalidate(context);
         self.count_commands(context.shared);
         ask
@@ -348,6 +342,7 @@ impl Session {
     /// The connection has closed.
     pub fn close(&mut self, shared: &mut Shared) {
         self.subscriptions.clear(self.id, shared);
+        shared.subscribers.forget(self.id);
         self.end_tracking(shared);
         shared.trackers.targets.remove(&self.id);
         self.end_block(shared);
@@ -366,12 +361,16 @@ impl Session {
             self.refuse(item.name(), error, context);
             return None;
         }
-        if let Some(preparation) = preparation {
+        if let Some(work) = preparation {
             self.ahead = Some(item.keep());
-            return Some(match preparation {
-                Preparation::CatchUp => self.catch_up(context),
-                Preparation::Script(hash) => self.ask_peers(Question::Script(hash)),
-            });
+            return match work {
+                Work::Peers(question) => Some(self.ask_peers(question)),
+                Work::Pubsub(wait) => {
+                    self.begin_wait(wait, context);
+                    None
+                }
+                _ => Some(self.catch_up(context)),
+            };
         }
         if let Some(error) = self.upgrade_refusal(&item, context) {
             self.refuse(item.name(), error, context);
@@ -405,14 +404,17 @@ impl Session {
             }
     }
 
+    /// What must be done before a request can run.
     #[inline]
-    fn preparation(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Preparation> {
+    fn preparation(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Work> {
         if self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
-            Some(Preparation::CatchUp)
+            Some(Work::CatchUp)
         } else if item.is_plain_data() {
             None
+        } else if let Some(hash) = self.prepared.asked.next_missing(item.script_hashes(), context.shared) {
+            Some(Work::Peers(Question::Script(hash)))
         } else {
-            self.prepared.asked.next_missing(item.script_hashes(), context.shared).map(Preparation::Script)
+            self.due_messages(item, context).or_else(|| self.peer_work(item, context))
         }
     }
 
@@ -439,13 +441,10 @@ impl Session {
             ConnectionCommand::Unsubscribe { names, is_pattern } => {
                 self.unsubscribe(names, if is_pattern { Kind::Pattern } else { Kind::Channel }, context)
             }
-            command => match answers::question(&command, context) {
-                Some(question) => return Some(self.ask_peers(question)),
-                None => {
-                    let reply = self.answer(command, context);
-                    self.reply(&reply, context);
-                }
-            },
+            command => {
+                let reply = self.answer(command, context);
+                self.reply(&reply, context);
+            }
         }
         None
     }
@@ -466,6 +465,8 @@ impl Session {
         match Failure::check(outcome) {
             Ok(done) if self.blocked.is_some() => self.try_last_time(done.revision, context),
             Ok(Done { slot, revision, .. }) => self.prepared.cluster_position = Some(Position { slot, revision }),
+            // UNSUBSCRIBE tries again, for as long as the node keeps its subscribers.
+            Err(failure) if self.blocked.is_none() && self.is_unsubscribing() && failure.final_error().is_none() => {}
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 let was_blocked = self.end_block(context.shared);

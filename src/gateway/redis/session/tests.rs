@@ -11,6 +11,7 @@ mod pubsub;
 mod rights;
 mod scan;
 mod tracking;
+mod tracking_model;
 
 use super::*;
 use crate::access::{Identity, SecretHash};

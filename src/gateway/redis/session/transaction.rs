@@ -80,6 +80,12 @@ impl Transaction {
         self.queue(slot, Some(&CommandRef::new(spec, Route::Plain, &words)), bytes)
     }
 
+    /// The commands that the node answers itself.
+    pub(super) fn local_commands(&self) -> impl Iterator<Item = &ConnectionCommand> {
+        let slots = if self.has_local_commands { &self.slots[..] } else { &[] };
+        slots.iter().filter_map(|slot| if let Slot::Local(command) = slot { Some(&**command) } else { None })
+    }
+
     /// Number of commands.
     pub(super) fn len(&self) -> i64 {
         i64::try_from(self.slots.len()).unwrap_or(i64::MAX)
@@ -136,10 +142,13 @@ impl Session {
         let reply = match command {
             ConnectionCommand::Subscribe { .. }
             | ConnectionCommand::Unsubscribe { .. }
-            | ConnectionCommand::ShardSubscribe { .. }
             | ConnectionCommand::ShardUnsubscribe { .. }
             | ConnectionCommand::Tracking(TrackingCommand::On(_)) => {
                 transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
+            }
+            ConnectionCommand::ShardSubscribe { .. } => {
+                let error = Error::new("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+                transaction.queue(Slot::Local(Box::new(ConnectionCommand::Invalid(error))), None, self.request_bytes)
             }
             ConnectionCommand::Select(db) if context.node.has_programs() => {
                 transaction.db = Some(db);
@@ -321,11 +330,12 @@ impl Session {
             let reply = self.committed(slots, Strings::default(), context);
             self.reply(&reply, context);
         } else {
-            if let Some(tracking) = &mut self.tracking {
-                tracking.on_transaction(&commands.to_commands(), self.db, context);
+            if self.tracking.is_some() && self.track_transaction(&commands.to_commands(), context) {
+                self.push_observed(commands, Some(slots));
+            } else {
+                self.batch.add_transaction(self.db, commands, &self.watched);
+                self.pending.push_back(Pending::Transaction(slots));
             }
-            self.batch.add_transaction(self.db, commands, &self.watched);
-            self.pending.push_back(Pending::Transaction(slots));
             if is_watching || has_local_commands {
                 ask = self.begin_batch(context);
             }
@@ -335,8 +345,13 @@ impl Session {
     }
 
     /// The reply to EXEC, from those of the commands that the cluster has run.
-    pub(super) fn committed(&mut self, slots: Vec<Slot>, mut replies: Strings<'_>, context: &mut Context<'_>) -> Reply {
-        let (count, mut items) = (slots.len(), Vec::with_capacity(replies.map(<[u8]>::len).sum()));
+    pub(super) fn committed<'a>(
+        &mut self,
+        slots: Vec<Slot>,
+        mut replies: impl Iterator<Item = &'a [u8]> + Clone,
+        context: &mut Context<'_>,
+    ) -> Reply {
+        let (count, mut items) = (slots.len(), Vec::with_capacity(replies.clone().map(<[u8]>::len).sum()));
         for slot in slots {
             let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
             let local = match slot {
