@@ -6,8 +6,10 @@ use crate::message::HeartbeatAck;
 use crate::time::Time;
 use crate::{NodeId, Slot};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+/// A follower that is further behind than this many rounds counts as if it had answered the oldest of them.
+const MARKS_MAX: usize = 1024;
 
 /// The reports that a leader has received at its ballot.
 #[derive(Clone, Debug, Default)]
@@ -27,36 +29,46 @@ pub struct PeerProgress {
     pub free_bytes: u64,
     /// When its last answer arrived.
     pub heard_at: Time,
-    /// Bytes of proposed entries that `free_bytes` already accounts for.
-    counted_bytes: u64,
+    /// How many bytes of entries it can take at this ballot, those proposed so far included.
+    capacity_bytes: u64,
+    /// The round of the [`Mark`] from which that follows.
+    marked_round: u64,
     /// It would not campaign (`stalled-node-does-not-campaign`).
     is_stalled: bool,
 }
 
 /// The bytes that a leader has proposed. A follower reports its free space only with heartbeat answers. In between,
 /// fast writers could use up the reserve, so the leader subtracts what the last report cannot include.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Proposed {
     /// Bytes on disk of the entries proposed at this ballot.
     bytes: u64,
-    /// The value of `bytes` at the last two marks, the older one first.
-    marks: [u64; 2],
-    marked_at: Time,
+    /// Oldest first.
+    marks: VecDeque<Mark>,
+}
+
+/// What was proposed when a round for all peers began. Connections keep their order, so each answer to that round or a later
+/// one includes it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Mark {
+    round: u64,
+    bytes: u64,
 }
 
 impl Proposed {
-    /// Marks the current value when a heartbeat is sent. Rounds of reads may follow each other faster than answers
-    /// arrive, so marks are at least one heartbeat apart.
-    fn mark(&mut self, now: Time, heartbeat: Duration) {
-        if now >= self.marked_at + heartbeat {
-            (self.marks, self.marked_at) = ([self.marks[1], self.bytes], now);
+    fn mark(&mut self, round: u64) {
+        if self.marks.len() == MARKS_MAX {
+            self.marks.pop_front();
         }
+        self.marks.push_back(Mark { round, bytes: self.bytes });
     }
 
-    /// Bytes that a follower has accounted for if its answer arrives now. It answers the last heartbeat or the one
-    /// before.
-    fn counted_bytes(&self) -> u64 {
-        self.marks[0]
+    /// The last mark that an answer to `round` includes.
+    fn mark_of(&self, round: u64) -> Mark {
+        match self.marks.partition_point(|mark| mark.round <= round) {
+            0 if self.marks.len() < MARKS_MAX => Mark::default(),
+            later => self.marks[later.saturating_sub(1)],
+        }
     }
 }
 
@@ -66,18 +78,22 @@ impl Followers {
         self.proposed.bytes += bytes;
     }
 
-    /// The leader sends a heartbeat to all peers. `heartbeat` is the usual interval.
-    pub(super) fn on_full_round(&mut self, now: Time, heartbeat: Duration) {
-        self.proposed.mark(now, heartbeat);
+    /// The leader begins `round` with a heartbeat to all peers.
+    pub(super) fn on_full_round(&mut self, round: u64) {
+        self.proposed.mark(round);
     }
 
     pub(super) fn on_ack(&mut self, now: Time, from: NodeId, ack: &HeartbeatAck) {
-        let peer = self.peers.entry(from).or_default();
+        let (peer, mark) = (self.peers.entry(from).or_default(), self.proposed.mark_of(ack.round));
+        // Further heartbeats follow between large entries. Their answers include entries that the mark does not, so they can
+        // only show that there is more space.
+        let known_bytes = if mark.round > peer.marked_round { 0 } else { peer.capacity_bytes };
         *peer = PeerProgress {
             chosen_upto: peer.chosen_upto.max(ack.chosen_upto),
             free_bytes: ack.free_bytes,
             heard_at: now,
-            counted_bytes: self.proposed.counted_bytes(),
+            capacity_bytes: ack.free_bytes.saturating_add(mark.bytes).max(known_bytes),
+            marked_round: mark.round.max(peer.marked_round),
             ..*peer
         };
         self.note_clock(from, ack.clock_ms);
@@ -107,7 +123,7 @@ impl Followers {
     /// to refuse writes, so it counts as having space.
     pub(super) fn has_room(&self, node: NodeId, bytes: u64) -> bool {
         let peer = self.peers.get(&node);
-        peer.is_none_or(|peer| peer.free_bytes >= bytes.saturating_add(self.proposed.bytes - peer.counted_bytes))
+        peer.is_none_or(|peer| peer.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
     }
 
     /// The follower with the longest chosen prefix among those that have answered since `heard_since`, have enough disk
@@ -129,16 +145,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_counts_only_what_was_proposed_before_the_heartbeat_that_it_may_answer() {
-        let heartbeat = Duration::from_millis(50);
+    fn an_answer_counts_what_was_proposed_before_its_round() {
         let mut proposed = Proposed::default();
-        let mut counted = Vec::new();
-        for ms in (100..=200).step_by(10) {
-            proposed.bytes += 1;
-            proposed.mark(Time::from_millis(ms), heartbeat);
-            counted.push(proposed.counted_bytes());
-        }
-        // Marks are made at 100, 150 and 200 ms, whatever rounds there are between them.
-        assert_eq!(counted, [0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 6]);
+        let mut mark = |rounds: std::ops::Range<u64>, answered: [u64; 4]| {
+            for round in rounds.step_by(2) {
+                proposed.bytes = 10 * round;
+                proposed.mark(round);
+            }
+            answered.map(|round| proposed.mark_of(round).bytes)
+        };
+        assert_eq!(mark(2..6, [1, 2, 3, 9]), [0, 20, 20, 40]);
+        assert_eq!(mark(6..2 * MARKS_MAX as u64 + 6, [1, 6, 7, 8]), [60, 60, 60, 80], "the oldest marks are gone");
     }
 }

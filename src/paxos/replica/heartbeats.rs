@@ -38,7 +38,7 @@ impl Replica {
         let (round, ballot) = (leader.rounds.last(), leader.phase2.ballot);
         if asked.is_none() {
             leader.schedule.on_full_round(now, round);
-            leader.followers.on_full_round(now, self.config.timing.heartbeat);
+            begun.inspect(|round| leader.followers.on_full_round(*round));
         }
         if votes {
             leader.heard.hear(self.config.node, now);

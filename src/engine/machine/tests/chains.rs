@@ -148,11 +148,8 @@ fn each_large_write_meets_the_disk_check_with_its_true_size() {
     let reserve = cluster.machine(leader).settings.disk_reserve;
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + 19_000_000));
     cluster.run(SOON);
-    let puts = ["a", "b", "c"].map(|key| {
-        let put = cluster.write(leader, put_of(key, vec![0; 8_000_000]));
-        cluster.run(2 * SOON); // for two heartbeats, the leader also subtracts what the followers' reports already include
-        put
-    });
+    let puts = ["a", "b", "c"].map(|key| cluster.write(leader, put_of(key, vec![0; 8_000_000])));
+    cluster.run(SOON);
     assert_eq!(puts.map(|put| answer(&cluster, put).err()), [None, None, Some(Code::NoSpace)]);
 
     // Deletes may use most of the reserve, and writes that add data none of it.
