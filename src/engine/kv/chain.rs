@@ -9,8 +9,9 @@
 //! Not here: the layout of a part (`wire::body`), and when a leader cuts a batch (`machine::chains`).
 
 use super::command::Part;
-use synod_paxos::{Ballot, Slot};
-use synod_proto::wire::body::CHAIN_BYTES_MAX;
+use synod_paxos::{Ballot, Entry, Slot};
+use synod_proto::wire::DecodeError;
+use synod_proto::wire::body::{self, CHAIN_BYTES_MAX};
 
 /// The parts from the first one up to the applied slot.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub(super) struct Chain {
     first: Slot,
     last: Slot,
     body: Vec<u8>,
+    /// What the body has become with the last part, until that slot is applied.
+    batch: Option<Entry>,
 }
 
 impl Chain {
@@ -30,7 +33,7 @@ impl Chain {
         part: &Part<impl AsRef<[u8]>>,
     ) -> Option<Chain> {
         let mut chain = match slot == part.first {
-            true => Chain { ballot, first: part.first, last: part.last, body: Vec::new() },
+            true => Chain { ballot, first: part.first, last: part.last, body: Vec::new(), batch: None },
             false => before.filter(|chain| chain.takes(ballot, part))?,
         };
         chain.body.extend_from_slice(part.bytes.as_ref());
@@ -52,14 +55,19 @@ impl Chain {
         self.last
     }
 
-    /// Bytes that were collected.
+    /// Bytes that were collected, and are not joined yet.
     pub(super) fn bytes(&self) -> usize {
         self.body.len()
     }
 
-    pub(super) fn into_body(mut self) -> Vec<u8> {
+    pub(super) fn batch(&self) -> Option<&Entry> {
+        self.batch.as_ref()
+    }
+
+    /// Makes the batch of a chain that has its last part.
+    pub(super) fn join(mut self) -> Result<Chain, DecodeError> {
         self.body.shrink_to_fit(); // recent changes may keep it
-        self.body
+        Ok(Chain { batch: Some(body::join(std::mem::take(&mut self.body))?), ..self })
     }
 }
 

@@ -187,7 +187,8 @@ impl State {
         }
     }
 
-    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place.
+    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place. The
+    /// state keeps the batch until then, so the caller may wait and ask again.
     ///
     /// # Errors
     /// The part cannot be decoded, or the chain holds no batch.
@@ -196,11 +197,14 @@ impl State {
         if entry.kind != EntryKind::Part || self.chain.as_ref().is_none_or(|chain| chain.last() != slot) {
             return Ok(None);
         }
-        let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
-            unreachable!("an entry of the kind part decodes to a part");
-        };
-        let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
-        whole.map(|chain| body::join(chain.into_body())).transpose()
+        if self.chain.as_ref().and_then(Chain::batch).is_none() {
+            let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
+                unreachable!("an entry of the kind part decodes to a part");
+            };
+            let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
+            self.chain = whole.map(Chain::join).transpose()?;
+        }
+        Ok(self.chain.as_ref().and_then(Chain::batch).cloned())
     }
 
     /// Bytes of the collected parts, if only the last one of their chain is missing.

@@ -53,15 +53,13 @@ impl Machine {
             let Some((slot, entry)) = self.replica.learner().peek_to_apply() else {
                 return Ok(());
             };
-            // An entry asks for one pause at most: of two, each would use up the time that was announced for the other.
             if entry.kind == EntryKind::Part && self.awaits_pause_for_chain() {
                 break;
             }
             let batch = translate::completed_batch(slot, &entry, &mut self.state)?;
             let whole = batch.as_ref().unwrap_or(&entry);
             let (stamp, content) = translate::content(slot, whole, self.settings.version)?;
-            // The state has given up the parts of a chain, so that cannot wait any more.
-            if batch.is_none() && self.awaits_pause_for_copying(content.commands()) {
+            if self.awaits_pause_for_copying(whole, content.commands()) {
                 break;
             }
             self.replica.next_to_apply();
@@ -88,10 +86,13 @@ impl Machine {
         Ok(())
     }
 
-    /// `pause-is-announced`: whether these commands copy so much that they must wait for the turn of their pause.
-    fn awaits_pause_for_copying(&mut self, commands: &[Command<&[u8]>]) -> bool {
+    /// `pause-is-announced`: whether the commands of `batch` copy so much that they must wait for the turn of their pause.
+    /// That of a large chain has then served only to join its parts, so this one is longer by as much.
+    fn awaits_pause_for_copying(&mut self, batch: &Entry, commands: &[Command<&[u8]>]) -> bool {
         let bytes = commands.iter().map(|command| self.state.rebuilt_bytes(&command.op, |_| OpenLength::default()));
-        self.work.pause_for(bytes.sum()).is_some_and(|length| !self.clients.runner.pauses.ask(length))
+        let Some(length) = self.work.pause_for(bytes.sum()) else { return false };
+        let length = length + self.pause_for_chain(batch.body.len()).unwrap_or_default();
+        !self.clients.runner.pauses.ask(length)
     }
 
     /// Returns the results of the entry's commands unless it is void, or a part without its batch.

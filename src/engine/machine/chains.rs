@@ -41,9 +41,13 @@ impl Machine {
 
     /// `pause-is-announced`: whether the next part may complete a large chain, and must wait for the turn of its pause.
     pub(super) fn awaits_pause_for_chain(&mut self) -> bool {
-        let bytes = self.state.completing_bytes();
-        bytes > UNANNOUNCED_ENTRIES * self.entry_bytes
-            && !self.clients.runner.pauses.ask(Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
+        self.pause_for_chain(self.state.completing_bytes()).is_some_and(|length| !self.clients.runner.pauses.ask(length))
+    }
+
+    /// The pause for a chain of this size; `None`: it needs none.
+    pub(super) fn pause_for_chain(&self, bytes: usize) -> Option<Duration> {
+        let is_large = bytes > UNANNOUNCED_ENTRIES * self.entry_bytes;
+        is_large.then(|| Duration::from_millis(bytes.div_ceil(APPLIED_BYTES_PER_MS) as u64))
     }
 
     fn propose_entry(&mut self, now: Time, entry: Entry) -> Slot {

@@ -3,10 +3,10 @@
 use super::cluster::{Cluster, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
-use crate::kv::{Op, SessionRef};
+use crate::kv::{Action, Op, SessionRef, Txn};
 use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
@@ -73,20 +73,48 @@ fn a_leader_sends_a_window_of_parts_and_no_program_runs_until_the_last_is_applie
     assert_eq!(requests.map(|request| reply(&cluster, request).len()), [1, 100_001]);
 }
 
-#[test]
-fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
-    let (mut cluster, leader) = started();
-    let announcers = Rc::new(RefCell::new(BTreeSet::new()));
-    let seen = announcers.clone();
+/// The longest pause that each node announces from now on, milliseconds.
+fn record_pauses(cluster: &mut Cluster) -> Rc<RefCell<BTreeMap<NodeId, u32>>> {
+    let pauses = Rc::new(RefCell::new(BTreeMap::new()));
+    let seen = pauses.clone();
     cluster.holds = Some(Box::new(move |_, input| {
-        if let Input::Paxos { from, message: Message::Pause { ms: 1.. } } = input {
-            seen.borrow_mut().insert(*from);
+        if let Input::Paxos { from, message: Message::Pause { ms: ms @ 1.. } } = input {
+            seen.borrow_mut().entry(*from).and_modify(|longest: &mut u32| *longest = *ms.max(longest)).or_insert(*ms);
         }
         false
     }));
+    pauses
+}
+
+#[test]
+fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
+    let (mut cluster, leader) = started();
+    let pauses = record_pauses(&mut cluster);
     assert_eq!(write(&mut cluster, leader, "spread k 75"), ";");
-    assert_eq!(announcers.borrow().len(), 3);
+    assert_eq!(pauses.borrow().len(), 3);
     assert_eq!(others(leader).map(|node| cluster.machine(node).state().keys()), [75; 2]);
+}
+
+#[test]
+fn the_pause_for_a_chain_of_any_size_covers_what_it_copies() {
+    for carried_bytes in [4_000, 40_000] {
+        let (mut cluster, leader) = started();
+        cluster.write(leader, put_of("k", vec![0; 2_000]));
+        cluster.run(SOON);
+        for id in 1..=3 {
+            cluster.machine_mut(NodeId(id)).set_entry_bytes(3_000);
+            cluster.machine_mut(NodeId(id)).set_byte_scale(100_000);
+        }
+        let pauses = record_pauses(&mut cluster);
+        let txn = Txn::when([]).then([Action::put("l", vec![0; carried_bytes]), Action::append("k", "v")]);
+        let chain = cluster.write(leader, Op::Txn(Box::new(txn)));
+        cluster.run(SOON);
+        assert_eq!(answer(&cluster, chain).err(), None);
+        for node in others(leader) {
+            assert!(pauses.borrow().get(&node).is_some_and(|ms| *ms >= 500), "{carried_bytes} bytes: {pauses:?}");
+            assert_eq!(cluster.machine(node).state().value_bytes(b"k"), 2_001);
+        }
+    }
 }
 
 #[test]
