@@ -208,12 +208,16 @@ impl Operation {
     /// is the wait of the first. But a write in doubt leaves time to settle it, perhaps at another node.
     pub(super) fn attempt_until(&self, now: Time, first: Duration) -> Time {
         let until = now + first * (1 << self.slow_tries().min(ATTEMPT_DOUBLINGS_MAX)) + self.op.transfer_time();
-        let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
-        match can_be_settled {
-            true if now < self.settle_at => until.min(self.settle_at),
-            true => now + first,
-            false => until,
+        match self.settles_at() {
+            Some(settle_at) if now < settle_at => until.min(settle_at),
+            Some(_) => now + first,
+            None => until,
         }
+    }
+
+    /// From when it is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
+    pub(super) fn settles_at(&self) -> Option<Time> {
+        (self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some())).then_some(self.settle_at)
     }
 
     /// The attempts that count for backoffs and timeouts.
@@ -240,7 +244,7 @@ impl Operation {
     /// Lets the next attempt settle the write. Returns `false` if it is not in doubt, or cannot be settled.
     pub(super) fn settle_from(&mut self, now: Time) -> bool {
         self.settle_at = self.settle_at.min(now);
-        self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some())
+        self.settles_at().is_some()
     }
 
     /// Whether an attempt that may have had an effect was lost.

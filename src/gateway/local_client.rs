@@ -3,8 +3,8 @@
 //! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 //!
-//! Operations time out by the service clock (`pause-is-no-overload`). The machine ends the last attempt, because only it sees a
-//! transfer advance (`progress-is-no-timeout`). But the repeat of a write in doubt ends when it is time to settle it.
+//! Operations time out by the service clock (`pause-is-no-overload`). The machine ends every attempt, because only it sees a
+//! transfer advance (`progress-is-no-timeout`). The deadline of a repeat in doubt is the time to settle its write.
 //!
 //! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
 //! of the first without running. So a client and its id are made together, and last as long as the connection. No
@@ -182,11 +182,8 @@ impl LocalClient {
 
     /// When [`LocalClient::on_deadline`] is due, in real time.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let deadline = match &self.first {
-            Some(first) => first.deadline,
-            None => self.client.as_ref().filter(|_| self.is_busy())?.deadline()?,
-        };
-        (!self.is_asking || deadline < self.ends_at).then(|| deadline + self.paused)
+        let client = self.client.as_ref().filter(|_| self.is_busy() && !self.is_asking)?;
+        Some(client.deadline()? + self.paused)
     }
 
     /// A backoff is over, or the operation's time is up.
@@ -230,8 +227,8 @@ impl LocalClient {
         }
         let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
         match final_code {
-            // An earlier attempt may have taken the last of the space. Settling it needs none.
-            Some(Code::NoSpace) if self.settle_doubtful_write(now) => next,
+            // An earlier attempt may have taken the last of the space. Settling it needs none, and has time of its own.
+            Some(Code::NoSpace | Code::Expired) if self.settle_doubtful_write(now) => next,
             Some(_) => self.give_up().unwrap_or(next),
             None => next,
         }
@@ -284,8 +281,18 @@ impl LocalClient {
             || self.latest_end.is_some_and(|latest| self.ends_at + now.clock.paused(now.real) > latest);
         match self.next(effects) {
             Some(Next::Ask(id, request)) if is_late && may_change_keys(&request.op) => self.withhold(now, id),
+            Some(Next::Ask(id, request)) => Next::Ask(id, self.leaving_time_to_settle(now, request)),
             next => next.unwrap_or(Next::Wait),
         }
+    }
+
+    fn leaving_time_to_settle(&self, now: Now, mut request: Request) -> Request {
+        let settles_at = self.client.as_ref().and_then(ClientMachine::settles_at);
+        if let Some(settles_at) = settles_at.filter(|_| may_change_keys(&request.op)) {
+            let ms = settles_at.since(now.service_time()).as_millis() + 1;
+            request.deadline_ms = request.deadline_ms.min(u32::try_from(ms).unwrap_or(u32::MAX));
+        }
+        request
     }
 
     /// Ends the operation without another attempt.
@@ -570,6 +577,30 @@ mod tests {
             let (id, settle) = asked(client.on_deadline(unpaused(at(300))));
             assert_eq!(settle.op.write(), Some(&Op::Settle));
             assert_eq!(ended(client.on_reply(unpaused(at(301)), id, settled)), end.outcome);
+        }
+    }
+
+    #[test]
+    fn the_machine_ends_a_repeat_in_doubt_in_time_to_settle_it_unless_its_transfer_advances() {
+        let repeating = || {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
+            client.on_reply(unpaused(at(1)), id, lost());
+            let (id, repeat) = asked(client.on_deadline(unpaused(at(750))));
+            assert_eq!((repeat.deadline_ms, client.deadline()), (3_001, None));
+            (client, id)
+        };
+        let (mut client, id) = repeating();
+        assert!(matches!(client.on_deadline(unpaused(at(6_000))), Next::Wait));
+        assert_eq!(ended(client.on_reply(unpaused(at(9_000)), id, written())), written().outcome);
+
+        for ending in [reply(Outcome::Unknown { code: Code::DeadlinePassed }), refused(Code::Expired)] {
+            let (mut client, id) = repeating();
+            assert!(matches!(client.on_reply(unpaused(at(3_751)), id, ending), Next::Wait));
+            let (id, settle) = asked(client.on_deadline(unpaused(at(4_800))));
+            assert_eq!(settle.op.write(), Some(&Op::Settle));
+            assert_eq!(ended(client.on_reply(unpaused(at(4_900)), id, written())), written().outcome);
         }
     }
 

@@ -94,6 +94,12 @@ impl ClientMachine {
         operation.is_some_and(|operation| operation.settle_from(now))
     }
 
+    /// From when a write that is in doubt is settled instead of repeated. `None`: there is no such write.
+    pub fn settles_at(&self) -> Option<Time> {
+        let serial = self.operations.find(Operation::is_caller).pop()?;
+        self.operations.get(serial)?.settles_at()
+    }
+
     /// No unknown write will be settled, so the next write lets the cluster drop their replies.
     pub fn release_unknown_writes(&mut self) {
         self.writes.release_unknown();
