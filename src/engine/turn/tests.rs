@@ -25,6 +25,7 @@ mod lost_log;
 mod missing_files;
 mod repairs;
 mod slow_disk;
+mod small_files;
 
 /// Delivers one list of inputs in each gather, and records in `lines` what the turn does.
 #[derive(Default)]

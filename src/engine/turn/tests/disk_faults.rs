@@ -1,8 +1,9 @@
 //! Every file operation of a node's life fails once, in each way: from the making of its directory over its log, its
 //! segments and a snapshot. Nothing that was acknowledged may be lost, and who ends says at which file.
 
+use super::small_files::{VALUE_BYTES, lead};
 use super::*;
-use crate::recover::recover as open_directory;
+use crate::storage::scrub::Pace;
 
 /// The operations that may fail, and how. Only a retired snapshot of more than 16 MiB is cut, so no cut is here.
 const FAULTS: [(DiskOp, Fault); 11] = [
@@ -18,9 +19,6 @@ const FAULTS: [(DiskOp, Fault); 11] = [
     (DiskOp::SyncDirectory, Fault::NoSpace),
     (DiskOp::Remove, Fault::Io),
 ];
-/// Small enough that one run of the process makes segments and takes snapshots.
-const SEGMENT_BYTES: u32 = 32 << 10;
-const VALUE_BYTES: usize = 2_000;
 const WRITES: u64 = 100;
 /// The disk is full between these writes.
 const FULL_FROM: u64 = 40;
@@ -41,30 +39,6 @@ fn key(number: u64) -> Bytes {
     number.to_string().into()
 }
 
-/// Opens the directory and runs until the node leads.
-fn lead(disk: &SimDisk) -> Result<(Turn<SimDisk>, RecordingEnvironment), String> {
-    let options = Options {
-        segment_bytes: SEGMENT_BYTES,
-        snapshot_bytes: u64::from(SEGMENT_BYTES),
-        ..Options::new(NodeId(1), "test", 7)
-    };
-    let settings = Settings {
-        cluster_name: "test".into(),
-        disk_reserve: 4096,
-        window_bytes: SEGMENT_BYTES as usize / 4,
-        ..Settings::new(NodeId(1), vec![NodeId(1)])
-    };
-    let (mut turn, _) = open_directory(disk.clone(), &options, settings, |_| {}).map_err(|error| error.to_string())?;
-    let mut env = RecordingEnvironment::default();
-    turn.start(&mut env).map_err(|fatal| fatal.to_string())?;
-    while turn.machine().status(env.now).role != "leader" || !turn.records.is_empty() {
-        turn.run(&mut env).map_err(|fatal| fatal.to_string())?;
-        assert!(env.now < Time::from_millis(5000), "no leader: {:#?}", env.lines);
-    }
-    env.lines.clear();
-    Ok((turn, env))
-}
-
 fn live(disk: &SimDisk) -> Life {
     let mut life = Life::default();
     life.last_words = work(disk, &mut life).err();
@@ -72,7 +46,7 @@ fn live(disk: &SimDisk) -> Life {
 }
 
 fn work(disk: &SimDisk, life: &mut Life) -> Result<(), String> {
-    let (mut turn, mut env) = lead(disk)?;
+    let (mut turn, mut env) = lead(disk, Pace::default())?;
     life.has_served = true;
     let words = |fatal: Fatal| fatal.to_string();
     env.arrivals.push_back(vec![open(1)]);
@@ -97,7 +71,7 @@ fn work(disk: &SimDisk, life: &mut Life) -> Result<(), String> {
 /// The next start on the same directory, without faults, has every acknowledged write.
 fn assert_kept(disk: &SimDisk, life: &Life, case: &str) {
     disk.set_capacity(u64::MAX);
-    let (turn, _) = lead(disk).unwrap_or_else(|error| panic!("{case}: it does not start again: {error}"));
+    let (turn, _) = lead(disk, Pace::default()).unwrap_or_else(|error| panic!("{case}: it does not start again: {error}"));
     for number in &life.acknowledged {
         let found = turn.machine().state().get(&key(*number));
         assert!(

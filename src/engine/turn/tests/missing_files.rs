@@ -1,15 +1,12 @@
 //! Files that disappear under a running node: they are written again, or else the node stays up for a backup.
 
+use super::small_files::{SEGMENT_BYTES, VALUE_BYTES, lead};
 use super::*;
 use crate::damage::UNWRITABLE;
-use crate::recover::recover;
 use crate::snapshots::transfer::Remote;
 use crate::storage::backup;
 use crate::storage::scrub::Pace;
 use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
-
-const SEGMENT_BYTES: u32 = 32 << 10;
-const VALUE_BYTES: usize = 2_000;
 
 /// The only voter, without a scrub, and the writes that it has acknowledged.
 struct Node {
@@ -21,25 +18,7 @@ struct Node {
 }
 
 fn start(disk: &SimDisk) -> Result<(Turn<SimDisk>, RecordingEnvironment), String> {
-    let options = Options {
-        segment_bytes: SEGMENT_BYTES,
-        snapshot_bytes: SEGMENT_BYTES.into(),
-        scrub: Pace { bytes_per_second: 0, ..Pace::default() },
-        ..Options::new(NodeId(1), "test", 7)
-    };
-    let settings = Settings {
-        cluster_name: "test".into(),
-        disk_reserve: 4096,
-        window_bytes: SEGMENT_BYTES as usize / 4,
-        ..Settings::new(NodeId(1), vec![NodeId(1)])
-    };
-    let (mut turn, _) = recover(disk.clone(), &options, settings, |_| {}).map_err(|error| error.to_string())?;
-    let mut env = RecordingEnvironment::default();
-    turn.start(&mut env).unwrap();
-    while turn.machine().status(env.now).role != "leader" || !turn.records.is_empty() {
-        turn.run(&mut env).unwrap();
-    }
-    Ok((turn, env))
+    lead(disk, Pace { bytes_per_second: 0, ..Pace::default() })
 }
 
 impl Node {
