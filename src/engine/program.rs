@@ -197,6 +197,10 @@ pub enum Value<'a> {
     },
 }
 
+/// The way out for an element that cannot be popped.
+pub(crate) const REMOVING_UNREAD: &str =
+    "LTRIM, HDEL, ZREMRANGEBYRANK, XDEL and DEL remove a large element without reading it";
+
 /// Why a unit cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
@@ -235,9 +239,11 @@ impl fmt::Display for Stop {
             Stop::EffectBytes => {
                 write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")
             }
-            Stop::UnitBytes(bytes) => {
-                write!(f, "its changes and its reply exceed the limit of {bytes} bytes (--redis-bytes)")
-            }
+            Stop::UnitBytes(bytes) => write!(
+                f,
+                "its changes and its reply exceed the limit of {bytes} bytes (--redis-bytes); work in smaller steps, or raise \
+                 that limit at every node. {REMOVING_UNREAD}"
+            ),
             Stop::HeapBytes(bytes) => {
                 write!(f, "the script exceeds the memory limit of {} MiB (four times --redis-bytes)", bytes >> 20)
             }

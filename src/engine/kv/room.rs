@@ -10,7 +10,7 @@ use super::cost::WriteCost;
 use super::effect::EFFECTS_BYTES_MAX;
 use super::replies::REPLY_OVERHEAD_BYTES;
 use super::txn::ANSWER_BYTES_MAX;
-use crate::program::{Allowance, HEAP_BYTES, Stop, UNIT_BYTES};
+use crate::program::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -86,7 +86,7 @@ impl UnitMemory {
         let more = if self.is_measured { "more memory" } else { "a higher --quota" };
         Stop::OverQuota(format!(
             "it needs more memory than the {bytes} that {node} can spare; work in smaller steps, delete keys, or give {node} \
-             {more}. LTRIM, HDEL, ZREMRANGEBYRANK, XDEL and DEL remove a large element without reading it"
+             {more}. {REMOVING_UNREAD}"
         ))
     }
 }
