@@ -41,7 +41,8 @@ impl Machine {
 
     /// `pause-is-announced`: whether the next part may complete a large chain, and must wait for the turn of its pause.
     pub(super) fn awaits_pause_for_chain(&mut self) -> bool {
-        self.pause_for_chain(self.state.completing_bytes()).is_some_and(|length| !self.clients.runner.pauses.ask(length))
+        self.pause_for_chain(self.state.completing_bytes())
+            .is_some_and(|length| !self.clients.runner.pauses.ask(length))
     }
 
     /// The pause for a chain of this size; `None`: it needs none.

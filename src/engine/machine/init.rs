@@ -2,6 +2,7 @@
 //!
 //! Not here: whether the node accepts it (`identity::join`).
 
+use super::admission::availability::not_yet;
 use super::admission::check;
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, refuse, reply};
@@ -51,7 +52,7 @@ impl Machine {
     fn init_outcome(&self, now: Time, decided: Result<(), InitRefusal>) -> Outcome {
         match decided {
             Ok(()) => Outcome::Done(Served::Nodes(self.node_list(now))),
-            Err(InitRefusal::NotYet(reason)) => refuse(Code::Busy, reason),
+            Err(InitRefusal::NotYet(reason)) => not_yet(reason),
             Err(InitRefusal::Final(reason)) => refuse(Code::Refused, reason),
         }
     }

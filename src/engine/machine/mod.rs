@@ -54,12 +54,13 @@ mod views;
 mod watches;
 mod work;
 
+pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
 pub use admission::memory::{Memory, is_quota_lowered};
 pub use admission::quota::{Quota, QuotaView};
 pub use admission::reply_room::SMALL_REPLY_BYTES;
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
-pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
+pub use clients::ReadIndexCounts;
 pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Directive, Input, Note, RequestId, Settings};
 pub use machine::Machine;

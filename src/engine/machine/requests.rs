@@ -5,10 +5,10 @@
 
 use super::admission::availability::Availability;
 use super::admission::quota::QuotaCheck;
-use super::admission::{Admission, Disks};
+use super::admission::{Admission, Disks, delays};
 use super::agreement::Agreement;
 use super::batch_wait::Disk;
-use super::clients::{Clients, NextEntry, Requester, delayed_forward, not_done, reply};
+use super::clients::{Clients, NextEntry, Requester, not_done, reply};
 use super::io::{Directive, RequestId};
 use super::log_time::Stamps;
 use super::machine::Machine;
@@ -19,8 +19,7 @@ use synod_proto::kv::Author;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Machine {
-    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up. A write
-    /// in parts is as old as its last part.
+    /// `forward-is-recent`: a write in parts is as old as its last part.
     pub(super) fn on_forward(
         &mut self,
         now: Time,
@@ -34,9 +33,11 @@ impl Machine {
             Ok(request) => request,
             Err(outcome) => return reply(requester, outcome, &agreement, directives),
         };
-        let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
-        if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
-            return reply(requester, delayed_forward(), &agreement, directives);
+        if request.op.write().is_some()
+            && self.replica.role().keeps_clients()
+            && let Err(refusal) = delays::check_forward(heartbeat.is_none_or(|named| self.time.is_recent(named)))
+        {
+            return reply(requester, refusal, &agreement, directives);
         }
         self.on_request(now, requester, (request, author), directives);
     }
@@ -102,7 +103,7 @@ impl Machine {
 
     /// As [`Availability::refusal`], or because too many requests wait.
     pub(super) fn write_refusal(&self) -> Option<Code> {
-        self.availability().refusal().or(self.clients.is_full(0).then_some(Code::Busy))
+        self.availability().write_refusal(self.clients.check_queues(0).is_ok())
     }
 
     pub(super) fn answer_reads(&mut self, now: Time, directives: &mut Vec<Directive>) {

@@ -12,15 +12,16 @@
 //!
 //! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
 
+use super::admission::availability::not_yet;
 use super::agreement::Agreement;
-use super::clients::{Requester, needs_upgrade, not_done, not_supported, reply};
+use super::clients::{Requester, needs_upgrade, not_supported, reply};
 use super::io::Directive;
 use super::machine::Machine;
 use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, Member, NodeId, Role};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Outcome, Request, Served, body};
+use synod_proto::wire::{Outcome, Request, Served, body};
 
 impl Machine {
     /// The highest version that is known to be in force. A node that is catching up has it from its peers.
@@ -39,7 +40,7 @@ impl Machine {
             || self.clients.writes.awaits(EntryKind::Version)
             || self.first_version().is_some()
         {
-            return Some(not_done(Code::Busy));
+            return Some(not_yet(""));
         }
         let version = self.state.version();
         Some(needs_upgrade(
@@ -64,8 +65,10 @@ impl Machine {
     ) {
         let outcome = match self.begin_upgrade(now) {
             Some(outcome) => outcome,
-            None if self.clients.await_change(now, EntryKind::Version, requester, deadline) => return,
-            None => not_done(Code::Busy),
+            None => match self.clients.await_change(now, EntryKind::Version, requester, deadline) {
+                Ok(()) => return,
+                Err(refusal) => refusal,
+            },
         };
         let agreement = Agreement::of(&self.replica, &self.identity);
         reply(requester, outcome, &agreement, directives);
@@ -81,7 +84,7 @@ impl Machine {
             })));
         }
         if !self.is_sure_of_version() {
-            return Some(not_done(Code::Busy)); // a refusal for another reason would say that nothing changes
+            return Some(not_yet("")); // a refusal for another reason would say that nothing changes
         }
         if self.clients.writes.awaits(EntryKind::Version) {
             return None;

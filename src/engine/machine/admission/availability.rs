@@ -4,7 +4,7 @@
 
 use crate::kv::State;
 use crate::machine::admission::check;
-use crate::machine::clients::{not_done, not_founded, not_member};
+use crate::machine::clients::{not_done, not_founded, not_member, refuse};
 use crate::machine::identity::Identity;
 use synod_paxos::{Health, Replica};
 use synod_proto::wire::{Code, Outcome, Request};
@@ -49,6 +49,11 @@ impl Availability<'_> {
         }
     }
 
+    /// The same, or that its queues are full.
+    pub(in crate::machine) fn write_refusal(&self, has_queue_space: bool) -> Option<Code> {
+        self.refusal().or((!has_queue_space).then_some(Code::Busy))
+    }
+
     /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
     /// backup until the first leader has raised it.
     pub(in crate::machine) fn check_own_data(&self) -> Result<(), Outcome> {
@@ -72,4 +77,10 @@ impl Availability<'_> {
         }
         self.check_own_data()
     }
+}
+
+/// Refuses a request that must wait for a step of the cluster: a new leader's barrier, a change of version or members, or the
+/// founding. Clients repeat it.
+pub(in crate::machine) fn not_yet(words: impl Into<String>) -> Outcome {
+    refuse(Code::Busy, words.into())
 }

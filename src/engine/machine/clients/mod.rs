@@ -36,13 +36,12 @@ mod writes;
 pub(super) use programs::NextEntry;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
-pub use reply::{QUEUE_WAIT_MAX, busy_for};
 pub(super) use reply::{
-    Requester, delayed_forward, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse, refuse_for,
-    reply,
+    Requester, WRONG_TYPE, needs_upgrade, not_done, not_founded, not_member, not_supported, refuse, refuse_for, reply,
 };
 
-use super::admission::{QueueLimits, check};
+use super::admission::queues::check_forwarded_read;
+use super::admission::{QueueLimits, check, places};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
 use crate::kv::{Author, Command, Op, State};
@@ -117,7 +116,7 @@ impl Clients {
             next_author: None,
             chain_bytes: BODY_BYTES_MAX,
             relays: Relays::new(settings.start, settings.part_bytes),
-            uploads: Uploads::new(settings.queue_bytes),
+            uploads: Uploads::new(QueueLimits::new(settings)),
             sweep_at: None,
             role: Role::Follower,
             leader: None,
@@ -185,8 +184,6 @@ impl Clients {
         let is_stale = request.op.is_stale_read();
         let result = if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, (request, author), deadline, agreement, state)
-        } else if self.is_full(request_bytes(&request)) {
-            Err(not_done(Code::Busy))
         } else {
             self.forward(now, requester, (request, author), deadline, agreement, directives)
         };
@@ -196,13 +193,15 @@ impl Clients {
         }
     }
 
-    /// The requester waits for the proposed change of version or members. Returns false if there is none.
-    pub(super) fn await_change(&mut self, now: Time, kind: EntryKind, requester: Requester, deadline: Time) -> bool {
-        let is_proposed = self.writes.push_for_change(kind, requester, deadline);
-        if is_proposed {
-            self.sweep_soon(now);
-        }
-        is_proposed
+    /// The requester waits for the proposed change of version or members.
+    pub(super) fn await_change(
+        &mut self,
+        now: Time,
+        kind: EntryKind,
+        requester: Requester,
+        deadline: Time,
+    ) -> Result<(), Outcome> {
+        self.writes.push_for_change(kind, requester, deadline).map(|()| self.sweep_soon(now))
     }
 
     /// Until when the client waits, by the service clock.
@@ -214,11 +213,11 @@ impl Clients {
         self.runner.service_time(now) + time
     }
 
-    /// Whether a further request of this size would exceed the bounds of what waits.
-    pub(super) fn is_full(&self, request_bytes: usize) -> bool {
+    /// Whether a further request of this size stays within the bounds of what waits.
+    pub(super) fn check_queues(&self, request_bytes: usize) -> Result<(), Outcome> {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
-        !self.queue_limits.admit(request_bytes, (requests, waiting.write_bytes.max(waiting.relay_bytes)))
+        self.queue_limits.check(request_bytes, (requests, waiting.write_bytes.max(waiting.relay_bytes)))
     }
 
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
@@ -233,12 +232,14 @@ impl Clients {
         state: &State,
     ) -> Result<(), Outcome> {
         let bytes = request_bytes(&request);
+        match request.op.is_stale_read() {
+            true => self.queue_limits.check_stale_read(self.waiting().reads)?,
+            false => self.check_queues(bytes)?,
+        }
+        if let RequestOp::Write(Op::Open) = request.op {
+            places::check_session(state, request.session.id)?;
+        }
         match request.op {
-            RequestOp::GetStale { .. } | RequestOp::QueryStale { .. }
-                if self.waiting().reads >= self.queue_limits.requests =>
-            {
-                return Err(not_done(Code::Busy));
-            }
             RequestOp::GetStale { key, at_least } => {
                 let what = Lookup::Key(key);
                 self.reads.push_stale(read(requester, what, deadline), at_least);
@@ -247,15 +248,11 @@ impl Clients {
                 let what = Lookup::Query(Box::new(query));
                 self.reads.push_stale(read(requester, what, deadline), at_least);
             }
-            _ if self.is_full(bytes) => return Err(not_done(Code::Busy)),
             RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Elements { .. } | RequestOp::ReadProgram(_) => {
                 self.push_read(requester, request, deadline);
             }
             _ if request.op.read_only_txn().is_some() => {
                 self.push_read(requester, request, deadline);
-            }
-            RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
-                return Err(reply::no_place_for_session());
             }
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } => {
                 let command = command(request);
@@ -276,7 +273,7 @@ impl Clients {
                     None if write.program().is_none() && write.payload_bytes() > self.chain_bytes => {
                         self.runner.postpone(Job::Write(write), Attempt::Chain)?;
                     }
-                    None => self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?,
+                    None => self.writes.push(write, agreement)?,
                 }
             }
             // Replied to before.
@@ -311,6 +308,7 @@ impl Clients {
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
     ) -> Result<(), Outcome> {
+        self.check_queues(request_bytes(&request))?;
         let Requester::Client(id) = requester else {
             return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
         };
@@ -334,9 +332,7 @@ impl Clients {
             );
             return Err(needs_upgrade(&request, words));
         }
-        if request.op.write().is_none() && request.op.is_large() {
-            return Err(refuse(Code::Busy, "the read is too large for a node that is behind to forward it".into()));
-        }
+        check_forwarded_read(&request.op)?;
         let times = (self.runner.service_time(now), deadline);
         let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
         let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
@@ -452,9 +448,7 @@ impl Clients {
     fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         for Read { requester, what, deadline } in self.reads.take_without_index() {
             let request = Request::from(what);
-            if self.is_full(request_bytes(&request)) {
-                reply(requester, not_done(Code::Busy), agreement, directives);
-            } else if let Err(refusal) =
+            if let Err(refusal) =
                 self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives)
             {
                 reply(requester, refusal, agreement, directives);

@@ -6,11 +6,11 @@ use super::attempt::Connection;
 use super::reply::{Requester, refuse, wrong_type};
 use crate::kv::query::PAGE_BYTES;
 use crate::kv::{Done, Filled, OldRead, Query, State};
+use crate::machine::admission::places::check_old_read;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome, Served};
 
-const READS_MAX: usize = 64;
 /// Records that one turn examines. A simulation with smaller pages gets fewer in proportion.
 const TURN_RECORDS_MAX: usize = 10_000;
 
@@ -59,8 +59,8 @@ impl OldReads {
             None if revision > current => {
                 (Code::BadRequest, format!("revision {revision} is in the future: the store is at revision {current}"))
             }
-            _ if !self.admits(requester) => (Code::Busy, "too many reads at old revisions are in progress".into()),
             _ => {
+                check_old_read(self.len_of(requester), self.len())?;
                 let read = OldRead::new(revision, query.clone());
                 self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
                 return Ok(());
@@ -69,11 +69,10 @@ impl OldReads {
         Err(refuse(code, words))
     }
 
-    /// A connection gets no more places than remain free, so that it cannot lock the others out.
-    fn admits(&self, requester: Requester) -> bool {
+    /// The number of reads from the same connection.
+    fn len_of(&self, requester: Requester) -> usize {
         let connection = Connection::of(requester, None);
-        let own = self.waiting.iter().filter(|waiting| Connection::of(waiting.requester, None) == connection);
-        own.count() < READS_MAX - self.len()
+        self.waiting.iter().filter(|waiting| Connection::of(waiting.requester, None) == connection).count()
     }
 
     /// Continues the first read, and returns it once it has its page.

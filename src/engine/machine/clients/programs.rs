@@ -17,13 +17,13 @@
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
 use super::attempt::Attempt;
-use super::reply::{no_place_for_client, refuse};
+use super::reply::refuse;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::{
     COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitTimes, WriteCost, Writer,
 };
-use crate::machine::admission::Admission;
+use crate::machine::admission::{Admission, places};
 use crate::machine::log_time::Stamps;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -183,8 +183,8 @@ impl Programs {
         if state.clients().is_decided((id, valid_until), command.number, stamp.time) {
             return Prepared::Decided;
         }
-        if !state.clients().has_place_for(id) {
-            return Prepared::Refuse(no_place_for_client());
+        if let Err(refusal) = places::check_client_record(state, id) {
+            return Prepared::Refuse(refusal);
         }
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
             && first.base < state.timeline().floor

@@ -16,6 +16,7 @@ use super::slow_queue::{Job, Kind};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms};
+use crate::machine::admission::queues::check_reply_to_forwarded_read;
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use bytes::Bytes;
@@ -25,7 +26,6 @@ use synod_paxos::message::{Confirmation, ReadPositionId};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Outbox, Role, Slot};
-use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, Served};
 
 /// Work for queries in one turn: that of four full pages. Each takes up to two milliseconds, in which the node does
@@ -310,11 +310,14 @@ impl Reads {
             room: None,
         };
         match runner.run(call, state, Overlay::default(), terms).0 {
-            End::Reply(reply) if reply.len() > BODY_BYTES_MAX && matches!(requester, Requester::Peer { .. }) => {
-                let words = "the reply is too large for a node that is behind to get it from the leader";
-                Some(refuse(Code::Busy, words.into()))
+            End::Reply(reply) => {
+                if let Requester::Peer { .. } = requester
+                    && let Err(refusal) = check_reply_to_forwarded_read(reply.len())
+                {
+                    return Some(refusal);
+                }
+                Some(Outcome::Done(Served::Done(state.done(Answer::Program(reply)))))
             }
-            End::Reply(reply) => Some(Outcome::Done(Served::Done(state.done(Answer::Program(reply))))),
             End::Later => {
                 self.defer(ready.into(), clock, state);
                 None

@@ -27,13 +27,15 @@ use super::reply::Requester;
 use super::rotation::Rotation;
 use super::write_queue::QueuedWrite;
 use crate::limits::SWEEP;
+use crate::machine::admission::QueueLimits;
+use crate::machine::admission::delays::{SlowWait, leaves_slow_queue_at};
 use crate::machine::io::Settings;
 use crate::program::{Origin, STEP_NANOS_MAX};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::{Time, earliest};
-use synod_proto::wire::{Code, Outcome};
+use synod_proto::wire::Outcome;
 
 /// A unit that needs at most this many steps, about 10 ms, is fast. A turn begins no further attempt of one kind after as
 /// many.
@@ -46,10 +48,6 @@ const SHARE_STEPS_MIN: u64 = 5_000;
 const REST_MAX: Duration = Duration::from_millis(750);
 /// The rest after an attempt that was undone lasts this many times as long.
 const UNDONE_REST_FACTOR: u32 = 3;
-/// A program leaves this long before its deadline, so that its client learns in time that nothing was done.
-const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
-/// How long the node of a refused program waits before it repeats it, milliseconds.
-const RETRY_AFTER_MS: u32 = 1_000;
 /// How long a place is kept for a repeat. A client's backoff is shorter.
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(600);
 
@@ -88,8 +86,7 @@ pub(super) struct SlowQueue {
     service_time: Time,
     /// Number of full attempts since the start.
     full_attempts: u64,
-    /// Bound for the jobs here.
-    capacity: usize,
+    limits: QueueLimits,
     /// `uncertain-write-is-decided`: how long a write may be queued, less the delay of the sweep that removes it.
     queued_max: Duration,
 }
@@ -130,7 +127,7 @@ pub(super) struct Waiting {
     place: Place,
     /// By the service clock.
     leaves_at: Time,
-    /// The job has been refused for its age, and only keeps the place.
+    /// The job has been refused, and only keeps the place.
     is_vacant: bool,
 }
 
@@ -182,7 +179,7 @@ impl SlowQueue {
             now: Time::ZERO,
             service_time: Time::ZERO,
             full_attempts: 0,
-            capacity: settings.queue_requests.div_ceil(2),
+            limits: QueueLimits::new(settings),
             queued_max: settings.time_slack() - SWEEP,
         }
     }
@@ -242,9 +239,7 @@ impl SlowQueue {
     /// # Errors
     /// The queue is full.
     pub(super) fn push(&mut self, mut job: Job, attempt: Attempt, origin: Origin) -> Result<(), Outcome> {
-        if self.len() >= self.capacity {
-            return Err(no_turn(RETRY_AFTER_MS));
-        }
+        self.limits.check_slow_job(self.len())?;
         let (kind, deadline) = match &mut job {
             Job::Write(write) => {
                 write.attempt = attempt;
@@ -343,25 +338,29 @@ impl SlowQueue {
 
     /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
     pub(super) fn take_overdue(&mut self, now: Time, service_time: Time) -> Vec<(Requester, Outcome)> {
-        let queued_max = self.queued_max;
-        let is_old = |job: &Job| matches!(job, Job::Write(write) if now.since(write.since) >= queued_max);
         let mut refusals = Vec::new();
-        let mut vacate = |waiting: &mut Waiting| {
-            if !waiting.is_vacant && is_old(&waiting.job) && service_time < waiting.leaves_at {
-                (waiting.is_vacant, waiting.leaves_at) = (true, service_time + PLACE_KEPT_FOR);
-                self.vacant.insert(waiting.job.connection(), waiting.place);
-                refusals.push((waiting.job.requester(), no_turn(0)));
+        let mut vacate = |waiting: &mut Waiting, keeps_place: bool| {
+            let queued = match &waiting.job {
+                Job::Write(write) => Some((now.since(write.since), service_time.since(write.service_since))),
+                Job::Read(_) => None,
+            };
+            let has_time = service_time < waiting.leaves_at;
+            if !waiting.is_vacant
+                && let Err(refusal) = (SlowWait { has_time, queued, keeps_place }).check(self.queued_max)
+            {
+                refusals.push((waiting.job.requester(), refusal));
+                (waiting.is_vacant, waiting.leaves_at) = (true, service_time);
+                if has_time && keeps_place {
+                    waiting.leaves_at = service_time + PLACE_KEPT_FOR;
+                    self.vacant.insert(waiting.job.connection(), waiting.place);
+                }
             }
         };
-        self.full.writes().for_each(|writes| writes.for_each(&mut vacate));
-        for job in
-            self.take_if(|waiting| service_time >= waiting.leaves_at || !waiting.is_vacant && is_old(&waiting.job))
-        {
-            // `pause-is-no-overload`: a write that is old only because of a pause is repeated at once.
-            let is_paused = is_old(&job)
-                && matches!(&job, Job::Write(write) if service_time.since(write.service_since) < queued_max / 2);
-            refusals.push((job.requester(), no_turn(if is_paused { 0 } else { RETRY_AFTER_MS })));
+        self.full.writes().for_each(|writes| writes.for_each(&mut |waiting| vacate(waiting, true)));
+        for others in self.second.waiting.iter_mut().chain([&mut self.full.waiting[Kind::Read as usize]]) {
+            others.for_each(&mut |waiting| vacate(waiting, false));
         }
+        self.take_if(|waiting| service_time >= waiting.leaves_at);
         refusals
     }
 
@@ -389,8 +388,7 @@ impl SlowQueue {
 
 impl Waiting {
     fn new(job: Job, place: Place, deadline: Time, service_time: Time) -> Waiting {
-        let leaves_at = deadline - DEADLINE_MARGIN.min(deadline.since(service_time) / 2);
-        Waiting { job, place, leaves_at, is_vacant: false }
+        Waiting { job, place, leaves_at: leaves_slow_queue_at(service_time, deadline), is_vacant: false }
     }
 
     /// Puts the repeat of a write in its vacant place.
@@ -451,14 +449,5 @@ impl Lane {
         if !self.was_chain {
             self.last = Some(kind);
         }
-    }
-}
-
-/// Refuses a program that cannot get its turn.
-fn no_turn(retry_after_ms: u32) -> Outcome {
-    Outcome::NotDone {
-        code: Code::Busy,
-        retry_after_ms,
-        detail: "too many slow commands or scripts wait for their turn".into(),
     }
 }

@@ -284,7 +284,10 @@ fn large_requests_leave_a_quarter_of_the_queue_to_small_ones() {
         let (key, value) = (Bytes::from_static(b"k"), vec![0; bytes].into());
         RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
     };
-    assert!(!node.clients.is_full(request_bytes(&Request::without_session(put(16 << 20)))), "the largest fits");
+    assert!(
+        node.clients.check_queues(request_bytes(&Request::without_session(put(16 << 20)))).is_ok(),
+        "the largest fits"
+    );
     (0..4).for_each(|number| node.request(client(number), put(1_000_000)));
     assert!(matches!(node.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
     (4..100).for_each(|number| node.request(client(number), put(10_000)));

@@ -10,6 +10,7 @@
 //! Not here: the sender (`relays`), and long replies (`large_replies`).
 
 use super::reply::refuse;
+use crate::machine::admission::QueueLimits;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +26,7 @@ const IDLE_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct Uploads {
     bodies: BTreeMap<Name, Upload>,
-    bytes_max: usize,
+    limits: QueueLimits,
 }
 
 /// What all attempts of one write have in common.
@@ -55,8 +56,8 @@ enum Content {
 }
 
 impl Uploads {
-    pub(super) fn new(bytes_max: usize) -> Uploads {
-        Uploads { bodies: BTreeMap::new(), bytes_max }
+    pub(super) fn new(limits: QueueLimits) -> Uploads {
+        Uploads { bodies: BTreeMap::new(), limits }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -80,8 +81,8 @@ impl Uploads {
         if end > length {
             return Err(refuse(Code::BadRequest, format!("a part ends at byte {end} of a write of {length}")));
         }
-        if !self.bodies.contains_key(&name) && !self.make_room(length) {
-            return Err(refuse(Code::Busy, "other large requests fill the leader's --queue-bytes".into()));
+        if !self.bodies.contains_key(&name) {
+            self.make_room(length)?;
         }
         let new = || Upload { content: Content::Arriving(Vec::with_capacity(length)), used_at: now, deadline };
         let upload = self.bodies.entry(name).or_insert_with(new);
@@ -105,16 +106,15 @@ impl Uploads {
     }
 
     /// Whether another body fits, if need be in place of those that are kept only for a repeat.
-    fn make_room(&mut self, length: usize) -> bool {
-        if !self.has_room(length) {
+    fn make_room(&mut self, length: usize) -> Result<(), Outcome> {
+        self.check_room(length).or_else(|_| {
             self.bodies.retain(|_, upload| !matches!(&upload.content, Content::Complete(bytes) if bytes.is_unique()));
-        }
-        self.has_room(length)
+            self.check_room(length)
+        })
     }
 
-    fn has_room(&self, length: usize) -> bool {
-        let reserved: usize = self.bodies.keys().map(|name| name.body.length as usize).sum();
-        reserved == 0 || reserved + length <= self.bytes_max
+    fn check_room(&self, length: usize) -> Result<(), Outcome> {
+        self.limits.check_upload(length, self.bodies.keys().map(|name| name.body.length as usize).sum())
     }
 
     /// Drops the bodies that no client waits for any more.
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn an_attempt_sends_only_what_the_leader_lacks() {
-        let uploads = &mut Uploads::new(1_000);
+        let uploads = &mut Uploads::new(QueueLimits { requests: 1, bytes: 1_000 });
         assert_eq!(send(uploads, 0, 1, 100), next(0));
         assert_eq!(send(uploads, 0, 1, 0), next(40));
         assert_eq!(send(uploads, 0, 1, 100), next(40), "a second attempt");
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_body_keeps_its_memory_while_it_arrives_or_waits() {
-        let uploads = &mut Uploads::new(50);
+        let uploads = &mut Uploads::new(QueueLimits { requests: 1, bytes: 50 });
         assert_eq!(send(uploads, 0, 1, 0), next(40), "one always fits");
         assert!(is_busy(&send(uploads, 0, 2, 100)));
         assert_eq!(send(uploads, 0, 1, 40), next(80));

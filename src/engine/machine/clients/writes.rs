@@ -7,13 +7,14 @@
 use super::attempt::Attempt;
 use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
 use super::programs::{NextEntry, Prepared, Programs};
-use super::reply::{Requester, not_done, refuse, refused, reply};
+use super::reply::{Requester, refuse, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
-use crate::machine::admission::check_valid_until;
+use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::reply_shares::{Holder, OpenShares};
+use crate::machine::admission::{check_valid_until, delays, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::program::Allowance;
@@ -25,9 +26,6 @@ use synod_paxos::{Entry, EntryKind, Role, Slot};
 use synod_proto::versions::Capability;
 use synod_proto::wire::body::{Batch, command_bytes};
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
-
-/// Maximum number of requesters waiting for one change of version or members.
-const CHANGE_WAITERS_MAX: usize = 1_000;
 
 /// `quick-work-goes-first`: other writes pass one that takes more than this fraction of a batch, 64 KiB.
 const LONG_WRITES_PER_BATCH: usize = 16;
@@ -135,22 +133,11 @@ impl Writes {
         self.queue.is_empty() && self.proposed.is_empty() && self.large_replies.is_empty()
     }
 
-    /// Queues a write.
-    ///
-    /// # Errors
-    /// How long the queue has waited, if that is longer than `wait_max` and this turn cannot propose all of it.
     #[inline]
-    pub(super) fn push(
-        &mut self,
-        write: QueuedWrite,
-        wait_max: Duration,
-        agreement: &Agreement<'_>,
-    ) -> Result<(), Duration> {
+    pub(super) fn push(&mut self, write: QueuedWrite, agreement: &Agreement<'_>) -> Result<(), Outcome> {
         let is_long = write.payload_bytes() > self.batch_bytes / LONG_WRITES_PER_BATCH;
         let wait = self.queue.wait(write.service_since, is_long);
-        if wait > wait_max && !self.has_window_for(self.queue.bytes() + write.bytes, agreement) {
-            return Err(wait);
-        }
+        delays::check_queue_wait(wait, || self.has_window_for(self.queue.bytes() + write.bytes, agreement))?;
         self.queue.push(write, is_long);
         Ok(())
     }
@@ -238,11 +225,12 @@ impl Writes {
         let mut passed = Vec::new();
         while let Some(mut write) = self.next_write(forming, runner) {
             let requester = write.requester;
-            let offered = if runner.service_time(now) >= write.deadline {
-                Err(not_done(Code::Expired))
-            } else if now.since(write.since) > self.queued_max {
-                // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
-                Err(not_done(Code::Busy))
+            let in_time = delays::check_age(
+                (runner.service_time(now), write.deadline),
+                (now.since(write.since), self.queued_max),
+            );
+            let offered = if let Err(refusal) = in_time {
+                Err(refusal)
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
                 forming.add(&write, self.queue.programs(), &self.proposed, &mut self.programs, runner)
             } else if !write.has_waited && self.queue.len() > self.queue.programs() {
@@ -292,16 +280,17 @@ impl Writes {
         self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, shares, values, large_replies });
     }
 
-    /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
-    /// wait (`queues-are-bounded`).
-    pub(super) fn push_for_change(&mut self, kind: EntryKind, requester: Requester, deadline: Time) -> bool {
-        let mut batches = self.proposed.values_mut();
-        let Some(batch) = batches.find(|batch| batch.entry.kind == kind && batch.waiters.len() < CHANGE_WAITERS_MAX)
-        else {
-            return false;
-        };
+    /// Adds a requester that waits for the proposed change of this kind.
+    pub(super) fn push_for_change(
+        &mut self,
+        kind: EntryKind,
+        requester: Requester,
+        deadline: Time,
+    ) -> Result<(), Outcome> {
+        let batch = self.proposed.values_mut().find(|batch| batch.entry.kind == kind).ok_or_else(|| not_yet(""))?;
+        places::check_change_waiter(batch.waiters.len())?;
         batch.waiters.push(Waiter { requester: Some(requester), deadline });
-        true
+        Ok(())
     }
 
     /// `batch` was proposed in `slot`.
@@ -428,13 +417,11 @@ impl Forming<'_> {
         }
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
-            if is_full && write.attempt != Attempt::First {
-                return Err(refuse(Code::Busy, "large replies fill their memory".into()));
-            }
+            places::check_large_replies(is_full, write.attempt == Attempt::First)?;
             let call = Call {
                 program,
                 attempt: write.attempt,
-                // The least share is too small for a large reply, so ordinary commands can go on.
+                // The least share is too small for a large reply.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),
                 times: Some(self.next.times),
                 room: None, // set when it runs

@@ -14,6 +14,7 @@ mod addresses;
 mod fitness;
 mod plan;
 
+use super::admission::availability::not_yet;
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, refuse, refuse_for, reply};
 use super::io::Directive;
@@ -104,9 +105,9 @@ impl Machine {
         let begun = match request.op {
             MembersOp::List => Err(self.members_outcome(now)),
             MembersOp::Leader(to) => self.begin_transfer(now, to, requester),
-            _ => self.begin_change(now, request).map(|()| {
-                self.clients.await_change(now, EntryKind::Config, requester, deadline);
-            }),
+            _ => self
+                .begin_change(now, request)
+                .and_then(|()| self.clients.await_change(now, EntryKind::Config, requester, deadline)),
         };
         if let Err(outcome) = begun {
             reply(requester, outcome, &Agreement::of(&self.replica, &self.identity), directives);
@@ -122,7 +123,7 @@ impl Machine {
 
     fn check_settled(&self) -> Result<(), Outcome> {
         if !self.is_settled() || self.awaits_first_version() {
-            return Err(not_done(Code::Busy));
+            return Err(not_yet(""));
         }
         if !self.state.has(Capability::Members) {
             let needs = Capability::Members.version();
@@ -200,7 +201,7 @@ impl Machine {
         }
         let are_named = members.iter().all(|member| member.incarnation.is_some() == member.is_voter());
         let (Role::Leader(ballot), true) = (self.replica.role(), are_named && self.replica.has_window()) else {
-            return Err(not_done(Code::Busy));
+            return Err(not_yet(""));
         };
         let next = Configuration { number: number + 1, first: self.replica.first_slot_of_next(), members };
         let entry = body::config(ballot, &next);

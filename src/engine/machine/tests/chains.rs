@@ -162,7 +162,10 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
     cluster.machine_mut(leader).set_unit_bytes(4 << 20);
     for unit in ["spread k 42", "take k 420000"] {
         let refusal = write(&mut cluster, leader, unit);
-        assert!(["4194304 bytes (--redis-bytes)", "raise", "LTRIM"].iter().all(|words| refusal.contains(words)), "{unit}");
+        assert!(
+            ["4194304 bytes (--redis-bytes)", "raise", "LTRIM"].iter().all(|words| refusal.contains(words)),
+            "{unit}"
+        );
     }
     let reserve = cluster.machine(leader).settings.disk_reserve;
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + (3 << 20)));

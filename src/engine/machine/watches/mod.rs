@@ -20,6 +20,7 @@ mod ranges;
 #[cfg(test)]
 mod tests;
 
+use super::admission::places::{WATCHES_BYTES_MAX, check_watches};
 use super::clients::not_done;
 use super::io::{Directive, RequestId};
 use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
@@ -38,8 +39,6 @@ use synod_proto::wire::{Code, Outcome, Reply, Served};
 
 pub use progress::PROGRESS_EVERY;
 
-/// Most memory of all watches of a node.
-const WATCHES_BYTES_MAX: usize = 64 << 20;
 /// About the memory of a watch without the bounds of its range.
 const WATCH_BYTES: usize = 512;
 /// Most bytes of the changes of one revision. A watch cannot report more at once.
@@ -160,9 +159,7 @@ impl Watches {
         state: &State,
     ) -> Result<(), Outcome> {
         let bytes = watch_bytes(&range);
-        if self.bytes + bytes > WATCHES_BYTES_MAX {
-            return Err(not_done(Code::Busy));
-        }
+        check_watches(self.bytes + bytes)?;
         self.end(id);
         if self.watches.is_empty() {
             self.reported = state.revision();

@@ -71,7 +71,8 @@ fn work(disk: &SimDisk, life: &mut Life) -> Result<(), String> {
 /// The next start on the same directory, without faults, has every acknowledged write.
 fn assert_kept(disk: &SimDisk, life: &Life, case: &str) {
     disk.set_capacity(u64::MAX);
-    let (turn, _) = lead(disk, Pace::default()).unwrap_or_else(|error| panic!("{case}: it does not start again: {error}"));
+    let (turn, _) =
+        lead(disk, Pace::default()).unwrap_or_else(|error| panic!("{case}: it does not start again: {error}"));
     for number in &life.acknowledged {
         let found = turn.machine().state().get(&key(*number));
         assert!(

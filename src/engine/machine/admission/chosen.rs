@@ -1,0 +1,85 @@
+//! The words for a write that the state machine has refused after it was chosen.
+//!
+//! Not here: those decisions. Every node must make them alike, so they belong to the state (`kv::clients`, `kv::session`).
+
+use super::places::no_place_for_client;
+use crate::kv::session::{IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
+use crate::kv::{Command, Op, Refusal, State, Writer};
+use crate::machine::clients::{WRONG_TYPE, refuse, refuse_for};
+use synod_proto::wire::{Code, Outcome, RefusalCause};
+
+const LARGE_PREVIOUS: &str =
+    "a write cannot return a previous value above 1 MiB: read the key, then write with its version";
+
+const UNREAD_VALUE: &str = "the transaction would delete or replace a value that is too large for its reply: \
+                            read the key, then write with a condition on its version";
+
+/// A refusal by the state machine, as an outcome.
+pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
+    match command.writer {
+        Writer::Session(session) => refused_in_session(refusal, command.number, state.session(session)),
+        Writer::Client { .. } => refused_to_client(refusal, command, state),
+    }
+}
+
+fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
+    let (number, low) = (command.number, command.low);
+    let (code, detail) = match refusal {
+        Refusal::NumberReused => (
+            Code::NumberReused,
+            format!("number {number} was used for another write: does a forked process use its parent's client?"),
+        ),
+        Refusal::TooLate => (Code::TooLate, String::new()),
+        Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
+        Refusal::TooLarge if matches!(command.op, Op::Txn(_)) => (Code::TooLarge, UNREAD_VALUE.into()),
+        Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
+        Refusal::NumberForgotten => (
+            Code::NumberForgotten,
+            format!("number {number} is settled, or its time has passed for too long to know whether it ran"),
+        ),
+        Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
+            Code::Busy,
+            format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
+        ),
+        Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
+        Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => {
+            return refuse_for(
+                RefusalCause::OwnReplies,
+                format!("they are kept from its lowest awaited number, {low}, on"),
+            );
+        }
+        Refusal::Busy | Refusal::SessionExpired => return no_place_for_client(),
+    };
+    refuse(code, detail)
+}
+
+/// `session`: the one of the command, if it is open.
+fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView>) -> Outcome {
+    let low = session.map_or(0, |session| session.low);
+    let (code, detail) = match refusal {
+        Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
+        Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
+        Refusal::SessionExpired if session.is_some() => (
+            Code::SessionExpired,
+            format!("number {number} was used for another write: does a forked process use its parent's session?"),
+        ),
+        Refusal::SessionExpired | Refusal::NumberReused | Refusal::TooLate => (Code::SessionExpired, String::new()),
+        Refusal::NumberForgotten => {
+            (Code::NumberForgotten, format!("number {number} is below the session's low mark, {low}"))
+        }
+        Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
+            Code::Busy,
+            format!(
+                "number {number} is {IN_FLIGHT_MAX} or more above the session's low mark, {low}: \
+                 each write must name the lowest number whose reply is still awaited"
+            ),
+        ),
+        Refusal::Busy => (
+            Code::Busy,
+            format!(
+                "the session's replies fill their {KEPT_BYTES_MAX} bytes: they are kept from its low mark, {low}, on"
+            ),
+        ),
+    };
+    refuse(code, detail)
+}

@@ -1,0 +1,64 @@
+//! Tables with a limited number of places, and what else outlasts its time in a queue.
+//!
+//! Not here: the tables themselves (`kv::session`, `kv::clients`, `clients`, `watches`).
+
+use crate::kv::State;
+use crate::kv::session::IDLE_EXPIRY_MS;
+use crate::machine::clients::{not_done, refuse, refuse_for};
+use synod_proto::wire::{Code, Outcome, RefusalCause};
+
+/// Most memory of all watches of a node.
+pub(in crate::machine) const WATCHES_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of reads at old revisions that are in progress.
+const OLD_READS_MAX: usize = 64;
+/// Maximum number of requesters waiting for one change of version or members.
+const CHANGE_WAITERS_MAX: usize = 1_000;
+
+/// Whether an OPEN of `id` ends no other session that may still be in use.
+pub(in crate::machine) fn check_session(state: &State, id: u128) -> Result<(), Outcome> {
+    if state.has_place_for_session(id) {
+        return Ok(());
+    }
+    let minutes = IDLE_EXPIRY_MS / 60_000;
+    let words = format!("too many sessions are open; one ends by CLOSE, or after {minutes} minutes without a write");
+    Err(refuse(Code::Busy, words))
+}
+
+/// Whether the client `id` has a record, or can get one.
+#[inline]
+pub(in crate::machine) fn check_client_record(state: &State, id: u128) -> Result<(), Outcome> {
+    if state.clients().has_place_for(id) { Ok(()) } else { Err(no_place_for_client()) }
+}
+
+pub(super) fn no_place_for_client() -> Outcome {
+    refuse_for(RefusalCause::OtherReplies, "their table is full until some expire".into())
+}
+
+/// Whether a program may run while large replies fill their memory or not. A first attempt always may: it then gets too few
+/// steps for a large reply, so ordinary commands go on.
+#[inline]
+pub(in crate::machine) fn check_large_replies(are_full: bool, is_first_attempt: bool) -> Result<(), Outcome> {
+    match are_full && !is_first_attempt {
+        true => Err(refuse(Code::Busy, "large replies fill their memory".into())),
+        false => Ok(()),
+    }
+}
+
+/// Whether all watches may take `bytes`.
+pub(in crate::machine) fn check_watches(bytes: usize) -> Result<(), Outcome> {
+    if bytes <= WATCHES_BYTES_MAX { Ok(()) } else { Err(not_done(Code::Busy)) }
+}
+
+/// Whether a connection with `own` of `all` reads at old revisions may begin another. It gets no more places than remain free,
+/// so that it cannot lock the others out.
+pub(in crate::machine) fn check_old_read(own: usize, all: usize) -> Result<(), Outcome> {
+    match own + all < OLD_READS_MAX {
+        true => Ok(()),
+        false => Err(refuse(Code::Busy, "too many reads at old revisions are in progress".into())),
+    }
+}
+
+/// Whether another requester may wait for a change of version or members, beside `waiters`.
+pub(in crate::machine) fn check_change_waiter(waiters: usize) -> Result<(), Outcome> {
+    if waiters < CHANGE_WAITERS_MAX { Ok(()) } else { Err(not_done(Code::Busy)) }
+}
