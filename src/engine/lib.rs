@@ -73,6 +73,7 @@ pub mod input;
 pub mod kv;
 pub mod limits;
 pub mod machine;
+pub mod memory_shares;
 pub mod program;
 pub mod recover;
 pub mod salvage;

@@ -332,6 +332,7 @@ impl Gateway {
         self.watch_waits_at = None;
         self.shared.service_clock = node.machine.service_clock();
         self.shared.queries.commands_in_turn = 0;
+        self.shared.redis.shared.scripts.memory_bytes = node.machine.memory().map(|memory| memory.limit);
         for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }

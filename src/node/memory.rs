@@ -1,7 +1,7 @@
 //! How a node divides the memory that it may use between its buffers and its data.
 
-use synod_engine::kv::HISTORY_BYTES;
 use synod_engine::machine::Quota;
+use synod_engine::memory_shares::Share;
 
 /// Smallest `--queue-bytes`: the largest request must fit.
 pub(super) const QUEUE_BYTES_MIN: u64 = 4 << 20;
@@ -31,10 +31,10 @@ pub(super) struct Sizes {
 impl Given {
     /// Adds the defaults for a process that may use `memory` bytes; `None`: the system does not say.
     pub(super) fn with_defaults(self, memory: Option<u64>) -> Sizes {
-        let share = memory.map_or(u64::MAX, |memory| memory / 8);
-        let buffer = self.buffer.unwrap_or(share.clamp(BUFFER_BYTES_MIN, 256 << 20));
-        let queue = self.queue.unwrap_or(share.clamp(QUEUE_BYTES_MIN, 64 << 20));
-        let cache = self.cache.unwrap_or(share.min(64 << 20));
+        let size = |given: Option<u64>, share: Share| given.unwrap_or(share.bytes(memory) as u64);
+        let buffer = size(self.buffer, Share::Buffers);
+        let queue = size(self.queue, Share::Queues);
+        let cache = size(self.cache, Share::LogCache);
         let default = memory.map_or(Quota::NONE.bytes, |memory| {
             let left = [buffer, queue, cache, OTHER_BYTES].into_iter().fold(memory, u64::saturating_sub);
             (left / 2).max(memory / 16) // a snapshot may copy all data
@@ -46,8 +46,7 @@ impl Given {
 
 /// `--history-bytes`, or its default. It does not reduce the quota, because the history yields its memory to data.
 pub(super) fn history_bytes(given: Option<u64>, memory: Option<u64>) -> usize {
-    let default = memory.map_or(u64::MAX, |memory| memory / 32).min(HISTORY_BYTES as u64);
-    usize::try_from(given.unwrap_or(default)).unwrap_or(usize::MAX)
+    given.map_or(Share::History.bytes(memory), |given| usize::try_from(given).unwrap_or(usize::MAX))
 }
 
 #[cfg(test)]

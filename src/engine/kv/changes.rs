@@ -12,16 +12,10 @@
 
 use super::headroom::Headroom;
 use super::key::Key;
+use crate::memory_shares::Share;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
-
-/// Maximum memory that the changes take beside their [`Headroom`], bytes. An entry counts whole while one of its values is here.
-const CHANGES_BYTES_MAX: usize = 32 << 20;
-
-/// On a small node, they take this fraction of its memory instead, but at least [`CHANGES_BYTES_MIN`].
-const MEMORY_PER_CHANGES: u64 = 16;
-const CHANGES_BYTES_MIN: usize = 4 << 20;
 
 /// Beyond its own size, one entry adds copied values of at most this many times the bound to the [`Headroom`]. Each short
 /// append copies a whole value.
@@ -144,9 +138,9 @@ impl Changes {
         }
     }
 
+    /// The most that the changes take beside their [`Headroom`]. An entry counts whole while one of its values is here.
     fn bound_bytes(&self) -> usize {
-        let share = self.memory_bytes.map_or(u64::MAX, |bytes| bytes / MEMORY_PER_CHANGES);
-        share.clamp(CHANGES_BYTES_MIN as u64, CHANGES_BYTES_MAX as u64) as usize
+        Share::Changes.bytes(self.memory_bytes)
     }
 
     fn is_over_bound(&self) -> bool {
@@ -289,6 +283,8 @@ fn free_empty_places<T>(list: &mut VecDeque<T>) {
 mod tests {
     use super::*;
 
+    const CHANGES_BYTES_MAX: usize = Share::Changes.bytes(None);
+
     fn revisions(changes: &Changes, revision: u64) -> Option<Vec<u64>> {
         changes.after(revision).map(|after| after.map(Recorded::revision).collect())
     }
@@ -335,7 +331,7 @@ mod tests {
             assert!(empty_bytes < changes.bytes / 4, "{empty_bytes} bytes are empty");
         }
         changes.fit_memory(Some(1 << 20));
-        assert!((3 << 20..=CHANGES_BYTES_MIN).contains(&changes.bytes), "{} bytes", changes.bytes);
+        assert!((3 << 20..=4 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
     }
 
     /// Each entry has one large part that no change needs, since it counts all the same.

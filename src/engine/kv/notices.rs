@@ -7,13 +7,12 @@
 use super::effect::Effect;
 use super::headroom::Headroom;
 use super::key::Key;
+use crate::memory_shares::Share;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 
-/// Maximum memory of the notices beside their [`Headroom`], bytes. Only a turn that catches up adds so much.
-const NOTICES_BYTES_MAX: usize = 64 << 20;
 /// Turns for which a notice is kept. The gateway spreads the delivery to many subscribers over several turns.
 const KEPT_TURNS: usize = 64;
 
@@ -45,6 +44,8 @@ pub enum What {
 pub(super) struct Notices {
     recent: VecDeque<Notice>,
     bytes: usize,
+    /// The memory of the node, bytes; `None`: it is not known.
+    pub(super) memory_bytes: Option<u64>,
     headroom: Headroom,
     /// The number of notices of the program that is being applied.
     unfinished: usize,
@@ -99,9 +100,9 @@ impl Notices {
         }
     }
 
-    /// Forgets the notices up to a slot, and those that exceed the memory.
+    /// Forgets the notices up to a slot, and those that exceed the memory. Only a turn that catches up adds so much.
     fn forget(&mut self, old: Slot) {
-        let bytes_max = NOTICES_BYTES_MAX + self.headroom.bytes();
+        let bytes_max = Share::Notices.bytes(self.memory_bytes) + self.headroom.bytes();
         while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > bytes_max)
             && let Some(first) = self.recent.pop_front()
         {

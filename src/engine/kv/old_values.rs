@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use synod_proto::kv::history::KeyState;
 
 /// The default of `--history-bytes` on a node with enough memory.
-pub const HISTORY_BYTES: usize = 32 << 20;
+pub const HISTORY_BYTES: usize = crate::memory_shares::Share::History.bytes(None);
 /// A chunk ends at this size, or at this fraction of a small budget.
 const CHUNK_BYTES: usize = 32 << 10;
 const CHUNKS_MIN: usize = 16;

@@ -445,9 +445,10 @@ impl State {
         self.store.history.set_budget(bytes);
     }
 
-    /// Adjusts the bound of the recent changes to the node's memory; `None`: it is not known.
-    pub(crate) fn fit_changes(&mut self, memory_bytes: Option<u64>) {
+    /// Adjusts the bounds of the recent changes and messages to the node's memory; `None`: it is not known.
+    pub(crate) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
         self.store.recent.fit_memory(memory_bytes);
+        self.notices.memory_bytes = memory_bytes;
     }
 
     /// Names the buffer that the next entry was decoded from, so that recent changes can refer to it instead of copying.

@@ -3,12 +3,11 @@
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_engine::memory_shares::Share;
 use synod_paxos::time::Time;
 use synod_redis::error::Error;
 use synod_redis::lua;
 
-/// Maximum memory of all scripts. Those that were not used for the longest time make way, and clients load them again.
-const CACHE_BYTES_MAX: usize = 32 << 20;
 /// Memory of a script in addition to its text.
 const ENTRY_BYTES: usize = 256;
 /// Checks of new scripts take one part in this many of a node's time.
@@ -24,6 +23,8 @@ pub struct Scripts {
     by_use: BTreeMap<u64, Bytes>,
     uses: u64,
     bytes: usize,
+    /// The memory of the node, bytes; `None`: it is not known.
+    pub(crate) memory_bytes: Option<u64>,
     /// The checks so far have used their share of the time until then.
     checked_until: Time,
     /// With them, a check counts for the time that it has taken, if that exceeds the estimate.
@@ -76,7 +77,7 @@ impl Scripts {
         checked.map(|()| true)
     }
 
-    /// Adds a script under its hash.
+    /// Adds a script under its hash. Those that were not used for the longest time make way, and clients load them again.
     pub fn insert(&mut self, hash: &[u8], text: &[u8]) {
         if self.get(hash).is_some() {
             return;
@@ -88,14 +89,14 @@ impl Scripts {
         self.by_use.insert(self.uses, hash.clone());
         let (used, is_checked) = (self.uses, false);
         self.texts.insert(hash, Cached { text, used, is_checked });
-        while self.bytes > CACHE_BYTES_MAX
+        while self.bytes > Share::Scripts.bytes(self.memory_bytes)
+            && self.texts.len() > 1
             && let Some((_, oldest)) = self.by_use.pop_first()
             && let Some(evicted) = self.texts.remove(&oldest)
         {
             self.bytes -= ENTRY_BYTES + evicted.text.len();
         }
         assert_eq!(self.texts.len(), self.by_use.len(), "totals-match-contents: scripts and their uses");
-        assert!(self.bytes <= CACHE_BYTES_MAX, "queues-are-bounded: scripts take {} bytes", self.bytes);
     }
 
     /// Forgets all scripts.
@@ -144,5 +145,11 @@ mod tests {
         }
         assert!(scripts.get(&[1]).is_none() && scripts.get(&[39]).is_some());
         assert_eq!(scripts.usage(), (31, 31 * (ENTRY_BYTES + text.len())));
+
+        scripts.memory_bytes = Some(128 << 20);
+        for (hash, text, kept) in [(b"small", text, 3), (b"large", vec![b' '; 5 << 20], 1)] {
+            scripts.insert(hash, &text);
+            assert_eq!((scripts.get(hash).is_some(), scripts.usage().0), (true, kept));
+        }
     }
 }

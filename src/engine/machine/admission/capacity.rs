@@ -119,11 +119,14 @@ impl Machine {
         self.fit_history();
     }
 
-    /// Old values get only the memory that the data leaves, and recent changes a share of all memory.
+    /// Old values get only the memory that the data leaves, and everything else its share (`shares-fit-memory`).
     pub(in crate::machine) fn fit_history(&mut self) {
         let spare = usize::try_from(self.memory.spare_bytes(self.state.usage())).unwrap_or(usize::MAX);
         self.state.set_history_budget(self.history_limit.min(spare));
-        self.state.fit_changes(self.memory.last().map(|memory| memory.limit));
+        let limit = self.memory.last().map(|memory| memory.limit);
+        self.state.fit_memory(limit);
+        self.clients.writes.fit_memory(limit);
+        self.watches.memory_bytes = limit;
     }
 
     pub(in crate::machine) fn reply_room(&self) -> ReplyRoom {

@@ -5,10 +5,9 @@
 use crate::kv::State;
 use crate::kv::session::IDLE_EXPIRY_MS;
 use crate::machine::clients::{not_done, refuse, refuse_for};
+use crate::memory_shares::Share;
 use synod_proto::wire::{Code, Outcome, RefusalCause};
 
-/// Most memory of all watches of a node.
-pub(in crate::machine) const WATCHES_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of reads at old revisions that are in progress.
 const OLD_READS_MAX: usize = 64;
 /// Maximum number of requesters waiting for one change of version or members.
@@ -44,9 +43,9 @@ pub(in crate::machine) fn check_large_replies(are_full: bool, is_first_attempt: 
     }
 }
 
-/// Whether all watches may take `bytes`.
-pub(in crate::machine) fn check_watches(bytes: usize) -> Result<(), Outcome> {
-    if bytes <= WATCHES_BYTES_MAX { Ok(()) } else { Err(not_done(Code::Busy)) }
+/// Whether all watches may take `bytes`, at a node with this much memory.
+pub(in crate::machine) fn check_watches(bytes: usize, memory_bytes: Option<u64>) -> Result<(), Outcome> {
+    if bytes <= Share::Watches.bytes(memory_bytes) { Ok(()) } else { Err(not_done(Code::Busy)) }
 }
 
 /// Whether a connection with `own` of `all` reads at old revisions may begin another. It gets no more places than remain free,

@@ -8,8 +8,8 @@
 //! reply that is too long for a frame is encoded, and fetched in the same way.
 
 use super::reply::Requester;
-use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use crate::kv::{Answer, Applied, Command, Done, Op, State};
+use crate::memory_shares::Share;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -19,9 +19,6 @@ use synod_proto::wire::{Code, Outcome, Served};
 
 /// Bytes of one part.
 const PART_BYTES: usize = 1 << 20;
-/// No further program runs while the replies in memory take this many bytes.
-pub(super) const HELD_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX;
-
 /// Time for a peer to fetch an encoded reply.
 const FETCH_TIME: Duration = Duration::from_secs(10);
 
@@ -32,6 +29,8 @@ pub(in crate::machine) struct LargeReplies {
     fetched: BTreeMap<(NodeId, u64), Fetched>,
     /// Those that the log had, oldest first.
     logged: VecDeque<Logged>,
+    /// The memory of the node, bytes; `None`: it is not known.
+    pub(super) memory_bytes: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -60,6 +59,12 @@ impl LargeReplies {
         self.logged_bytes().max(fetched) // most of the fetched ones are logged
     }
 
+    /// This node makes no further large reply while those in memory take this many bytes. The other half of their share is for
+    /// the replies of other leaders.
+    pub(super) fn held_bytes_max(&self) -> usize {
+        Share::LargeReplies.bytes(self.memory_bytes) / 2
+    }
+
     fn logged_bytes(&self) -> usize {
         self.logged.iter().map(|logged| logged.reply.len()).sum()
     }
@@ -70,8 +75,9 @@ impl LargeReplies {
             if let (Op::Effects(effects), Applied::Done(done)) = (&command.op, applied)
                 && let Some(reply) = effects.reply.filter(|_| done.answer == Answer::ReplyLost && done.slot == slot)
             {
-                // A leader stops at half of this, unless it has started without the earlier ones.
-                while self.logged_bytes() + reply.len() > 2 * HELD_BYTES_MAX && self.logged.pop_front().is_some() {}
+                while self.logged_bytes() + reply.len() > 2 * self.held_bytes_max() && self.logged.pop_front().is_some()
+                {
+                }
                 let (client, number, reply) = (command.writer.id(), command.number, Bytes::copy_from_slice(reply));
                 self.logged.push_back(Logged { client, number, slot, reply });
             }
@@ -111,7 +117,7 @@ impl LargeReplies {
 
     /// The first outcome for a peer whose reply is `encoded`. If there is no memory for it, the peer repeats its request.
     pub(super) fn begin_encoded(&mut self, now: Time, (node, relay): (NodeId, u64), encoded: Bytes) -> Outcome {
-        if self.bytes() >= HELD_BYTES_MAX {
+        if self.bytes() >= self.held_bytes_max() {
             return Outcome::Unknown { code: Code::DeadlinePassed };
         }
         let end = Served::ReplyPart { offset: encoded.len() as u32, part: Bytes::new() };

@@ -5,7 +5,7 @@
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
 use super::attempt::Attempt;
-use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
+use super::large_replies::LargeReplies;
 use super::programs::{NextEntry, Prepared, Programs};
 use super::reply::{Requester, refuse, reply};
 use super::runner::{Call, Runner};
@@ -17,6 +17,7 @@ use crate::machine::admission::reply_shares::{Holder, OpenShares};
 use crate::machine::admission::{check_valid_until, delays, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
+use crate::memory_shares::Share;
 use crate::program::Allowance;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -42,6 +43,8 @@ pub(in crate::machine) struct Writes {
     proposed: BTreeMap<Slot, ProposedBatch>,
     pub(super) programs: Programs,
     pub(in crate::machine) large_replies: LargeReplies,
+    /// No batch is proposed while the programs of the open ones have copied this many bytes into the overlay.
+    copied_bytes_max: usize,
     /// For these see [`Settings`].
     window_slots: u64,
     window_bytes: usize,
@@ -55,6 +58,8 @@ pub(in crate::machine) struct ProposedBatch {
     pub(in crate::machine) entry: Entry,
     pub(super) waiters: Vec<Waiter>,
     cost: WriteCost,
+    /// The size of the values that its programs have copied.
+    copied_bytes: usize,
     shares: OpenShares,
     values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
@@ -70,6 +75,8 @@ struct Forming<'a> {
     bytes: usize,
     /// The size of the values that its writes rebuild.
     rebuilt_bytes: usize,
+    /// The part of them that the overlay holds.
+    copied_bytes: usize,
     /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
     open_cost: WriteCost,
     cost: WriteCost,
@@ -77,8 +84,8 @@ struct Forming<'a> {
     open_shares: OpenShares,
     shares: OpenShares,
     values: OpenValues,
-    /// Bytes of the large replies that are held for other entries.
-    held_bytes: usize,
+    /// Bytes that large replies may still take.
+    free_reply_bytes: usize,
     large_replies: BTreeMap<usize, Bytes>,
 }
 
@@ -109,11 +116,18 @@ impl Writes {
             proposed: BTreeMap::new(),
             programs: Programs::new(settings.seed, settings.overlay_bytes),
             large_replies: LargeReplies::default(),
+            copied_bytes_max: Share::OpenCopies.bytes(None),
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,
             batch_bytes: settings.batch_bytes,
             queued_max: settings.time_slack(),
         }
+    }
+
+    /// Adjusts the bounds to the memory of the node.
+    pub(in crate::machine) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
+        self.copied_bytes_max = Share::OpenCopies.bytes(memory_bytes);
+        self.large_replies.memory_bytes = memory_bytes;
     }
 
     pub(super) fn queue(&self) -> &WriteQueue {
@@ -160,7 +174,10 @@ impl Writes {
 
     fn has_window(&self, agreement: &Agreement<'_>) -> bool {
         let slots = agreement.open_slots.max(self.proposed.len());
-        (slots as u64) < self.window_slots && agreement.open_bytes < self.window_bytes && !agreement.is_backlogged
+        (slots as u64) < self.window_slots
+            && agreement.open_bytes < self.window_bytes
+            && !agreement.is_backlogged
+            && self.proposed.values().map(|open| open.copied_bytes).sum::<usize>() < self.copied_bytes_max
     }
 
     /// Whether this turn can propose `bytes` of writes at once.
@@ -180,6 +197,7 @@ impl Writes {
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
         let held = self.proposed.values().flat_map(|open| open.large_replies.values());
+        let held_bytes = held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
         let open_cost = self.proposed.values().fold(WriteCost::default(), |sum, open| sum + open.cost);
         let mut forming = Forming {
             next: *next,
@@ -187,12 +205,13 @@ impl Writes {
             waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
             bytes: 0,
             rebuilt_bytes: 0,
+            copied_bytes: 0,
             open_cost: WriteCost { log_bytes: 0, ..open_cost },
             cost: WriteCost::default(),
             open_shares: OpenShares::sum(self.proposed.values().map(|open| &open.shares), next.state),
             shares: OpenShares::default(),
             values: OpenValues::default(),
-            held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
+            free_reply_bytes: self.large_replies.held_bytes_max().saturating_sub(held_bytes),
             large_replies: BTreeMap::new(),
         };
         self.programs.begin_batch(stamp.ballot);
@@ -206,6 +225,7 @@ impl Writes {
             entry,
             waiters: forming.waiters,
             cost: forming.cost,
+            copied_bytes: forming.copied_bytes,
             shares: forming.shares,
             values: forming.values,
             large_replies: forming.large_replies,
@@ -277,7 +297,8 @@ impl Writes {
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         let (waiters, cost, large_replies) = (Vec::new(), WriteCost::default(), BTreeMap::new());
         let (shares, values) = Default::default();
-        self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, shares, values, large_replies });
+        self.proposed
+            .insert(slot, ProposedBatch { entry, waiters, cost, copied_bytes: 0, shares, values, large_replies });
     }
 
     /// Adds a requester that waits for the proposed change of this kind.
@@ -416,7 +437,7 @@ impl Forming<'_> {
             return Ok(Offered::Later);
         }
         if let Op::Program(program) = &command.op {
-            let is_full = self.held_bytes >= HELD_BYTES_MAX;
+            let is_full = self.free_reply_bytes == 0;
             places::check_large_replies(is_full, write.attempt == Attempt::First)?;
             let call = Call {
                 program,
@@ -434,14 +455,16 @@ impl Forming<'_> {
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
-            self.rebuilt_bytes += self.next.state.rebuilt_bytes(&op, open);
+            let copied_bytes = self.next.state.rebuilt_bytes(&op, open);
+            self.rebuilt_bytes += copied_bytes;
+            self.copied_bytes += copied_bytes;
             self.values.note(&op);
             self.cost = self.cost + cost;
             let command = Command { op, ..*command };
             self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
             self.bytes += command_bytes(&command);
             if let Some(reply) = large_reply {
-                self.held_bytes += reply.len();
+                self.free_reply_bytes = self.free_reply_bytes.saturating_sub(reply.len());
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {

@@ -262,3 +262,23 @@ fn data_that_a_member_has_yet_to_load_is_not_free_memory() {
     let refusal = write(&mut cluster, leader, "take l 900000");
     assert!(refusal.contains(&format!("that {behind} can spare")), "{}", &refusal[..50]);
 }
+
+#[test]
+fn writes_wait_while_open_programs_have_copied_their_share_of_the_memory() {
+    let (mut cluster, leader) = started();
+    for key in 0..4 {
+        cluster.write(leader, put_of(format!("k{key}0"), vec![0; 2_500_000]));
+        cluster.run(SOON);
+    }
+    cluster.measure_memory(leader, Memory { limit: 128 << 20, used: 0 });
+    hold_votes(&mut cluster);
+    let changes = [0, 1, 2, 3].map(|key| {
+        let append = cluster.write(leader, program(&format!("stretch k{key} 1")));
+        cluster.run(Duration::from_millis(20));
+        change
+    });
+    assert_eq!(cluster.machine(leader).clients.waiting().proposed_batches, 2);
+    cluster.release();
+    cluster.run(SOON);
+    assert_eq!(changes.map(|change| reply(&cluster, change)), [";"; 4]);
+}

@@ -7,7 +7,7 @@
 //! than this node, the watch is *ahead* until the node has caught up. Invariants:
 //! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
-//! * `watches-are-bounded`: Watches take at most [`WATCHES_BYTES_MAX`]. A turn reports at most about [`TURN_BYTES_MAX`]
+//! * `watches-are-bounded`: Watches take at most their [`Share`]. A turn reports at most about [`TURN_BYTES_MAX`]
 //!   to all of them, and the next turn begins with the watches that had to wait.
 //! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
 //!   it, so that its client resumes there at another node.
@@ -20,10 +20,11 @@ mod ranges;
 #[cfg(test)]
 mod tests;
 
-use super::admission::places::{WATCHES_BYTES_MAX, check_watches};
+use super::admission::places::check_watches;
 use super::clients::not_done;
 use super::io::{Directive, RequestId};
 use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
+use crate::memory_shares::Share;
 use bytes::Bytes;
 use contact::Contact;
 use progress::Progress;
@@ -56,6 +57,8 @@ const TURN_PROGRESS_MAX: usize = 2_000;
 /// All watches of a node.
 #[derive(Debug)]
 pub(super) struct Watches {
+    /// The memory of the node, bytes; `None`: it is not known.
+    pub(super) memory_bytes: Option<u64>,
     watches: BTreeMap<RequestId, Watch>,
     /// The ranges of the watches that know all changes up to `reported`.
     ranges: Ranges,
@@ -117,6 +120,7 @@ impl Watches {
     /// `page_bytes`: changes for one watch end after this many bytes.
     pub(super) fn new(page_bytes: usize, election_timeout: Duration) -> Watches {
         Watches {
+            memory_bytes: None,
             watches: BTreeMap::new(),
             ranges: Ranges::default(),
             reported: 0,
@@ -159,7 +163,7 @@ impl Watches {
         state: &State,
     ) -> Result<(), Outcome> {
         let bytes = watch_bytes(&range);
-        check_watches(self.bytes + bytes)?;
+        check_watches(self.bytes + bytes, self.memory_bytes)?;
         self.end(id);
         if self.watches.is_empty() {
             self.reported = state.revision();
@@ -175,7 +179,7 @@ impl Watches {
             progress_at: self.progress.schedule(now, id),
         };
         self.watches.insert(id, watch);
-        assert!(self.bytes <= WATCHES_BYTES_MAX, "watches-are-bounded: they take {} bytes", self.bytes);
+        assert!(self.bytes <= Share::Watches.bytes(None), "watches-are-bounded: they take {} bytes", self.bytes);
         self.behind.insert(id);
         Ok(())
     }
