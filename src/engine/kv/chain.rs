@@ -13,6 +13,9 @@ use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::DecodeError;
 use synod_proto::wire::body::{self, CHAIN_BYTES_MAX};
 
+/// The first part reserves memory for at most this many bytes.
+const RESERVED_BYTES_MAX: u64 = 128 << 20;
+
 /// The parts from the first one up to the applied slot.
 #[derive(Clone, Debug)]
 pub(super) struct Chain {
@@ -33,7 +36,13 @@ impl Chain {
         part: &Part<impl AsRef<[u8]>>,
     ) -> Option<Chain> {
         let mut chain = match slot == part.first {
-            true => Chain { ballot, first: part.first, last: part.last, body: Vec::new(), batch: None },
+            true => {
+                // All parts but the last are equally long. A buffer that doubles would take up to twice the memory.
+                let parts = part.last.0.saturating_sub(part.first.0).saturating_add(1);
+                let bytes = parts.saturating_mul(part.bytes.as_ref().len() as u64).min(RESERVED_BYTES_MAX);
+                let body = Vec::with_capacity(bytes as usize);
+                Chain { ballot, first: part.first, last: part.last, body, batch: None }
+            }
             false => before.filter(|chain| chain.takes(ballot, part))?,
         };
         chain.body.extend_from_slice(part.bytes.as_ref());

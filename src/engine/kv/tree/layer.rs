@@ -118,6 +118,8 @@ impl Layer {
     pub(super) fn insert(&mut self, (rank, below): (usize, usize), key: &[u8], value: &[u8]) {
         let offset = |bytes: usize| u32::try_from(self.bytes.len() + bytes).expect("an element has at most 32 MiB");
         let own = Some(Own { key: offset(0), value: offset(key.len()), end: offset(key.len() + value.len()) });
+        // At once, or a short value behind a large key would double the buffer.
+        self.bytes.reserve(key.len() + value.len());
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         let index = self.starts.partition_point(|start| *start < rank);
