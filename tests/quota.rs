@@ -113,6 +113,27 @@ fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
     cluster.rest(Duration::from_millis(1)); // fails if a node has ended
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn large_commands_scripts_and_replies_are_refused_before_a_node_runs_out_of_memory() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--quota", "120MiB", "--redis-listen", REDIS_ADDRESS, "--redis-steps", "1000000000"];
+    let mut cluster = start_cluster_of(&limited_synodd(directory.path()), 1, &flags);
+    cluster.wait_for_leader();
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    assert_eq!(redis.call(&["SET", "text", &"x".repeat(3_000_000)]), "+OK");
+    let mut additions = ('a'..='z').map(|name| redis.call(&["ZADD", "set", "1", &name.to_string().repeat(5_000_000)]));
+    for refusal in [
+        additions.find(|reply| reply != ":1").unwrap(),
+        redis.call(&[&["MGET"][..], &["text"; 20]].concat()),
+        redis.call(&["EVAL", "local all = {} for i = 1, 60 do all[i] = string.rep('x', 1e6 + i) end", "0"]),
+        redis.call(&["EVAL", "local a, t = {}, string.rep('x', 1e6) for i = 1, 60 do a[i] = t end return a", "0"]),
+    ] {
+        assert!(refusal.starts_with("-OOM nothing was done") && refusal.contains("n1"), "{refusal}");
+    }
+    assert_eq!(redis.ask("DEL set"), ":1");
+}
+
 /// A client that does not move to the leader.
 #[cfg(target_os = "linux")]
 fn staying_client(endpoints: &[String], timeout: Duration) -> Client {

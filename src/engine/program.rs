@@ -137,6 +137,11 @@ pub trait View {
         Stop::HeapBytes(self.heap_bytes())
     }
 
+    /// Fails if the node has no memory for a reply of this many bytes. Must precede the copying of a large one.
+    fn check_reply(&self, _bytes: usize) -> Result<(), Stop> {
+        Ok(())
+    }
+
     /// Begins a unit with a fresh budget. Fails with [`Stop::Later`] if the turn has no time left.
     fn begin_unit(&mut self) -> Result<(), Stop>;
 

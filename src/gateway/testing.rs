@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_engine::connections::{Channel, Peer};
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Input, Machine, RequestId};
+use synod_engine::machine::{Input, Machine, Memory, RequestId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::{Answer, Done, Range, Versioned};
@@ -177,6 +177,12 @@ impl Bench {
 
     pub(crate) fn held(&mut self) -> Held {
         self.gateway.budget().held()
+    }
+
+    /// Lets the machine measure that this many bytes are free.
+    pub(crate) fn set_free_memory(&mut self, bytes: u64) {
+        let memory = Input::Memory(Memory { limit: 1 << 30, used: (1 << 30) - bytes });
+        self.machine.step(self.now, memory, &mut Vec::new());
     }
 
     pub(crate) fn set_users(&mut self, text: &str) {

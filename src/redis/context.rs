@@ -26,6 +26,8 @@ use synod_proto::kv::{Deadline, Effect};
 const COMMAND_STEPS: u64 = 20;
 /// Steps for one element that is copied into a reply, beside those for its bytes.
 const ELEMENT_STEPS: u64 = 6;
+/// Every node has the memory for a reply of this size.
+const UNCHECKED_REPLY_BYTES: usize = 1 << 20;
 /// Steps for one search in a collection.
 pub const LOOKUP_STEPS: u64 = 25;
 
@@ -221,7 +223,17 @@ impl<'a> Context<'a> {
         if self.reply_bytes > PROGRAM_REPLY_BYTES_MAX {
             return Err(error::REPLY_TOO_LONG);
         }
+        self.check_reply(self.reply_bytes)?;
         self.spend(ELEMENT_STEPS + (bytes / BYTES_PER_STEP) as u64)
+    }
+
+    /// Ends the unit if the node has no memory for a reply of this size.
+    #[inline]
+    pub(crate) fn check_reply(&mut self, bytes: usize) -> Result<(), Error> {
+        if bytes <= UNCHECKED_REPLY_BYTES {
+            return Ok(());
+        }
+        self.view.check_reply(bytes).map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
     /// Copies stored bytes into a reply, within the budget and the limit of a reply.

@@ -221,7 +221,7 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
         if bytes > UNIT_REPLY_BYTES_MAX {
             cx.halt(Halt::Failed(error::REPLY_TOO_LONG));
         }
-        if cx.halted().is_some() {
+        if cx.check_reply(bytes).is_err() || cx.halted().is_some() {
             break;
         }
         replies.push(reply);

@@ -1,9 +1,10 @@
-//! An upper estimate of the memory that a unit's changes take at a node until they are applied (`units-fit-memory`).
+//! An upper estimate of the memory that a write's changes take at a node until they are applied (`units-fit-memory`).
 //!
 //! The size of the effects alone would not do: twenty bytes of them can copy a whole string, or a path of a collection.
 
 use super::effect::Effect;
 use super::tree::PATH_BYTES;
+use super::txn::TXN_BYTES_MAX;
 
 /// A leader holds the overlay, the batch and its parts. Every node then holds the parts, the batch and the new data.
 const COPIES: u64 = 3;
@@ -11,6 +12,12 @@ const COPIES: u64 = 3;
 const KEY_BYTES: u64 = 512;
 /// A message's or event's place among the notices.
 const NOTICE_BYTES: u64 = 96;
+
+/// The estimate for a write that is no program. It carries `bytes`, and rebuilds values of about `rebuilt_bytes`.
+pub(crate) fn native_footprint(bytes: u64, rebuilt_bytes: usize) -> u64 {
+    // The store and the recent changes each get the rebuilt values, whose size one transaction limits.
+    COPIES * bytes + 2 * rebuilt_bytes.min(TXN_BYTES_MAX) as u64
+}
 
 /// What the effects of one unit take beside their own bytes.
 #[derive(Clone, Copy, Debug, Default)]

@@ -95,6 +95,7 @@ pub use changes::Recorded;
 pub use collection::{Collection, HoldsCollection};
 pub use cost::WriteCost;
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
+pub(crate) use footprint::native_footprint;
 pub(crate) use holdings::Held;
 pub use key::Key;
 pub use notices::{Notice, What};

@@ -4,7 +4,8 @@
 //! `removals-keep-their-reply`: A unit that removes a key or an element takes effect only if the log holds its reply. *Else*
 //! only the leader's memory would have the popped elements, and a failover would lose them.
 //!
-//! `units-fit-memory`: A unit is stopped before its changes take more memory than any member can spare.
+//! `units-fit-memory`: A unit is stopped before its changes take more memory than any member can spare, or its script or its
+//! reply more than the node that runs it can.
 
 use super::cost::WriteCost;
 use super::effect::EFFECTS_BYTES_MAX;
@@ -22,6 +23,8 @@ pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
 
 /// A script's heap may be this many times as large as the limit of its changes.
 const HEAP_PER_UNIT: usize = 4;
+/// However little memory is free, a script's heap and a reply may each take this much.
+const WORKING_BYTES_MIN: usize = 4 << 20;
 
 /// How large one unit may be.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +35,8 @@ pub(crate) struct UnitLimits {
     pub(crate) has_chains: bool,
     /// That of the member that has least.
     pub(crate) memory: UnitMemory,
+    /// That of this node.
+    pub(crate) own_memory: UnitMemory,
 }
 
 /// The memory that a member can spare for one unit. Less memory compares as lower.
@@ -48,7 +53,8 @@ impl UnitLimits {
     pub(crate) const DEFAULT: UnitLimits = UnitLimits {
         bytes: UNIT_BYTES,
         has_chains: false,
-        memory: UnitMemory { bytes: u64::MAX, node: NodeId(0), is_measured: false },
+        memory: UnitMemory::UNLIMITED,
+        own_memory: UnitMemory::UNLIMITED,
     };
 
     /// Whether a unit may have effects of this many bytes.
@@ -65,22 +71,34 @@ impl UnitLimits {
         if bytes <= self.memory.bytes { Ok(()) } else { Err(self.memory.refusal()) }
     }
 
-    /// The limit of a script's heap. While the script runs, its changes take at most the other half of the unit's memory.
+    /// What a script's heap and a reply may each take. Only this node holds them, so the other members do not count.
+    fn working_bytes(&self) -> usize {
+        let half = usize::try_from(self.own_memory.bytes / 2).unwrap_or(usize::MAX);
+        half.max(if self.own_memory.is_measured { WORKING_BYTES_MIN } else { HEAP_BYTES })
+    }
+
+    /// `units-fit-memory`: whether a reply may grow to this many bytes. It is copied several times on its way to the client.
+    pub(super) fn check_reply(&self, bytes: usize) -> Result<(), Stop> {
+        if bytes <= self.working_bytes() { Ok(()) } else { Err(self.own_memory.refusal()) }
+    }
+
+    /// The limit of a script's heap.
     pub(super) fn heap_bytes(&self) -> usize {
-        let half = usize::try_from(self.memory.bytes / 2).unwrap_or(usize::MAX);
-        self.bytes.saturating_mul(HEAP_PER_UNIT).min(half.max(HEAP_BYTES))
+        self.bytes.saturating_mul(HEAP_PER_UNIT).min(self.working_bytes())
     }
 
     /// Why a script gets no more than that.
     pub(super) fn heap_limit(&self) -> Stop {
         match self.heap_bytes() {
-            bytes if bytes / HEAP_PER_UNIT < self.bytes => self.memory.refusal(),
+            bytes if bytes / HEAP_PER_UNIT < self.bytes => self.own_memory.refusal(),
             bytes => Stop::HeapBytes(bytes),
         }
     }
 }
 
 impl UnitMemory {
+    pub(crate) const UNLIMITED: UnitMemory = UnitMemory { bytes: u64::MAX, node: NodeId(0), is_measured: false };
+
     fn refusal(self) -> Stop {
         let (bytes, node) = (round_size(self.bytes), self.node);
         let more = if self.is_measured { "more memory" } else { "a higher --quota" };

@@ -507,6 +507,10 @@ impl View for Run<'_> {
         self.limits.heap_limit()
     }
 
+    fn check_reply(&self, bytes: usize) -> Result<(), Stop> {
+        self.limits.check_reply(bytes)
+    }
+
     fn begin_unit(&mut self) -> Result<(), Stop> {
         self.undo_unit();
         self.unit_us = None;

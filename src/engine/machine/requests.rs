@@ -268,6 +268,7 @@ impl Machine {
                 disks: Disks::of(&self.replica, self.settings.disk_reserve),
                 quota: QuotaCheck { state, limit },
                 reply_room: self.reply_room(),
+                spare_memory: self.clients.spare_memory,
                 holder: Default::default(),
             };
             let next = NextEntry {

@@ -18,13 +18,13 @@ use crate::limits::{
 use crate::port::Port;
 use crate::reply_size::{AnswerSize, answer_bytes, answer_size};
 use crate::session::{Session, Step};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
 use synod_proto::versions::Capability;
-use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, LONG_FRAME_BYTES_MAX};
+use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -41,6 +41,8 @@ struct BinarySession {
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
     version_zero: VersionZero,
+    /// Bytes of a refused request that have yet to be dropped.
+    unwanted_bytes: usize,
 }
 
 /// The session of a client that has sent this HELLO.
@@ -56,6 +58,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
         backlog_bytes: 0,
         has_transfer: false,
         version_zero: VersionZero::default(),
+        unwanted_bytes: 0,
     })
 }
 
@@ -67,13 +70,19 @@ pub(crate) fn send(context: &mut Context<'_>, request_id: u64, frame: &Frame) {
 
 impl Session for BinarySession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if self.unwanted_bytes > 0 {
+            let input = &mut context.client.buffers.input;
+            let dropped = self.unwanted_bytes.min(input.len());
+            input.advance(dropped);
+            self.unwanted_bytes -= dropped;
+        }
         if context.client.buffers.input.is_empty() {
             return await_rest(context);
         }
         let bytes_max = self.frame_bytes_max(context);
         let (header, body) = match Role::Client.next_frame_within(&mut context.client.buffers.input, bytes_max) {
             Ok(Some(next)) => next,
-            Ok(None) => return await_rest(context),
+            Ok(None) => return self.await_frame(context, node),
             Err((code, detail)) => return Step::Refuse(code, detail),
         };
         context.client.buffers.frame_taken();
@@ -81,7 +90,8 @@ impl Session for BinarySession {
             Ok(frame) => frame,
             // The length and checksum are right, so the next frame is not in doubt.
             Err(error) if header.frame_type == FrameType::Request && !header.more => {
-                return self.refuse_request(context, header.request_id, error.to_string());
+                let refusal = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail: error.to_string() };
+                return self.refuse_request(context, header.request_id, refusal);
             }
             Err(error) => return Step::Refuse(error.code(), format!("{:?}: {error}", header.frame_type)),
         };
@@ -200,6 +210,27 @@ impl BinarySession {
         if is_long { LONG_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
     }
 
+    /// Waits for the rest of a frame. A long request is refused by its header if the node has no memory for it.
+    fn await_frame(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        let buffers = &mut context.client.buffers;
+        let bytes = buffers.input.len() + frame::bytes_missing(&buffers.input);
+        // Memory for a frame is reserved once `missing` is set.
+        let checked = if buffers.missing() == 0 { node.machine.check_long_request(bytes) } else { Ok(()) };
+        match (checked, frame::peek_header(&buffers.input)) {
+            (Err(refusal), Some(Ok(Header { frame_type: FrameType::Request, request_id, .. }))) => {
+                self.unwanted_bytes = bytes;
+                buffers.frame_taken();
+                self.refuse_request(context, request_id, refusal)
+            }
+            (Err(_), Some(_)) => Step::Refuse(ErrorCode::NotAllowed, format!("a frame of {bytes} bytes is no request")),
+            (Err(_), None) if !context.client.has_input_ended => {
+                buffers.settle(context.now, 0);
+                Step::NeedsInput
+            }
+            _ => await_rest(context),
+        }
+    }
+
     /// The connection keeps its user, and its place among the clients: remote tools cannot fill up the debug port.
     fn open_debug_session(&self, context: &mut Context<'_>, request_id: u64, line: &[u8]) -> Step {
         if !line.is_empty() || self.is_waiting(context.client) || context.client.has_watched || self.has_transfer {
@@ -217,11 +248,10 @@ impl BinarySession {
         Step::Become(Port::Binary, Box::<DebugSession>::default())
     }
 
-    fn refuse_request(&mut self, context: &mut Context<'_>, id: u64, detail: String) -> Step {
+    fn refuse_request(&mut self, context: &mut Context<'_>, id: u64, outcome: Outcome) -> Step {
         if context.client.in_flight.contains(id) {
             return id_in_flight(id);
         }
-        let outcome = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail };
         self.on_reply(context, id, Reply { outcome, leader: None });
         Step::Taken
     }
@@ -286,6 +316,7 @@ mod tests {
     use crate::Port;
     use crate::testing::{Bench, frames, request};
     use std::time::Duration;
+    use synod_engine::kv::testing::put_of;
     use synod_proto::kv::{Query, Range};
     use synod_proto::wire::{Code, Frame, Outcome, RequestOp, frame};
 
@@ -366,6 +397,33 @@ mod tests {
         }
         bench.send(id, &whole);
         assert_eq!(bench.requests().len(), 1);
+    }
+
+    #[test]
+    fn a_long_request_is_refused_unread_if_the_node_has_no_memory_for_it() {
+        let mut bench = Bench::new(None);
+        bench.set_free_memory(20 << 20);
+        let id = bench.connect(Port::Binary, "root");
+        let put = |bytes| request(7, RequestOp::Write(put_of("k", vec![0; bytes])));
+        let long = put(5 << 20);
+        for piece in [&long[..6], &long[6..100], &long[100..1 << 20]] {
+            bench.send(id, piece);
+            assert!(bench.held().input < 100);
+        }
+        bench.send(id, &[&long[1 << 20..], &put(1)].concat());
+        let [(7, Frame::Reply(reply))] = &frames(bench.output(id))[..] else { panic!("no reply") };
+        assert!(matches!(reply.outcome, Outcome::NotDone { code: Code::NoSpace, .. }), "{reply:?}");
+        assert_eq!(bench.requests().len(), 1, "the next request is read");
+
+        let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5000000\r\n\r\n";
+        for (port, start, refusal) in
+            [(Port::Api, head.into(), "HTTP/1.1 507"), (Port::Debug, vec![b'a'; 5 << 20], "ERR no_space")]
+        {
+            let id = bench.connect(port, "root");
+            bench.send(id, &start);
+            let text = bench.text(id);
+            assert!(text.starts_with(refusal) && text.contains("can spare"), "{text}");
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ use synod_proto::wire::message::ErrorCode;
 pub(super) struct FirstLine(LineReader);
 
 impl Session for FirstLine {
-    fn on_input(&mut self, context: &mut Context<'_>, _: &Node<'_>) -> Step {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         let bytes_max = debug::line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let input = &mut buffers.input;
@@ -33,7 +33,7 @@ impl Session for FirstLine {
             Some(end) => first_line::foreign(&input[..end]),
             None if *has_input_ended => first_line::foreign(input),
             None => match first_line::foreign_beginning(input) {
-                None if input.len() <= bytes_max => {
+                None if input.len() <= bytes_max && node.machine.check_long_request(input.len()).is_ok() => {
                     buffers.settle(context.now, 0);
                     return Step::NeedsInput;
                 }

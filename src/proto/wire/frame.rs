@@ -186,6 +186,11 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
     Ok(Some((header, body)))
 }
 
+/// The header of the first frame, once it has arrived. No checksum has confirmed it yet.
+pub fn peek_header(buffer: &[u8]) -> Option<Result<Header, FrameError>> {
+    buffer.get(PREFIX_BYTES..HEADER_BYTES).map(read_header)
+}
+
 /// The number of bytes that the first frame still lacks, after `Ok(None)` of [`next_frame`]; 0 if its length has not
 /// arrived.
 #[inline]

@@ -138,6 +138,9 @@ impl Replier<'_> {
         if self.bytes > PROGRAM_REPLY_BYTES_MAX {
             return Err(Halt::Reply.into());
         }
+        if self.bytes > self.env.meter.memory_bytes.get() {
+            return Err(Halt::Memory.into());
+        }
         self.env.meter.spend_value(text.len())?;
         Ok(Some(Bytes::copy_from_slice(&text)))
     }

@@ -2,7 +2,7 @@
 //!
 //! Not here: the limits themselves (`quota`, `memory`, `reply_room`).
 
-use super::memory::Memory;
+use super::memory::{Memory, check_write};
 use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use crate::kv::UnitMemory;
@@ -10,11 +10,13 @@ use crate::machine::io::{Directive, Note};
 use crate::machine::machine::Machine;
 use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
-use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
+use synod_proto::wire::frame::{FRAME_BYTES_MAX, HEADER_BYTES};
 use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
+use synod_proto::wire::{Outcome, QuotaLimit};
 
-/// Whatever the quota, a unit may take this fraction of a member's free memory.
+/// Whatever the quota, a write may take this fraction of a member's free memory. The rest is for what its estimate leaves out:
+/// the request, the caches that it fills, and gaps in the heap that are too small for it.
 const FREE_MEMORY_PER_UNIT: u64 = 2;
 /// However little is free, a unit may take this much, so that deletes go on. It is about what one entry takes; bytes.
 const MEASURED_UNIT_BYTES_MIN: u64 = 8 << 20;
@@ -56,10 +58,25 @@ impl Machine {
         let (own, members) = (self.settings.node, self.replica.membership());
         let peers = members.voters().iter().chain(members.learners()).filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
-        let least = reported.fold(self.unit_memory_at(own, self.own_quota_bytes()), Ord::min);
+        let own_memory = self.unit_memory_at(own, self.own_quota_bytes());
+        let (mut least, mut least_measured) = (UnitMemory::UNLIMITED, UnitMemory::UNLIMITED);
+        for memory in reported.chain([own_memory]) {
+            least = least.min(memory);
+            least_measured = if memory.is_measured { least_measured.min(memory) } else { least_measured };
+        }
+        self.clients.spare_memory = least_measured;
         let limits = &mut self.clients.runner.limits;
-        limits.memory = least;
+        (limits.memory, limits.own_memory) = (least, own_memory);
         limits.has_chains = self.state.has(Capability::Chains);
+    }
+
+    /// Whether this node has the memory to receive a request of this size. Its gateway asks before it reads on. The buffers
+    /// have space for one that fits an ordinary frame.
+    pub fn check_long_request(&self, bytes: usize) -> Result<(), Outcome> {
+        match bytes > HEADER_BYTES + FRAME_BYTES_MAX {
+            true => check_write(self.clients.runner.limits.own_memory, bytes as u64, 0),
+            false => Ok(()),
+        }
     }
 
     /// The memory that a unit may take at a member. `accepted-data-comes-out`: the quota alone counts only where the memory
@@ -73,7 +90,7 @@ impl Machine {
         // A member that was rolled back to an older build would never replace its last report.
         let is_outdated = is_connected && !self.identity.both_know(node, FEATURE_FREE_MEMORY);
         let Some(free) = self.reports.free_memory(node, usage).filter(|_| !is_outdated) else { return by_quota };
-        let bytes = (free / FREE_MEMORY_PER_UNIT).max(by_quota.bytes.min(free)).max(scaled(MEASURED_UNIT_BYTES_MIN));
+        let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
         // An absent member cannot take back a low report, and will probably start with a compact heap.
         if is_connected || node == self.settings.node { measured } else { measured.max(by_quota) }
@@ -101,6 +118,7 @@ impl Machine {
         let change = self.memory.measure(memory, (usage, self.state.history_bytes() as u64), self.settings.quota.bytes);
         self.reports.note_free_memory(self.settings.node, memory.free_bytes(), usage);
         self.fit_history();
+        self.update_unit_limits();
         self.note_reply_room();
         directives.extend(change.map(|is_short| match is_short {
             true => Directive::Note(Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }),

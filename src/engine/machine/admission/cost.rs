@@ -6,7 +6,7 @@
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
 use super::reply_shares::Holder;
-use crate::kv::{Command, WriteCost};
+use crate::kv::{Command, UnitMemory, WriteCost};
 use crate::machine::clients::{not_done, refuse};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::program::{Allowance, Stop};
@@ -20,6 +20,8 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) disks: Disks<'a>,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     pub(in crate::machine) reply_room: ReplyRoom,
+    /// For a write that is no program. A unit is stopped while it runs.
+    pub(in crate::machine) spare_memory: UnitMemory,
     /// The sender of the next write.
     pub(in crate::machine) holder: Holder,
 }

@@ -1,4 +1,4 @@
-//! Real memory: how a node lowers its quota to what its process can still hold.
+//! Real memory: how a node lowers its quota to what its process can still hold, and whether one write fits what is free.
 //!
 //! The usage counts data, but the process also holds buffers, copies for a snapshot, and the gaps that deleted values leave
 //! in the heap. Each node measures that overhead for itself, because its heap depends on its own history. Invariant:
@@ -6,7 +6,10 @@
 //!
 //! Not here: the measurement (`node::memory_meter`), and which quota counts (`capacity`).
 
-use synod_proto::wire::QuotaLimit;
+use crate::kv::{UnitMemory, native_footprint};
+use crate::machine::clients::refuse_for;
+use synod_proto::units::round_size;
+use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
 
 /// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
 /// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
@@ -56,6 +59,22 @@ impl Memory {
     fn reserve(self) -> u64 {
         (self.limit / RESERVE_FRACTION).min(RESERVE_BYTES_MAX)
     }
+}
+
+/// `units-fit-memory` for a write that is no program, or has not arrived whole: whether a member can `spare` the memory for one
+/// that carries `bytes`, and rebuilds values of about `rebuilt_bytes`.
+#[inline]
+pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_bytes: usize) -> Result<(), Outcome> {
+    let needed = native_footprint(bytes, rebuilt_bytes);
+    if needed <= spare.bytes || !spare.is_measured {
+        return Ok(());
+    }
+    let ([needed, bytes], node) = ([needed, spare.bytes].map(round_size), spare.node);
+    let words = format!(
+        "of {node}: this write needs {needed} until it is applied, more than the {bytes} that {node} can spare; write smaller \
+         values, delete keys, or give {node} more memory"
+    );
+    Err(refuse_for(RefusalCause::OverQuota, words))
 }
 
 /// Whether a node has lowered this quota because of its real memory.

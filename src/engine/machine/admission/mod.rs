@@ -6,14 +6,16 @@
 //! **The gateway of the client's node**, which is another package
 //!
 //! 1. A Redis request is too large for the buffers (`redis::request_memory`), its client has too many unread replies, or an
-//!    earlier command of its pipeline has failed (`redis::session`).
+//!    earlier command of its pipeline has failed (`redis::session`). At the other ports, a long request is dropped unread if
+//!    the node cannot spare the memory: `no_space` (`memory`).
 //! 2. The user lacks a right: `forbidden` (`context`).
 //! 3. A binary request has waited too long in its socket: `busy` (`context`).
 //! 4. The buffers have no space for a large reply or a large request: `busy` (`budget`).
 //!
 //! **The leader, for a write that a follower forwards**
 //!
-//! 5. Other writes that arrive in parts fill their memory: `busy` (`queues`).
+//! 5. It arrives in parts, and a member cannot spare its memory: `no_space` (`memory`). Or other such writes fill their memory:
+//!    `busy` (`queues`).
 //! 6. It was delayed on its way: `busy` (`delays`).
 //!
 //! **Each machine that it reaches**, so a follower before 5
@@ -37,7 +39,8 @@
 //! 16. For a program, large replies fill their memory, or there are too many client records: `busy` (`places`).
 //! 17. It needs the slow queue, which has no place (`queues`) or no time (`delays`) for it: `busy`.
 //! 18. A unit exceeds its time, `--redis-bytes` or the memory that `capacity` gives it, and is stopped where it runs (`kv::run`).
-//!     Or its reply is longer than its node has reserved; it then begins again at 4, with the real size.
+//!     Or its reply is longer than its node has reserved; it then begins again at 4, with the real size. Any other write needs
+//!     more memory than a member can spare: `no_space` (`memory`).
 //! 19. Its whole cost does not fit (`cost`). The disks of a quorum come first, then the quota (`quota`): both `no_space`. Last is
 //!     the space for kept replies, and its user's share of that (`reply_room`, `reply_shares`): `busy`.
 //! 20. Other nodes could not decode it (`entries-decode`).

@@ -41,10 +41,10 @@ pub(super) use reply::{
 };
 
 use super::admission::queues::check_forwarded_read;
-use super::admission::{QueueLimits, check, places};
+use super::admission::{QueueLimits, check, memory, places};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
-use crate::kv::{Author, Command, Op, State};
+use crate::kv::{Author, Command, Op, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
 use read_queue::{Lookup, Read};
@@ -81,6 +81,8 @@ pub(super) struct Clients {
     next_author: Option<(RequestId, Author)>,
     /// A longer write needs a chain, and waits for its turn in the slow queue.
     pub(super) chain_bytes: usize,
+    /// What one write may take at the member that has least, among those that measure their memory.
+    pub(super) spare_memory: UnitMemory,
     relays: Relays,
     uploads: Uploads,
     /// When deadlines are checked next; `None` while nothing waits.
@@ -115,6 +117,7 @@ impl Clients {
             runner: Runner::new(settings),
             next_author: None,
             chain_bytes: BODY_BYTES_MAX,
+            spare_memory: UnitMemory::UNLIMITED,
             relays: Relays::new(settings.start, settings.part_bytes),
             uploads: Uploads::new(QueueLimits::new(settings)),
             sweep_at: None,
@@ -353,6 +356,10 @@ impl Clients {
         check(&request)?;
         if !self.role.keeps_clients() {
             return Err(not_done(Code::NotLeader));
+        }
+        // Each attempt begins with an empty part.
+        if part.bytes.is_empty() {
+            memory::check_write(self.spare_memory, part.body.length.into(), 0)?;
         }
         self.sweep_soon(now);
         let times = (self.runner.service_time(now), self.deadline_of(now, &request));

@@ -114,6 +114,7 @@ impl Node {
                 disks: Disks::of(&replica, 0),
                 quota: QuotaCheck { state, limit },
                 reply_room: ReplyRoom::new(limit.0),
+                spare_memory: UnitMemory::UNLIMITED,
                 holder: Default::default(),
             },
             rebuilt_bytes_max: usize::MAX,

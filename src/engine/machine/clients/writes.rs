@@ -14,7 +14,7 @@ use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Author, Command, Done, Op, OpenLength, OpenValues, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::reply_shares::{Holder, OpenShares};
-use crate::machine::admission::{check_valid_until, delays, places, refused};
+use crate::machine::admission::{check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, Settings};
 use crate::memory_shares::Share;
@@ -468,6 +468,7 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
+            memory::check_write(self.next.admission.spare_memory, command_bytes(command) as u64, rebuilt_bytes)?;
             let cost = admit(command)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;

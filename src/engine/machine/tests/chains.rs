@@ -224,8 +224,7 @@ fn a_unit_is_limited_by_the_least_free_memory() {
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 25"), ";");
 
-    // Half of the free memory, or more if the quota would allow it.
-    for (free, spared) in [(100, 50), (40, 32), (20, 20)] {
+    for (free, spared) in [(100, 50), (40, 20), (20, 10)] {
         cluster.measure_memory(small, memory(free));
         cluster.run(SOON);
         let refusal = write(&mut cluster, leader, "take l 2000000");
@@ -254,12 +253,12 @@ fn a_unit_is_limited_by_the_least_free_memory() {
 fn data_that_a_member_has_yet_to_load_is_not_free_memory() {
     let (mut cluster, leader) = started();
     let behind = others(leader)[0];
-    cluster.measure_memory(behind, Memory { limit: 30 << 20, used: 0 });
+    cluster.measure_memory(behind, Memory { limit: 36 << 20, used: 0 });
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 8"), ";");
     // It still reports what it measured without any data.
     cluster.run(SOON);
-    let refusal = write(&mut cluster, leader, "take l 900000");
+    let refusal = write(&mut cluster, leader, "take l 550000");
     assert!(refusal.contains(&format!("that {behind} can spare")), "{}", &refusal[..50]);
 }
 
@@ -273,7 +272,7 @@ fn writes_wait_while_open_programs_have_copied_their_share_of_the_memory() {
     cluster.measure_memory(leader, Memory { limit: 128 << 20, used: 0 });
     hold_votes(&mut cluster);
     let changes = [0, 1, 2, 3].map(|key| {
-        let append = cluster.write(leader, program(&format!("stretch k{key} 1")));
+        let change = cluster.write(leader, program(&format!("stretch k{key} 1")));
         cluster.run(Duration::from_millis(20));
         change
     });
@@ -281,4 +280,29 @@ fn writes_wait_while_open_programs_have_copied_their_share_of_the_memory() {
     cluster.release();
     cluster.run(SOON);
     assert_eq!(changes.map(|change| reply(&cluster, change)), [";"; 4]);
+}
+
+#[test]
+fn a_native_write_is_limited_by_the_least_free_memory() {
+    let (mut cluster, leader) = started();
+    let [small, follower] = others(leader);
+    cluster.write(leader, put_of("k", vec![0; 6_000_000]));
+    cluster.run(SOON);
+    cluster.measure_memory(small, Memory { limit: 1 << 30, used: 1002 << 20 });
+    cluster.run(SOON);
+    let renewal = || Op::Txn(Box::new(Txn::of(Action::expire("k", Duration::from_secs(60)))));
+    for (node, op) in
+        [(leader, put_of("k", vec![1; 4_000_000])), (follower, put_of("k", vec![1; 4_000_000])), (leader, renewal())]
+    {
+        let write = cluster.write(node, op);
+        cluster.run(SOON);
+        let refusal = format!("{:?}", cluster.reply(write));
+        assert!(
+            refusal.contains("NoSpace") && refusal.contains(&format!("11 MiB that {small} can spare")),
+            "{refusal}"
+        );
+    }
+    let delete = cluster.write(leader, Op::Del { key: "k".into(), want_previous: false });
+    cluster.run(SOON);
+    assert_eq!(answer(&cluster, delete).err(), None);
 }

@@ -346,7 +346,18 @@ impl ApiSession {
 
     fn read_body(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut received: Received) -> Step {
         let buffers = &mut context.client.buffers;
-        match received.body.take(&mut buffers.input, received.head_bytes) {
+        let taken = received.body.take(&mut buffers.input, received.head_bytes).and_then(|body| match body {
+            // Memory for a body of known length is reserved once `missing` is set.
+            None if buffers.missing() == 0 => {
+                let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
+                match node.machine.check_long_request(bytes) {
+                    Err(Outcome::NotDone { code, detail, .. }) => Err(ApiError::of_code(code, detail)),
+                    _ => Ok(None),
+                }
+            }
+            body => Ok(body),
+        });
+        match taken {
             Ok(Some(body)) => {
                 buffers.frame_taken();
                 self.begin(context, node, received, body);

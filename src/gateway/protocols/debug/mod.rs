@@ -34,8 +34,8 @@ use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
-use synod_proto::wire::Reply;
 use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Outcome, Reply};
 
 /// Longest command line, in bytes: a put of the largest value with every byte escaped.
 const LINE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX + (1 << 20);
@@ -111,7 +111,12 @@ impl Session for DebugSession {
                 return Step::NeedsInput;
             }
             None if !*has_input_ended => {
-                buffers.settle(context.now, 0);
+                match node.machine.check_long_request(buffers.input.len()) {
+                    Err(Outcome::NotDone { code, detail, .. }) => {
+                        context.finish(format!("ERR {} {detail}\n", code.name()))
+                    }
+                    _ => buffers.settle(context.now, 0),
+                }
                 return Step::NeedsInput;
             }
             // No further line can end `tail -f` or `watch`.
