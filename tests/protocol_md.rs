@@ -280,12 +280,13 @@ fn every_type_kind_and_code_is_documented() {
 
 #[test]
 fn documented_limits_and_cluster_id_match_the_code() {
-    let limits: [(&str, usize); 8] = [
+    let limits: [(&str, usize); 9] = [
         ("| snapshot chunk | 1..=262,144.", synod::wire::transfer::CHUNK_BYTES),
         ("| frame length before HELLO | 4 KiB = 4,096 |", frame::HELLO_BYTES_MAX),
         ("| frame length after HELLO | 4 MiB = 4,194,304 |", FRAME_BYTES_MAX),
         ("| key | 1..=1,024 |", synod::kv::command::KEY_BYTES_MAX),
         ("| REQUEST and REPLY from version 4 on | 36 MiB = 37,748,736 |", frame::LONG_FRAME_BYTES_MAX),
+        ("| REQUEST from version 5 on | 68 MiB = 71,303,168 |", frame::REQUEST_FRAME_BYTES_MAX),
         ("| value | 0..=16 MiB = 16,777,216 |", synod::kv::command::VALUE_BYTES_MAX),
         ("| entry body | 3 MiB = 3,145,728.", body::BODY_BYTES_MAX),
         ("| slots in one ACCEPTED | 65,536 |", frame::ACCEPTED_SLOTS_MAX as usize),

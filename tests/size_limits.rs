@@ -74,6 +74,10 @@ const KINDS: &[Kind] = &[
         let elements = vec![(bytes(n / 2), bytes(n - n / 2))];
         node.write(Op::Load(Box::new(Load { key: "k".into(), kind: 2, continues: None, if_absent: false, ttl: Ttl::Never, elements })))
     }),
+    ("load with an index", 3, &[(19 * MIB, 5), (32 * MIB + 1, NEVER)], |node, n| {
+        let elements = vec![(bytes(n), bytes(0)), (bytes(18 * MIB), bytes(0))];
+        node.write(Op::Load(Box::new(Load { key: "k".into(), kind: 2, continues: None, if_absent: false, ttl: Ttl::Never, elements })))
+    }),
     ("get", 1, KEY, |node, n| node.read(RequestOp::Get { key: bytes(n) })),
     ("keys", 1, COUNT, |node, n| node.read(RequestOp::Query(Query::Keys(vec![bytes(1023); n])))),
     ("range", 1, KEY, |node, n| node.read(RequestOp::Query(Query::Range(Range::of_prefix("w".repeat(n)))))),

@@ -73,6 +73,7 @@ capabilities! {
     5 ReplyLimits "Redis commands that name the longest reply that their node can take",
     5 Authors "writes that name their user",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
+    5 IndexedLoads "the import of an element and its index, if they exceed 32 MiB together",
 }
 
 impl Capability {

@@ -7,9 +7,8 @@ use serde_json::{Map, Value};
 use std::time::{SystemTime, UNIX_EPOCH};
 use synod_proto::kv::Ttl;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use synod_proto::kv::elements::ELEMENTS_BYTES_MAX;
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_redis::dump::{Builder, Content, in_write_order};
+use synod_redis::dump::{Builder, Content};
 use synod_redis::layout::Kind;
 
 const EXAMPLE: &str = r#"{"key":"color","value":"blue"}"#;
@@ -140,7 +139,7 @@ impl Entry {
         }
     }
 
-    /// Checks the limits of the store.
+    /// Checks the limits of the store. The builder of a collection has checked its elements.
     pub(super) fn check(&self) -> Result<(), String> {
         match (self.key.len(), self.value_bytes()) {
             (0, _) => Err("the key is empty".into()),
@@ -148,22 +147,7 @@ impl Entry {
             (_, bytes) if bytes > VALUE_BYTES_MAX && matches!(self.content, Content::String(_)) => {
                 Err(format!("the value has {bytes} bytes, at most {VALUE_BYTES_MAX}"))
             }
-            (_, bytes) if bytes > ELEMENTS_BYTES_MAX => self.check_elements(),
             _ => Ok(()),
-        }
-    }
-
-    /// An element must fit one write together with its index. With only one of the two, the collection would be damaged.
-    fn check_elements(&self) -> Result<(), String> {
-        let Content::Collection(kind, elements) = &self.content else { return Ok(()) };
-        let mut sizes = in_write_order(*kind, elements, 0)
-            .map(|(subkey, value, index)| subkey.len() + value.len() + index.map_or(0, |index| index.len()));
-        match sizes.any(|bytes| bytes > ELEMENTS_BYTES_MAX) {
-            true => Err(format!(
-                "a member of a sorted set, or the group and consumer names of a pending stream entry, can be imported only up to \
-                 {VALUE_BYTES_MAX} bytes; remove it at the source, or move the data with a backup"
-            )),
-            false => Ok(()),
         }
     }
 }

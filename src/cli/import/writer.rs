@@ -343,25 +343,22 @@ mod tests {
     }
 
     #[test]
-    fn an_element_is_written_with_its_index_or_refused_beforehand() {
+    fn the_largest_element_is_written_together_with_its_index() {
         let large = vec![b'l'; ELEMENT_BYTES_MAX - 128];
-        let (longest, too_long) = (&large[..VALUE_BYTES_MAX], &large[..VALUE_BYTES_MAX + 128]);
-        let pending = |owner| {
-            let pending = Pending { delivered_ms: 1, deliveries: 1, owner };
-            vec![Element::Group(b"g", Group::default()), Element::Pending(b"g", Id(1), pending)]
-        };
-        for (kind, elements, is_accepted) in [
-            (Kind::List, vec![Element::Item(&large), Element::Item(longest)], true),
-            (Kind::SortedSet, vec![Element::Scored(b"a", 1.0), Element::Scored(longest, 1.0)], true),
-            (Kind::SortedSet, vec![Element::Scored(b"a", 1.0), Element::Scored(too_long, 1.0)], false),
-            (Kind::Stream, pending(&longest[1..]), true),
-            (Kind::Stream, pending(too_long), false),
+        let pending = Pending { delivered_ms: 1, deliveries: 1, owner: &large };
+        for (kind, elements) in [
+            (Kind::List, vec![Element::Item(&large), Element::Item(&large[..VALUE_BYTES_MAX])]),
+            (
+                Kind::SortedSet,
+                vec![Element::Scored(b"a", 1.0), Element::Scored(&large, 1.0), Element::Scored(b"z", 1.0)],
+            ),
+            (Kind::Stream, vec![Element::Group(b"g", Group::default()), Element::Pending(b"g", Id(1), pending)]),
         ] {
             let content = Content::Collection(kind, built(kind, elements.into_iter()));
             let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
-            assert_eq!(entry.check().is_ok(), is_accepted, "{kind:?}");
+            assert_eq!(entry.check(), Ok(()), "{kind:?}");
             let mut batch = Batch { entries: vec![entry], ..Batch::default() };
-            while is_accepted && Some(batch.ranks.end) != batch.elements() {
+            while Some(batch.ranks.end) != batch.elements() {
                 batch.ranks.start = batch.ranks.end;
                 assert_eq!(RequestOp::Write(batch.next_op(false)).check(), Ok(()), "{kind:?}");
             }

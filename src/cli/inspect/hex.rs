@@ -12,7 +12,7 @@ use synod_engine::storage;
 use synod_engine::storage::inspect::log::LogWalk;
 use synod_engine::storage::inspect::{self, Kind};
 use synod_engine::storage::segment::UNITS_BEGIN;
-use synod_proto::wire::frame::{self, LONG_FRAME_BYTES_MAX};
+use synod_proto::wire::frame::{self, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::record::{self, RecordKind};
 use synod_proto::wire::{Record, body};
 
@@ -76,7 +76,7 @@ fn show_frames(bytes: &[u8], printer: &mut Printer) -> Result<Result<(), String>
     let mut buffer = BytesMut::from(bytes);
     let mut offset = 0;
     while !buffer.is_empty() {
-        let shown = match frame::next_frame(&mut buffer, LONG_FRAME_BYTES_MAX) {
+        let shown = match frame::next_frame(&mut buffer, REQUEST_FRAME_BYTES_MAX) {
             Ok(Some((header, body))) => {
                 frame::decode(header, body).map(|frame| (header, frame)).map_err(|error| error.to_string())
             }

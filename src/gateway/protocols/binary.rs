@@ -24,7 +24,7 @@ use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
 use synod_proto::versions::Capability;
-use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX};
+use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -35,6 +35,8 @@ struct BinarySession {
     is_version_1: bool,
     /// `None`: the client knows large values.
     version_3: Option<Version3>,
+    /// The longest frame of its version, if it has a user.
+    long_frame_bytes_max: usize,
     /// Replies that wait for room in the output, with their request ids. Unencoded, they share their values with the store.
     backlog: VecDeque<(u64, Reply)>,
     backlog_bytes: usize,
@@ -54,6 +56,11 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
     Box::new(BinarySession {
         is_version_1: !Capability::Users.is_in(hello.version_max),
         version_3: (!Capability::LargeValues.is_in(hello.version_max)).then(Version3::default),
+        long_frame_bytes_max: match hello.version_max {
+            version if Capability::IndexedLoads.is_in(version) => REQUEST_FRAME_BYTES_MAX,
+            version if Capability::LargeValues.is_in(version) => LONG_FRAME_BYTES_MAX,
+            _ => FRAME_BYTES_MAX,
+        },
         backlog: VecDeque::new(),
         backlog_bytes: 0,
         has_transfer: false,
@@ -206,8 +213,8 @@ impl BinarySession {
     /// The limit for the frame that the input begins with. Strangers may not make the node hold a long one.
     fn frame_bytes_max(&self, context: &Context<'_>) -> usize {
         let length = context.client.buffers.input.first_chunk().map_or(0, |field| u32::from_be_bytes(*field) as usize);
-        let is_long = length > FRAME_BYTES_MAX && self.version_3.is_none() && context.authorize(Right::User).is_ok();
-        if is_long { LONG_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
+        let is_long = length > FRAME_BYTES_MAX && context.authorize(Right::User).is_ok();
+        if is_long { self.long_frame_bytes_max } else { FRAME_BYTES_MAX }
     }
 
     /// Waits for the rest of a frame. A long request is refused by its header if the node has no memory for it.

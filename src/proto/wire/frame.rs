@@ -25,7 +25,8 @@ pub use super::error::FrameError;
 pub use super::frame_type::FrameType;
 pub use super::limits::{
     ACCEPTED_SLOTS_MAX, CHOSEN_CHUNK_BYTES, DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX, FRAME_BYTES_MAX,
-    FRAME_BYTES_MIN, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES, STATUS_BYTES_MAX,
+    FRAME_BYTES_MIN, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES,
+    REQUEST_FRAME_BYTES_MAX, STATUS_BYTES_MAX,
 };
 
 /// Length and crc.
@@ -109,8 +110,11 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&header);
     put_body(frame, &mut Writer::new(out));
     let length = out.len() - start - PREFIX_BYTES;
-    let limit =
-        if matches!(frame, Frame::Request(_) | Frame::Reply(_)) { LONG_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
+    let limit = match frame {
+        Frame::Request(_) => REQUEST_FRAME_BYTES_MAX,
+        Frame::Reply(_) => LONG_FRAME_BYTES_MAX,
+        _ => FRAME_BYTES_MAX,
+    };
     assert!(length <= limit, "{} of {length} bytes, at most {limit} can be sent", frame.name());
     let bytes = &mut out[start..];
     BigEndian::write_u32(bytes, length as u32);

@@ -4,6 +4,8 @@
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 /// The same for REQUEST and REPLY on a connection of version 4: two values of maximum length, and all else.
 pub const LONG_FRAME_BYTES_MAX: usize = 2 * crate::kv::command::VALUE_BYTES_MAX + FRAME_BYTES_MAX;
+/// The same for REQUEST on a connection of version 5: an element and its index, and all else.
+pub const REQUEST_FRAME_BYTES_MAX: usize = 2 * crate::kv::effect::ELEMENT_BYTES_MAX + FRAME_BYTES_MAX;
 /// Highest value of the length field before HELLO was received.
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
 /// Lowest value of the length field: type, flags, group and request id.

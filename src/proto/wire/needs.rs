@@ -5,6 +5,7 @@
 //! node that has it.
 
 use super::request::{Request, RequestOp};
+use crate::kv::elements::{ELEMENTS_BYTES_MAX, elements_bytes};
 use crate::kv::{Op, Query, Range, RangeContent};
 use crate::versions::Capability;
 
@@ -56,6 +57,7 @@ fn of_write(op: &Op) -> Capability {
         Op::Open | Op::Close | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => Capability::Basics,
         Op::Settle => Capability::WritesWithoutSession,
         Op::Txn(txn) => txn.needs(),
+        Op::Load(load) if elements_bytes(&load.elements) > ELEMENTS_BYTES_MAX => Capability::IndexedLoads,
         Op::Load(_) => Capability::Collections,
         Op::Program(_) | Op::Effects(_) => Capability::Programs,
     }

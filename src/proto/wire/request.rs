@@ -6,6 +6,7 @@ use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::kv::effect::ELEMENT_BYTES_MAX;
 use crate::kv::effect::LARGE_PROGRAM_BYTES_MAX;
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
@@ -474,7 +475,11 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
             check_key(&load.key)?;
             check_ttl(load.ttl)?;
             check_count("elements", load.elements.len(), ELEMENTS_MAX)?;
-            check_count("bytes of elements", elements_bytes(&load.elements), ELEMENTS_BYTES_MAX)
+            match load.elements.len() {
+                2 if elements_bytes(&load.elements) > ELEMENTS_BYTES_MAX => (load.elements.chunks(1))
+                    .try_for_each(|one| check_count("bytes of an element", elements_bytes(one), ELEMENT_BYTES_MAX)),
+                _ => check_count("bytes of elements", elements_bytes(&load.elements), ELEMENTS_BYTES_MAX),
+            }
         }
         Op::Program(program) => check_program(program),
         Op::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),

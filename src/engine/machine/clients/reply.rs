@@ -9,6 +9,7 @@ use crate::machine::agreement::Agreement;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Directive, RequestId};
 use synod_paxos::NodeId;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request};
 
 pub(in crate::machine) const WRONG_TYPE: &str =
@@ -83,7 +84,7 @@ pub(in crate::machine) fn not_supported(detail: String) -> Outcome {
 
 /// Refuses a request that the version of the cluster or of its leader lacks.
 pub(in crate::machine) fn needs_upgrade(request: &Request, words: String) -> Outcome {
-    match request.op.is_large() {
+    match request.op.is_large() && request.needs() <= Capability::LargeValues {
         true => refuse_for(RefusalCause::LargeBeforeUpgrade, words),
         false => refuse_for(RefusalCause::UpgradeUnfinished, words),
     }
