@@ -76,6 +76,7 @@ capabilities! {
     5 Details "the time and author of each change",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",
     5 ContentDigest "a digest of the log that hashes each value once",
+    5 IndexedLoads "the import of an element and its index, if they exceed 32 MiB together",
 }
 
 impl Capability {

@@ -190,7 +190,8 @@ impl State {
         }
     }
 
-    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place.
+    /// If the entry of the next slot is the last part of the collected chain: the batch to apply in its place. The
+    /// state keeps the batch until then, so the caller may wait and ask again.
     ///
     /// # Errors
     /// The part cannot be decoded, or the chain holds no batch.
@@ -199,11 +200,14 @@ impl State {
         if entry.kind != EntryKind::Part || self.chain.as_ref().is_none_or(|chain| chain.last() != slot) {
             return Ok(None);
         }
-        let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
-            unreachable!("an entry of the kind part decodes to a part");
-        };
-        let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
-        whole.map(|chain| body::join(chain.into_body())).transpose()
+        if self.chain.as_ref().and_then(Chain::batch).is_none() {
+            let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
+                unreachable!("an entry of the kind part decodes to a part");
+            };
+            let whole = Chain::after(self.chain.take(), slot, stamp.ballot, &part).filter(|chain| chain.last() == slot);
+            self.chain = whole.map(Chain::join).transpose()?;
+        }
+        Ok(self.chain.as_ref().and_then(Chain::batch).cloned())
     }
 
     /// Bytes of the collected parts, if only the last one of their chain is missing.
@@ -463,9 +467,10 @@ impl State {
         self.store.history.set_budget(bytes);
     }
 
-    /// Adjusts the bound of the recent changes to the node's memory; `None`: it is not known.
-    pub(crate) fn fit_changes(&mut self, memory_bytes: Option<u64>) {
+    /// Adjusts the bounds of the recent changes and messages to the node's memory; `None`: it is not known.
+    pub(crate) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
         self.store.recent.fit_memory(memory_bytes);
+        self.notices.memory_bytes = memory_bytes;
     }
 
     /// Names the buffer that the next entry was decoded from, so that recent changes can refer to it instead of copying.

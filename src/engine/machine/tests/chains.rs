@@ -3,10 +3,10 @@
 use super::cluster::{Cluster, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
-use crate::kv::{Op, SessionRef};
+use crate::kv::{Action, Op, SessionRef, Txn};
 use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
@@ -73,20 +73,48 @@ fn a_leader_sends_a_window_of_parts_and_no_program_runs_until_the_last_is_applie
     assert_eq!(requests.map(|request| reply(&cluster, request).len()), [1, 100_001]);
 }
 
-#[test]
-fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
-    let (mut cluster, leader) = started();
-    let announcers = Rc::new(RefCell::new(BTreeSet::new()));
-    let seen = announcers.clone();
+/// The longest pause that each node announces from now on, milliseconds.
+fn record_pauses(cluster: &mut Cluster) -> Rc<RefCell<BTreeMap<NodeId, u32>>> {
+    let pauses = Rc::new(RefCell::new(BTreeMap::new()));
+    let seen = pauses.clone();
     cluster.holds = Some(Box::new(move |_, input| {
-        if let Input::Paxos { from, message: Message::Pause { ms: 1.. } } = input {
-            seen.borrow_mut().insert(*from);
+        if let Input::Paxos { from, message: Message::Pause { ms: ms @ 1.. } } = input {
+            seen.borrow_mut().entry(*from).and_modify(|longest: &mut u32| *longest = *ms.max(longest)).or_insert(*ms);
         }
         false
     }));
+    pauses
+}
+
+#[test]
+fn every_node_announces_a_pause_before_it_applies_a_large_chain() {
+    let (mut cluster, leader) = started();
+    let pauses = record_pauses(&mut cluster);
     assert_eq!(write(&mut cluster, leader, "spread k 75"), ";");
-    assert_eq!(announcers.borrow().len(), 3);
+    assert_eq!(pauses.borrow().len(), 3);
     assert_eq!(others(leader).map(|node| cluster.machine(node).state().keys()), [75; 2]);
+}
+
+#[test]
+fn the_pause_for_a_chain_of_any_size_covers_what_it_copies() {
+    for carried_bytes in [4_000, 40_000] {
+        let (mut cluster, leader) = started();
+        cluster.write(leader, put_of("k", vec![0; 2_000]));
+        cluster.run(SOON);
+        for id in 1..=3 {
+            cluster.machine_mut(NodeId(id)).set_entry_bytes(3_000);
+            cluster.machine_mut(NodeId(id)).set_byte_scale(100_000);
+        }
+        let pauses = record_pauses(&mut cluster);
+        let txn = Txn::when([]).then([Action::put("l", vec![0; carried_bytes]), Action::append("k", "v")]);
+        let chain = cluster.write(leader, Op::Txn(Box::new(txn)));
+        cluster.run(SOON);
+        assert_eq!(answer(&cluster, chain).err(), None);
+        for node in others(leader) {
+            assert!(pauses.borrow().get(&node).is_some_and(|ms| *ms >= 500), "{carried_bytes} bytes: {pauses:?}");
+            assert_eq!(cluster.machine(node).state().value_bytes(b"k"), 2_001);
+        }
+    }
 }
 
 #[test]
@@ -133,7 +161,11 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
     let (mut cluster, leader) = started();
     cluster.machine_mut(leader).set_unit_bytes(4 << 20);
     for unit in ["spread k 42", "take k 420000"] {
-        assert!(write(&mut cluster, leader, unit).ends_with("limit of 4194304 bytes (--redis-bytes);"), "{unit}");
+        let refusal = write(&mut cluster, leader, unit);
+        assert!(
+            ["4194304 bytes (--redis-bytes)", "raise", "LTRIM"].iter().all(|words| refusal.contains(words)),
+            "{unit}"
+        );
     }
     let reserve = cluster.machine(leader).settings.disk_reserve;
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + (3 << 20)));
@@ -148,11 +180,8 @@ fn each_large_write_meets_the_disk_check_with_its_true_size() {
     let reserve = cluster.machine(leader).settings.disk_reserve;
     (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve + 19_000_000));
     cluster.run(SOON);
-    let puts = ["a", "b", "c"].map(|key| {
-        let put = cluster.write(leader, put_of(key, vec![0; 8_000_000]));
-        cluster.run(2 * SOON); // for two heartbeats, the leader also subtracts what the followers' reports already include
-        put
-    });
+    let puts = ["a", "b", "c"].map(|key| cluster.write(leader, put_of(key, vec![0; 8_000_000])));
+    cluster.run(SOON);
     assert_eq!(puts.map(|put| answer(&cluster, put).err()), [None, None, Some(Code::NoSpace)]);
 
     // Deletes may use most of the reserve, and writes that add data none of it.
@@ -195,8 +224,7 @@ fn a_unit_is_limited_by_the_least_free_memory() {
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 25"), ";");
 
-    // Half of the free memory, or more if the quota would allow it.
-    for (free, spared) in [(100, 50), (40, 32), (20, 20)] {
+    for (free, spared) in [(100, 50), (40, 20), (20, 10)] {
         cluster.measure_memory(small, memory(free));
         cluster.run(SOON);
         let refusal = write(&mut cluster, leader, "take l 2000000");
@@ -225,11 +253,56 @@ fn a_unit_is_limited_by_the_least_free_memory() {
 fn data_that_a_member_has_yet_to_load_is_not_free_memory() {
     let (mut cluster, leader) = started();
     let behind = others(leader)[0];
-    cluster.measure_memory(behind, Memory { limit: 30 << 20, used: 0 });
+    cluster.measure_memory(behind, Memory { limit: 36 << 20, used: 0 });
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "stretch k 8"), ";");
     // It still reports what it measured without any data.
     cluster.run(SOON);
-    let refusal = write(&mut cluster, leader, "take l 900000");
+    let refusal = write(&mut cluster, leader, "take l 550000");
     assert!(refusal.contains(&format!("that {behind} can spare")), "{}", &refusal[..50]);
+}
+
+#[test]
+fn writes_wait_while_open_programs_have_copied_their_share_of_the_memory() {
+    let (mut cluster, leader) = started();
+    for key in 0..4 {
+        cluster.write(leader, put_of(format!("k{key}0"), vec![0; 2_500_000]));
+        cluster.run(SOON);
+    }
+    cluster.measure_memory(leader, Memory { limit: 128 << 20, used: 0 });
+    hold_votes(&mut cluster);
+    let changes = [0, 1, 2, 3].map(|key| {
+        let change = cluster.write(leader, program(&format!("stretch k{key} 1")));
+        cluster.run(Duration::from_millis(20));
+        change
+    });
+    assert_eq!(cluster.machine(leader).clients.waiting().proposed_batches, 2);
+    cluster.release();
+    cluster.run(SOON);
+    assert_eq!(changes.map(|change| reply(&cluster, change)), [";"; 4]);
+}
+
+#[test]
+fn a_native_write_is_limited_by_the_least_free_memory() {
+    let (mut cluster, leader) = started();
+    let [small, follower] = others(leader);
+    cluster.write(leader, put_of("k", vec![0; 6_000_000]));
+    cluster.run(SOON);
+    cluster.measure_memory(small, Memory { limit: 1 << 30, used: 1002 << 20 });
+    cluster.run(SOON);
+    let renewal = || Op::Txn(Box::new(Txn::of(Action::expire("k", Duration::from_secs(60)))));
+    for (node, op) in
+        [(leader, put_of("k", vec![1; 4_000_000])), (follower, put_of("k", vec![1; 4_000_000])), (leader, renewal())]
+    {
+        let write = cluster.write(node, op);
+        cluster.run(SOON);
+        let refusal = format!("{:?}", cluster.reply(write));
+        assert!(
+            refusal.contains("NoSpace") && refusal.contains(&format!("11 MiB that {small} can spare")),
+            "{refusal}"
+        );
+    }
+    let delete = cluster.write(leader, Op::Del { key: "k".into(), want_previous: false });
+    cluster.run(SOON);
+    assert_eq!(answer(&cluster, delete).err(), None);
 }
