@@ -27,7 +27,7 @@
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
 ##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
-##   make test-cost [RECORD=1]                          fail if a command takes 5% more instructions than recorded; needs valgrind
+##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
@@ -162,7 +162,7 @@ bench-instructions:
 # Only the node is optimized. The benchmark around it is built like a test.
 test-cost:
 	$(CARGO) build --release --locked --bin synodd
-	BUILT=target/release TABLES=instructions TOOLS=callgrind $(TEST) --bench figures
+	BUILT=$(or $(CARGO_TARGET_DIR),target)/release TABLES=cost $(TEST) --bench figures
 
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)

@@ -1,6 +1,6 @@
 //! Instructions and system calls per operation, counted by callgrind and strace in a cluster that runs in lockstep.
 //!
-//! Start-up is not counted. Instructions are those of user space, in all threads. They are compared with the recorded ones.
+//! Start-up is not counted. Instructions are those of user space, in all threads.
 
 use crate::conditions::Wrapper;
 use crate::counted_loads::{self, Load};
@@ -15,10 +15,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Each line has the name of a load and its instructions, or is a comment.
+/// After the heading and the toolchain, each line has the name of a load and its instructions.
 const RECORDED: &str = "benches/instructions.txt";
-/// A count may exceed the recorded one by this share.
-const RISE_MAX: f64 = 0.05;
+const HEADING: &str = "# Instructions per operation, on all nodes together. See docs/reference/performance.md.\n\
+    # `make test-cost` compares with this file, and `make test-cost RECORD=1` writes it.\n";
+/// A count may differ from the recorded one by this share. A gain must be recorded too, or it could be lost unnoticed.
+const CHANGE_MAX: f64 = 0.05;
 /// The tools make every sync look slow. Older builds ignore this variable.
 const FAST_DISK: &str = "SYNOD_FAST_SYNC=10s";
 const TRIES: usize = 3;
@@ -159,30 +161,39 @@ fn total(roles: &[Counts]) -> f64 {
     roles.iter().flat_map(Counts::values).fold(0.0, |sum, count| sum + count) // an empty `sum` is -0
 }
 
-/// Replaces the recorded counts if the settings say so. Otherwise fails if one has risen too far.
-fn compare_with_record(settings: &Settings, loads: &[Load], counts: &[[Counts; 2]]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED);
+/// The compiler and the processor architecture, on which the counts depend.
+fn toolchain() -> String {
+    let version = Command::new("rustc").arg("--version").output().expect("rustc runs");
+    let version = String::from_utf8_lossy(&version.stdout);
+    format!("Rust {} on {}", version.split(' ').nth(1).unwrap_or_default(), std::env::consts::ARCH)
+}
+
+/// Counts the instructions of all loads, and fails unless they are as recorded. Or records them.
+pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
+    let (path, loads) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED), Vec::from_iter(Load::all()));
     let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{RECORDED}: {error}"));
-    let mut lines: Vec<String> = text.lines().map(String::from).collect();
-    let mut risen = String::new();
-    for (name, count) in loads.iter().zip(counts).map(|(load, counts)| (load.name(), total(counts))) {
-        let line = lines.iter_mut().find(|line| line.split(' ').next() == Some(&name));
-        let line = line.unwrap_or_else(|| panic!("{RECORDED} has no line for {name}"));
-        let recorded: f64 = line[name.len()..].trim().parse().unwrap_or_else(|_| panic!("{RECORDED}: {line}"));
-        if count > recorded * (1.0 + RISE_MAX) {
-            risen += &format!("\n  {name}: {count:.0} instead of {recorded}");
+    let recorded: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
+    let recorded = |name: &str| recorded.get(name).map_or("nothing", |value| value.trim());
+    let (mut record, mut changed) = (format!("{HEADING}toolchain  {}\n", toolchain()), String::new());
+    let counts = count(settings, Tool::Callgrind, ("this", &settings.synodd()), &loads);
+    for (name, count) in loads.iter().zip(counts).map(|(load, counts)| (load.name(), total(&counts).round())) {
+        driver.note(&name, count);
+        record += &format!("{name:10} {count:6}\n");
+        if !recorded(&name).parse().is_ok_and(|recorded: f64| (count / recorded - 1.0).abs() <= CHANGE_MAX) {
+            changed += &format!("  {name}: {count} instead of {}\n", recorded(&name));
         }
-        *line = format!("{name:10} {count:6.0}");
     }
     if settings.record {
-        return fs::write(path, lines.join("\n") + "\n").expect("the file can be written");
+        return fs::write(path, record).expect("the file can be written");
     }
     assert!(
-        risen.is_empty(),
-        "these loads take over {:.0}% more instructions than {RECORDED} says:{risen}\nThe profiles are in {}. \
-         If the cost is justified, run `make test-cost RECORD=1`, and say why in the commit.",
-        RISE_MAX * 100.0,
-        settings.figures.join("profiles").display()
+        changed.is_empty(),
+        "these counts of instructions differ from {RECORDED} by more than {:.0}%:\n{changed}\
+         The record is of {}, and this is {}. `make bench-instructions LOADS=…` writes profiles with the names of functions.\n\
+         If the change is justified, run `make test-cost RECORD=1`, and say why in the commit.",
+        CHANGE_MAX * 100.0,
+        recorded("toolchain"),
+        toolchain()
     );
 }
 
@@ -202,10 +213,6 @@ pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
             let (leader, followers) = counts[load].split_at(1);
             Figures::of(what, total(&counts[load])).and("leader", total(leader)).and("followers", total(followers))
         });
-        // A count depends a little on the data of earlier loads, so only a whole run compares.
-        if tool == Tool::Callgrind && settings.loads.is_empty() {
-            compare_with_record(settings, &loads, &counts[0].1);
-        }
         for (build, counts) in counts.iter().filter(|_| tool == Tool::Strace) {
             for (load, roles) in loads.iter().map(|load| load.name()).zip(counts) {
                 for (role, calls) in ["leader", "followers"].iter().zip(roles) {

@@ -73,6 +73,7 @@ const TABLES: &[Table] = &[
     ("overload", "twice the load that a cluster can take", overload::overload),
     ("hold", "peak memory with all queues full, against the sum of their bounds", hold::hold),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),
+    ("cost", "instructions per operation, against benches/instructions.txt; needs valgrind", instructions::cost),
 ];
 
 fn main() {

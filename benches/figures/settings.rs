@@ -111,7 +111,7 @@ pub(crate) struct Settings {
     /// instructions: the counters
     #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
     pub(crate) tools: Vec<Tool>,
-    /// instructions: write the counts to benches/instructions.txt, instead of comparing them with it
+    /// cost: write the counts to benches/instructions.txt, instead of comparing them with it
     #[arg(long, env = "RECORD", value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) record: bool,
 
