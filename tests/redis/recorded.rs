@@ -201,8 +201,9 @@ impl Side for Crowd<'_> {
             self.cluster.open_slots_most.set(self.cluster.open_slots_most.get().max(open_slots));
         }
         let reply = |socket| {
-            let last = receive(nodes, socket, 5).remove(4);
-            (last.items().first().unwrap_or(&last).clone(), Vec::new())
+            // A malformed command is refused when it is queued.
+            let replies = receive(nodes, socket, 5);
+            (replies[4].items().first().unwrap_or(&replies[2]).clone(), Vec::new())
         };
         sockets.iter().copied().map(reply).collect()
     }

@@ -91,6 +91,17 @@ impl Notices {
         count
     }
 
+    /// A turn begins.
+    pub(super) fn on_turn(&mut self, now: Time) {
+        self.headroom.on_turn(now);
+        self.turns.push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
+        if self.turns.len() > KEPT_TURNS
+            && let Some(old) = self.turns.pop_front()
+        {
+            self.forget(old);
+        }
+    }
+
     /// Forgets the notices up to a slot, and those that exceed the memory. Only a turn that catches up adds so much.
     fn forget(&mut self, old: Slot) {
         let bytes_max = Share::Notices.bytes(self.memory_bytes) + self.headroom.bytes();

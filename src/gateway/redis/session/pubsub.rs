@@ -8,7 +8,7 @@
 //! Not here: which connections get a message (`redis::subscribers`).
 
 use super::tracking::Tracking;
-use super::{Context, Item, Session, Work};
+use super::{Context, Item, OwnedItem, Session, Work};
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Topic;
 use crate::redis::clients::IDS_PER_NODE;
@@ -105,7 +105,7 @@ impl Session {
 
     /// Whether the request that is being prepared is such a command.
     pub(super) fn is_unsubscribing(&self) -> bool {
-        matches!(&self.ahead, Some(Item::Command(_, Command::Connection(command))) if self.ends_subscription(command))
+        matches!(&self.ahead, Some(OwnedItem::Other(Item::Command(_, Command::Connection(command)))) if self.ends_subscription(command))
     }
 
     /// The wait for the messages that must precede the reply to a request.
