@@ -2,8 +2,7 @@
 //! * `subscription-is-counted`: PUBLISH and PUBSUB give the exact number.
 //! * `acknowledged-message-arrives`: A subscriber has all messages before the reply to its UNSUBSCRIBE.
 
-use super::calls::require;
-use super::{MOMENT, ORDINARY, Service, connect};
+use super::{MOMENT, ORDINARY, Service, connect, require};
 use crate::redis::Reply;
 use crate::report::Violation;
 use synod_gateway::Port;
