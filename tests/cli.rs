@@ -556,7 +556,7 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
         "the rule:  A leader answers a read only after a quorum has confirmed that it still leads.",
         " 2. Cut off node 1.\n",
         "      n2 answers put x=new: written",
-        "VIOLATION  This must never happen: n1 answers get x: found \"old\"",
+        "VIOLATION  Node 1 returns the old value, although a newer write was acknowledged.",
         "with the rule kept, the same moves do no harm",
         "next: synod lesson recover-before-reads",
     ] {

@@ -10,7 +10,8 @@ fn every_lesson_fails_at_its_last_step_and_only_with_its_rule_broken() {
     for lesson in &LESSONS {
         let name = lesson.name;
         let played = Played::new(lesson).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert!(played.broken.conflict().is_some(), "{name}: {}", played.broken.text);
+        let is_sentence = |verdict: &str| verdict.ends_with('.') && !verdict.contains("must never happen");
+        assert!(played.broken.conflict().is_some_and(is_sentence), "{name}: {}", played.broken.text);
         assert_eq!(played.kept.conflict(), None, "{name}: {}", played.kept.text);
 
         let (earlier, _) = script_of(lesson).rsplit_once("\n> ").expect("a last step");

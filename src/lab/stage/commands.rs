@@ -64,7 +64,8 @@
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
 //! damage n1                    flips a bit in the newest snapshot
 //! corrupt n1                   changes the applied state without a log entry
-//! never WORDS                  the run has failed as soon as a line of output contains these words
+//! never WORDS [| SENTENCE]     the run has failed as soon as a line of output contains these words; the sentence tells
+//!                              a learner what has happened
 //! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
 //! show answers, hide answers   shows only answers, with their details, refused connections, shortages of memory,
 //!                              halts and `status`; ends this

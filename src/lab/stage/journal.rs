@@ -11,6 +11,7 @@ use super::{Stage, why};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{self, Directive as Effect, Input};
+use synod_paxos::message::AcceptedEntry;
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Slot};
 use synod_proto::wire::{Outcome, Record, Reply, Request};
 use synod_sim::text::{of_reply, of_request};
@@ -51,6 +52,8 @@ pub(crate) struct MessageRecord {
     /// What it carries, in a few words.
     pub(crate) value: Option<String>,
     pub(crate) fields: Vec<(String, String)>,
+    /// The votes in a promise.
+    pub(crate) reported: Vec<AcceptedEntry>,
     pub(crate) sent: usize,
     pub(crate) fate: Fate,
     /// Why the receiver reacted as it did; empty until it arrives.
@@ -233,6 +236,9 @@ impl Stage {
         if let Some(message) = paxos_message(&message.input) {
             (record.ballot, record.slot) = (message.ballot(), message.slot());
             (record.value, record.fields) = (why::summary(message), why::fields(message));
+            if let Message::Promise(promise) = message {
+                record.reported.clone_from(&promise.accepted);
+            }
             record.is_rescue = matches!(message, Message::Accept { ballot, slot, entry, .. }
                 if entry.kind == EntryKind::Batch && journal.first_open.get(ballot).is_some_and(|open| slot < open));
         } else {
@@ -263,9 +269,11 @@ impl Stage {
             to,
             before,
             after: machine.replica(),
+            earlier: &journal.messages[..first_answer],
             answers: &journal.messages[first_answer..],
             awaits_sync: node.holds_sync && !node.pending.is_empty(),
             basics: self.basics,
+            rules: node.settings.rules,
         };
         journal.messages[index].why = reaction.explain(message.kind, paxos_message(&message.input));
     }
@@ -356,6 +364,9 @@ impl Stage {
                     }
                     let Some(words) = why::event(note) else { continue };
                     words
+                }
+                Effect::Note(machine::Note::LostMemory { .. }) => {
+                    ("learns that it has lost its disk".into(), Tone::Bad)
                 }
                 Effect::Note(note) if note.is_alarm() => (note.to_string(), Tone::Bad),
                 _ => continue,

@@ -133,8 +133,8 @@ pub struct Stage {
     watched_upto: u64,
     /// The processes that have asked for the lock, by name.
     contenders: BTreeMap<String, locks::Contender>,
-    /// Words that no line of output may contain.
-    forbidden: Vec<String>,
+    /// Words that no line of output may contain, and what it would mean to a learner.
+    forbidden: Vec<(String, Option<String>)>,
     /// Number of starts of all nodes, which makes each start's token unique.
     starts: u64,
     /// Copies of data directories.

@@ -1,14 +1,15 @@
 //! Messages and events in a learner's words, and why a receiver reacted as it did.
 //!
 //! An explanation describes what the replica did, from its state before and after the message. So it stays true when a
-//! rule is switched off.
+//! rule is switched off. Where that makes the replica go wrong, the explanation names the mistake instead of a reason.
 //!
 //! Not here: what each kind of message means (`synod_gateway::trace::words`).
 
-use super::journal::{MessageRecord, Tone};
+use super::journal::{Fate, MessageRecord, Tone};
 use super::words::value_of;
+use std::cmp::Ordering;
 use synod_paxos::message::AcceptedEntry;
-use synod_paxos::rules::Basics;
+use synod_paxos::rules::{Basics, Rules};
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Replica, Role, Slot};
 
 /// Maximum number of entries that one list names.
@@ -20,11 +21,14 @@ pub(super) struct Reaction<'a> {
     pub(super) to: NodeId,
     pub(super) before: &'a Replica,
     pub(super) after: &'a Replica,
+    /// All messages so far, including this one.
+    pub(super) earlier: &'a [MessageRecord],
     /// What the receiver sent at once, without waiting for its disk.
     pub(super) answers: &'a [MessageRecord],
     /// The script holds the receiver's sync back.
     pub(super) awaits_sync: bool,
     pub(super) basics: Basics,
+    pub(super) rules: Rules,
 }
 
 impl Reaction<'_> {
@@ -81,6 +85,17 @@ impl Reaction<'_> {
         self.after.membership().quorum()
     }
 
+    /// What the receiver's quorum really is.
+    fn a_quorum(&self) -> &'static str {
+        let is_majority = 2 * self.quorum() > self.after.membership().voters().len();
+        if is_majority { "a quorum" } else { "which it wrongly takes for a quorum" }
+    }
+
+    /// The messages of this kind that the receiver has sent before, even if it no longer remembers them.
+    fn sent(&self, kind: &'static str) -> impl Iterator<Item = &MessageRecord> {
+        self.earlier.iter().filter(move |message| message.from == self.to.0 && message.kind == kind)
+    }
+
     /// What any message of another proposer may cause.
     fn consequences(&self, message: Option<&Message>) -> String {
         let mut text = String::new();
@@ -93,7 +108,9 @@ impl Reaction<'_> {
             _ => {}
         }
         let chosen_upto = self.after.learner().chosen_upto();
-        if chosen_upto > self.before.learner().chosen_upto() {
+        if let Some(mistake) = message.and_then(|message| self.wrongly_learned(message)) {
+            text += &mistake;
+        } else if chosen_upto > self.before.learner().chosen_upto() {
             text += &format!(" It learns that all slots up to {chosen_upto} are chosen.");
         }
         if self.answer("FETCH").is_some() {
@@ -102,12 +119,27 @@ impl Reaction<'_> {
         text
     }
 
+    /// An entry that the receiver takes as chosen by a watermark, although it voted for it at another ballot.
+    fn wrongly_learned(&self, message: &Message) -> Option<String> {
+        let has_watermark = matches!(message, Message::Accept { .. } | Message::Heartbeat(_));
+        let ballot = message.ballot().filter(|_| has_watermark && !self.rules.compare_ballots)?;
+        let (before, after) = (self.before.learner(), self.after.learner());
+        let mut votes = self.before.acceptor()?.votes_from(before.chosen_upto().next());
+        let (slot, vote) = votes.find(|(slot, vote)| {
+            vote.ballot != ballot && !before.knows(*slot) && after.entry(*slot) == Some(&vote.entry)
+        })?;
+        let (value, voted_at) = (named(&vote.entry), vote.ballot);
+        Some(format!(
+            " It wrongly takes {value} as chosen for slot {slot}: it accepted that at {voted_at}, not at {ballot}."
+        ))
+    }
+
     /// When a promise or a vote is sent.
     fn sync_note(&self, kind: &str) -> String {
         match (self.awaits_sync, self.answer(kind)) {
             (false, _) => String::new(),
             (true, None) => format!(" Its {kind} waits until the sync has finished."),
-            (true, Some(_)) => format!(" It sends its {kind} before the sync has finished."),
+            (true, Some(_)) => format!(" It wrongly sends its {kind} before the sync has finished."),
         }
     }
 
@@ -128,6 +160,9 @@ impl Reaction<'_> {
         let report = match listed(votes.collect()) {
             Some(votes) => format!("It reports what it has accepted: {votes}."),
             None if chosen_upto >= from_slot => format!("It reports that all slots up to {chosen_upto} are chosen."),
+            None if self.sent("ACCEPTED").any(|vote| vote.slot >= Some(from_slot)) => {
+                "It reports no vote, although it has voted: it has forgotten that.".into()
+            }
             None => format!("It has accepted nothing from slot {from_slot} on."),
         };
         format!("promises {ballot}, because {reason}. {report}{}", self.sync_note("PROMISE"))
@@ -151,14 +186,44 @@ impl Reaction<'_> {
         let rescues = rescues.filter_map(|answer| Some(format!("{} in slot {}", answer.value.as_ref()?, answer.slot?)));
         let mut rescues: Vec<String> = rescues.collect();
         rescues.dedup();
+        let leads = format!("now has {quorum} promises, {}, and leads at {ballot}.", self.a_quorum());
+        if let Some(mistake) = self.answers.iter().find_map(|accept| self.wrongly_adopted(accept)) {
+            return format!("{leads} {mistake}");
+        }
         let duty = match listed(rescues) {
             Some(rescues) => {
                 format!("In them it finds {rescues}. That may be chosen already, so it proposes it again.")
             }
             None if !self.basics.adoption => "It ignores what they report.".into(),
+            None if !self.rules.drop_forgotten_votes => {
+                "It ignores whether a node has lost its disk since it promised, so it may miss a chosen write.".into()
+            }
             None => "They report no write that it has to finish.".into(),
         };
-        format!("now has {quorum} promises, a quorum, and leads at {ballot}. {duty}")
+        format!("{leads} {duty}")
+    }
+
+    /// A reported vote that speaks against what a new leader proposes with `accept`.
+    fn wrongly_adopted(&self, accept: &MessageRecord) -> Option<String> {
+        let (slot, proposed) = (accept.slot.filter(|_| accept.is_rescue)?, accept.value.as_ref()?);
+        let is_received = |it: &&MessageRecord| it.ballot == accept.ballot && matches!(it.fate, Fate::Arrived(_));
+        let reported = self.earlier.iter().filter(is_received).flat_map(|promise| &promise.reported);
+        let reported = reported.filter(|vote| vote.slot == slot).map(|vote| (vote.ballot, value_of(&vote.entry)));
+        let own = self.before.acceptor().and_then(|acceptor| acceptor.vote(slot));
+        let votes = reported.chain(own.map(|vote| (vote.ballot, value_of(&vote.entry))));
+        let (same, others): (Vec<_>, Vec<_>) = votes.partition(|(_, value)| value == proposed);
+        let ((taken_at, _), (other_at, other)) = (same.iter().max()?, others.iter().max()?);
+        match other_at.cmp(taken_at) {
+            Ordering::Less => None,
+            Ordering::Equal => Some(format!(
+                "They report both {proposed} and {other} for slot {slot} at {taken_at}. It can only guess, and proposes \
+                 {proposed}."
+            )),
+            Ordering::Greater => Some(format!(
+                "It wrongly proposes {proposed} of ballot {taken_at} for slot {slot}. It ignores {other} of the higher \
+                 ballot {other_at}, which may be chosen."
+            )),
+        }
     }
 
     fn on_accept(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> String {
@@ -180,8 +245,13 @@ impl Reaction<'_> {
             Some(vote) if vote.entry != *entry => format!(" That replaces {} of {}.", named(&vote.entry), vote.ballot),
             _ => String::new(),
         };
-        let sync = self.sync_note("ACCEPTED");
-        format!("accepts {value} in slot {slot}, because it knows of no promise above {ballot}.{earlier}{sync}")
+        let reason = match self.sent("PROMISE").filter_map(|promise| promise.ballot).max() {
+            Some(promised) if promised > ballot => {
+                format!("and so breaks its promise {promised}, which it has forgotten")
+            }
+            _ => format!("because it knows of no promise above {ballot}"),
+        };
+        format!("accepts {value} in slot {slot}, {reason}.{earlier}{}", self.sync_note("ACCEPTED"))
     }
 
     fn on_accepted(&self, ballot: Ballot, first: Slot, last: Slot) -> String {
@@ -195,11 +265,16 @@ impl Reaction<'_> {
         };
         let (value, quorum, from) = (named(entry), self.quorum(), self.from.0);
         match (self.after.open_votes(slot), voters.contains(&self.from)) {
+            (None, false) if self.awaits_sync && !self.rules.sync_before_own_vote => {
+                format!(
+                    "wrongly counts its own vote before it is on disk, and takes {value} as chosen for slot {slot}."
+                )
+            }
             (None, false) => {
-                format!("now has {quorum} votes, a quorum, and learns that {value} is chosen for slot {slot}.")
+                format!("now has {quorum} votes, {}, and takes {value} as chosen for slot {slot}.", self.a_quorum())
             }
             (None, true) => {
-                format!("counts the vote of node {from} again, and takes {value} as chosen for slot {slot}.")
+                format!("wrongly counts the vote of node {from} again, and takes {value} as chosen for slot {slot}.")
             }
             (Some(now), false) => format!("now has {} of the {quorum} votes that {value} needs.", now.len()),
             (Some(now), true) => {
@@ -301,6 +376,12 @@ pub(super) fn event(note: &Note) -> Option<(String, Tone)> {
         Note::AcceptorFailed => ("its acceptor fails".into(), Tone::Bad),
         Note::AcceptorRestarted { promised, .. } => {
             (format!("its acceptor restarts with promise {promised}"), Tone::Plain)
+        }
+        Note::Recovers { needed, .. } => (format!("asks {needed} peers what it may have promised"), Tone::Plain),
+        Note::RecoveryLearns { .. } => ("copies what its peers report".into(), Tone::Plain),
+        Note::Recovered { .. } => ("votes again".into(), Tone::Plain),
+        Note::DigestsDiffer { slot, peer } => {
+            (format!("has other data than node {} at slot {slot}", peer.0), Tone::Bad)
         }
         Note::Follows { .. } | Note::LeaderLost { .. } | Note::CatchesUp { .. } => return None,
         other => (other.to_string(), if other.is_alarm() { Tone::Bad } else { Tone::Plain }),
