@@ -41,6 +41,7 @@
 ## Other checks
 ##   make test-unit PACKAGES="gateway node" [FILTER=word]   the unit tests of these packages of src/
 ##   make scripts                                       record the golden scripts again; review the diff
+##   make learn-paxos                                   record the story and the lessons in docs/learn-paxos.html again
 ##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.2 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make check-package                                 package every crate, and type-check the packages
@@ -78,7 +79,7 @@ REDIS_CLIENTS = $(CURDIR)/target/clients
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions bench-micro \
 	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
-	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
+	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
@@ -275,6 +276,9 @@ check-macos:
 scripts:
 	RECORD=1 $(TEST) --test all scripts::
 	git --no-pager diff --stat tests/scripts
+
+learn-paxos:
+	RECORD=1 $(TEST) --test all playground::the_page_in_docs
 
 clean-data:
 	rm -rf data

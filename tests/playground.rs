@@ -2,11 +2,15 @@
 //! same in Chromium.
 
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use synod_lab::playground::catalog::{CHALLENGES, EXERCISES};
+use synod_lab::playground::catalog::{CHALLENGES, EXERCISES, STORY};
+use synod_lab::playground::lesson::Played;
 use synod_lab::playground::script::{BYTES_MAX, COMMANDS_MAX, Run, Script};
 use synod_lab::playground::server::Server;
+use synod_lab::playground::standalone;
+use synod_sim::lessons::LESSONS;
 
 const LED: &str = "cluster 3 led by n1 version=2 pre_vote=off";
 
@@ -130,34 +134,111 @@ fn five_nodes_that_are_left_alone_choose_a_write_within_twenty_steps() {
     }
 }
 
+/// Applies the changes of a recording, as the page does.
+fn changed(old: &Value, changes: &Value) -> Value {
+    let (mut new, Some(parts)) = (old.clone(), changes.as_object()) else { return changes.clone() };
+    match &mut new {
+        Value::Object(fields) => fields.extend(parts.iter().map(|(key, part)| (key.clone(), changed(&old[key], part)))),
+        Value::Array(items) => {
+            for (at, part) in BTreeMap::from_iter(parts.iter().map(|(at, part)| (at.parse().expect("an index"), part)))
+            {
+                match items.get_mut::<usize>(at) {
+                    Some(item) => *item = changed(item, part),
+                    None => items.push(changed(items.last().unwrap_or(&Value::Null), part)),
+                }
+            }
+        }
+        _ => return changes.clone(),
+    }
+    new
+}
+
+/// The picture at the end of each step of a chapter.
+fn pictures(chapter: &Value) -> Vec<Value> {
+    let mut all = Vec::new();
+    for changes in list(&chapter["pictures"]) {
+        all.push(changed(all.last().unwrap_or(&Value::Null), changes));
+    }
+    list(&chapter["ends"]).iter().map(|end| all[end.as_u64().expect("a number") as usize].clone()).collect()
+}
+
 #[test]
 fn each_rule_of_the_story_mends_the_run_before_it() {
     let catalog = get_catalog();
-    let ends = list(&catalog["story"]).iter().map(|chapter| {
-        let customers = list(&list(&chapter["pictures"]).last().expect("a step")["customers"]).iter();
+    let (_log, chapters) = list(&catalog["story"]).split_last().expect("chapters");
+    let chapters = Vec::from_iter(chapters.iter().map(pictures));
+    let tickets = chapters.iter().map(|pictures| {
+        let customers = list(&pictures.last().expect("a step")["customers"]).iter();
         let booked = customers.filter(|customer| customer["state"] == "booked");
-        let rules = list(&chapter["rules"]).iter().filter(|rule| **rule == true).count();
-        json!([rules, Vec::from_iter(booked.map(|customer| &customer["name"]))])
+        Vec::from_iter(booked.filter_map(|customer| customer["name"].as_str())).join(" ")
     });
-    let expected = json!([
-        [0, ["Ann", "Bob"]],
-        [1, ["Bob"]],
-        [1, []],
-        [2, ["Bob"]],
-        [2, ["Ann", "Bob"]],
-        [3, ["Bob"]],
-        [3, ["Ann", "Bob"]],
-        [4, ["Ann"]],
-        [4, ["Bob"]]
-    ]);
-    assert_eq!(Value::from_iter(ends), expected);
+    let both = "Ann Bob";
+    assert_eq!(Vec::from_iter(tickets), [both, "Bob", "", "Bob", both, "Bob", both, "Ann", both, "Bob", "Ann"]);
 
-    // Bob's server proposes Ann, because a promise has reported her.
-    let adoption = &catalog["story"][7];
-    assert!(list(&adoption["messages"]).iter().any(|message| message["text"] == "promised; I voted Ann at 1.1"));
-    assert_eq!(adoption["pictures"][2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
-    assert_eq!(adoption["pictures"][3]["servers"][2]["seat"], "Ann");
-    assert_eq!(adoption["pictures"][3]["customers"][1]["state"], "refused");
+    // Bob's server proposes Ann, because the server that both majorities share has reported her.
+    let adoption = &chapters[7];
+    let majorities = json!([
+        { "proposer": 1, "members": [1, 2], "tone": "Ann", "text": "This majority chose Ann at 1.1" },
+        {
+            "proposer": 3, "members": [2, 3], "tone": "promised",
+            "text": "This majority promised 1.3, and reported Ann at 1.1",
+        },
+    ]);
+    assert_eq!(adoption[1]["majorities"], majorities);
+    let (crashed, lost) = (&adoption[1]["servers"][0], &adoption[1]["messages"][1]);
+    assert_eq!(json!([crashed["is_up"], crashed["acceptor"][0]]), json!([false, "voted Ann at 1.1"]));
+    assert_eq!(json!([lost["to"], lost["text"], lost["state"]]), json!([3, "promise 1.1?", "lost"]));
+    assert_eq!(adoption[2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
+    assert_eq!(adoption[3]["customers"][1]["state"], "refused");
+}
+
+#[test]
+fn each_chapter_asks_a_question_that_has_one_right_answer_and_a_step_to_show_it() {
+    for (name, text) in STORY {
+        let comments = Vec::from_iter(text.split("\n> "));
+        let questions = comments.iter().enumerate().filter(|(_, comment)| comment.contains("\n# ? "));
+        assert_ne!(questions.clone().count(), 0, "{name}");
+        for (step, comment) in questions {
+            assert!(comment.matches("\n# + ").count() == 1 && comment.contains("\n# - "), "{name}: {comment}");
+            assert!(step + 2 < comments.len(), "{name}: {comment}");
+        }
+    }
+}
+
+#[test]
+fn the_page_in_docs_has_the_runs_of_this_code() {
+    let (path, html) = (concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learn-paxos.html"), standalone::html());
+    if std::env::var_os("RECORD").is_some() {
+        std::fs::write(path, &html).expect("the page can be written");
+    }
+    let is_current = std::fs::read_to_string(path).is_ok_and(|recorded| recorded == html);
+    assert!(is_current, "docs/learn-paxos.html is out of date; record it again: make learn-paxos");
+    assert!(html.len() < 500_000, "the page has {} bytes", html.len());
+}
+
+#[test]
+fn a_mistake_is_explained_as_one_and_only_with_its_rule_broken() {
+    let explanations = |run: &Run| {
+        String::from_iter(list(&run.scene()["messages"]).iter().filter_map(|message| message["why"].as_str()))
+    };
+    for (name, mistake) in [
+        ("highest-ballot-wins", "proposes x=1 of ballot 1.1 for slot 1. It ignores x=2 of the higher ballot 2.3"),
+        ("use-ballots-once", "It can only guess"),
+        ("majority", "2 votes, which it wrongly takes for a quorum"),
+        ("count-votes-once", "wrongly counts the vote of node 2 again"),
+        ("promise-survives-restart", "breaks its promise 2.3"),
+        ("sync-before-promise", "wrongly sends its PROMISE"),
+        ("sync-before-own-vote", "wrongly counts its own vote"),
+        ("compare-ballots", "wrongly takes x=1 as chosen"),
+        ("recover-before-votes", "It reports no vote, although it has voted"),
+        ("drop-forgotten-votes", "ignores whether a node has lost its disk"),
+    ] {
+        let lesson = LESSONS.iter().find(|lesson| lesson.name == name).expect("a lesson");
+        let played = Played::new(lesson).expect("a script");
+        let (broken, kept) = (explanations(&played.broken), explanations(&played.kept));
+        assert!(broken.contains(mistake), "{name}: {broken}");
+        assert!(!kept.contains(mistake) && !kept.contains("wrongly"), "{name}: {kept}");
+    }
 }
 
 #[test]
@@ -198,6 +279,8 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
             });
         };
         assert_eq!(run.conflict(), None, "{}", run.text);
+        let explained = run.scene()["messages"].to_string();
+        assert!(!explained.contains("wrongly") && !explained.contains("forgotten"), "{explained}");
         assert_eq!(try_play(run.text.as_bytes()).map(|run| run.text), Ok(run.text));
     }
 }
@@ -210,7 +293,7 @@ fn every_golden_script_opens_and_agreement_breaks_only_without_a_rule() {
         let run = try_play(text.as_bytes()).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let is_challenge = CHALLENGES.iter().any(|(_, challenge)| *challenge == text);
         let is_lesson = path.parent().is_some_and(|folder| folder.ends_with("lessons"));
-        let is_unsafe = ["story/alone", "story/race", "story/overwrite", "rescue-ignored"]
+        let is_unsafe = ["story/alone", "story/race", "story/overwrite", "story/reports", "rescue-ignored"]
             .iter()
             .any(|name| path.ends_with(format!("{name}.script")));
         assert_eq!(run.conflict().is_some(), is_challenge || is_unsafe || is_lesson, "{}", path.display());

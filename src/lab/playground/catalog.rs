@@ -6,7 +6,7 @@
 //! its introduction that begins with `Hint:` is shown on request.
 
 use super::script::Script;
-use super::story;
+use super::{recording, story};
 use serde_json::{Value, json};
 use synod_gateway::trace::words;
 use synod_sim::lessons::{LESSONS, Lesson};
@@ -27,7 +27,10 @@ pub const STORY: &[(&str, &str)] = scripts![
     "story/promises",
     "story/overwrite",
     "story/adoption",
-    "story/highest"
+    "story/reports",
+    "story/highest",
+    "story/why",
+    "story/log"
 ];
 
 /// The same for the exercises. The rescue and the duel have two parts.
@@ -79,28 +82,43 @@ pub fn script_of(lesson: &Lesson) -> &'static str {
     found.expect("a test plays every lesson").1
 }
 
-/// All that the page needs at its start.
+fn parsed(text: &str) -> Script {
+    Script::parse(text.as_bytes()).expect("a test plays it")
+}
+
+/// The chapters of the story, with their runs. The last one leads to the exercises, and is drawn like them.
+pub(super) fn story() -> Vec<Value> {
+    let ((_, log), seat) = STORY.split_last().expect("the story has chapters");
+    let chapters = seat.iter().map(|(_, text)| story::chapter(&parsed(text)));
+    chapters.chain([recording::of(&parsed(log))]).collect()
+}
+
+/// The lessons, each as `describe` gives its script.
+pub(super) fn lessons(describe: fn(&Script) -> Value) -> Vec<Value> {
+    let lesson = |lesson: &Lesson| {
+        let mut described = describe(&parsed(script_of(lesson)));
+        (described["name"], described["topic"]) = (lesson.name.into(), lesson.topic.into());
+        described["rule"] = lesson.rule.into();
+        described
+    };
+    LESSONS.iter().map(lesson).collect()
+}
+
+/// All that the served page needs at its start.
 pub(super) fn to_json() -> Value {
     let outlines = |scripts: &[(&str, &str)]| {
         let outline = |(name, text): &(&str, &str)| {
-            let mut outline = Script::parse(text.as_bytes()).expect("a test plays it").outline();
+            let mut outline = parsed(text).outline();
             outline["name"] = (*name).into();
             outline
         };
         Vec::from_iter(scripts.iter().map(outline))
     };
-    let lessons = LESSONS.iter().map(|lesson| {
-        let mut outline = Script::parse(script_of(lesson).as_bytes()).expect("a test plays it").outline();
-        (outline["name"], outline["topic"]) = (lesson.name.into(), lesson.topic.into());
-        (outline["rule"], outline["broken"]) = (lesson.rule.into(), lesson.broken.into());
-        outline
-    });
-    let chapter = |(_, text): &(&str, &str)| story::chapter(&Script::parse(text.as_bytes()).expect("a test plays it"));
     json!({
-        "story": Vec::from_iter(STORY.iter().map(chapter)),
+        "story": story(),
         "exercises": outlines(EXERCISES),
         "challenges": outlines(CHALLENGES),
-        "lessons": Vec::from_iter(lessons),
+        "lessons": lessons(Script::outline),
         "words": words::to_json(),
         "script_bytes_max": super::script::BYTES_MAX,
     })

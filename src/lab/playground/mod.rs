@@ -7,6 +7,7 @@
 //! * [`script`]: reads a script within bounds, and replays it. `scene`: the result as JSON for the page.
 //! * [`catalog`]: the story, exercises, challenges and lessons, which are scripts, too. `story`: the story's pictures.
 //!   [`lesson`]: a lesson as text.
+//! * `recording`: a whole run as JSON. [`standalone`]: the page with the recorded story and lessons, as one file.
 //! * [`server`]: HTTP on loopback. `page`: the playground's own parts of the web UI.
 //!
 //! Not here: the diagram, the cards and the styles, which the live view shares (`synod_gateway::page`).
@@ -14,7 +15,9 @@
 pub mod catalog;
 pub mod lesson;
 mod page;
+mod recording;
 mod scene;
 pub mod script;
 pub mod server;
+pub mod standalone;
 mod story;

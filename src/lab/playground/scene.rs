@@ -68,5 +68,7 @@ fn time(journal: &Journal, moment: usize) -> f64 {
     let step = journal.step_ends.partition_point(|end| *end <= moment);
     let start = step.checked_sub(1).map_or(0, |before| journal.step_ends[before]);
     let end = journal.step_ends.get(step).copied().unwrap_or(moment + 1);
-    step as f64 + (moment - start) as f64 / (end - start) as f64
+    // Few digits keep recordings short, and still tell the events of the longest run apart.
+    const PARTS: usize = 100_000;
+    (step * PARTS + (moment - start) * PARTS / (end - start)) as f64 / PARTS as f64
 }

@@ -1,15 +1,19 @@
 //! The story with which the playground opens: Ann and Bob want one seat, and Paxos is built up rule by rule.
 //!
 //! Each chapter is a golden script in `scripts/story`, and each of its lines is a step. The comment before a line tells what
-//! that line does, and the first comment begins with the title. All that the pictures show comes from the run, and is worded
-//! with only the terms that the chapter's rules have introduced.
+//! that line does, and the first comment begins with `short name | title`. A comment may end with a question that the next
+//! step answers: a line `? question`, and a line `+ right` or `- wrong` for each answer. A comment after the last line is a
+//! screen of its own, and begins with a title, too.
+//!
+//! All that the pictures show comes from the run, and is worded with only the terms that the chapter's rules have introduced.
 
+use super::recording;
 use super::script::Script;
 use crate::stage::Stage;
 use crate::stage::journal::{Fate, Journal, MessageRecord};
 use crate::stage::roles::{FIRST_SLOT, Progress, Roles};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::Ballot;
 use synod_paxos::rules::Basics;
 
@@ -22,16 +26,21 @@ struct Terms {
     basics: Basics,
 }
 
-/// Plays a chapter. Returns its outline, with its rules, its messages, and a picture for each step.
+/// Plays a chapter. Returns its outline with a picture after each command, so that the page can show a step in motion.
+/// `ends` has the number of each step's last picture.
 pub(super) fn chapter(script: &Script) -> Value {
-    let mut pictures = Vec::new();
-    let run = script.play_and_watch(|stage| pictures.push(picture(stage))).expect("a test plays it");
-    let terms = Terms::of(&run.stage);
-    let Basics { ballots, promises, adoption } = terms.basics;
+    let (mut stage, mut pictures, mut ends) = (Stage::with_journal(), Vec::new(), Vec::new());
+    for line in script.commands() {
+        for command in line.split(';') {
+            stage.play(command).expect("a test plays it");
+            pictures.push(picture(&stage));
+        }
+        pictures.dedup();
+        ends.push(pictures.len() - 1);
+    }
     let mut chapter = script.outline();
-    chapter["rules"] = json!([terms.majority, ballots, promises, adoption]);
-    chapter["messages"] = terms.messages(run.stage.journal()).into();
-    chapter["pictures"] = pictures.into();
+    (chapter["pictures"], chapter["ends"]) = (recording::as_changes(&pictures), ends.into());
+    chapter["has_votes"] = Terms::of(&stage).majority.into();
     chapter
 }
 
@@ -39,16 +48,28 @@ fn picture(stage: &Stage) -> Value {
     let (servers, terms) = (stage.roles(), Terms::of(stage));
     let customers = CUSTOMERS.map(|(name, id)| {
         let mut answers = stage.journal().messages.iter().filter(|answer| answer.from == id && answer.kind == "done");
-        // A server campaigns only for its customer. A write that succeeds is answered without a value.
+        // A server campaigns only for its customer. A write that succeeds is answered without a value, and a retry
+        // with the name on the seat.
         let state = match answers.next_back() {
-            Some(answer) if answer.value.is_none() => "booked",
+            Some(answer) if answer.value.as_ref().is_none_or(|holder| holder.contains(name)) => "booked",
             Some(_) => "refused",
             None if servers.iter().any(|server| server.id.0 == id && server.has_campaigned) => "waiting",
             None => "absent",
         };
         json!({ "name": name, "server": id, "state": state })
     });
-    json!({ "customers": customers, "servers": Vec::from_iter(servers.iter().map(|server| terms.server(server))) })
+    json!({
+        "customers": customers,
+        "servers": Vec::from_iter(servers.iter().map(|server| terms.server(server))),
+        "majorities": terms.majorities(stage.journal(), &servers),
+        "messages": terms.messages(stage.journal()),
+    })
+}
+
+/// What was proposed for the seat at a ballot.
+fn proposed(journal: &Journal, ballot: Ballot) -> Option<&str> {
+    let mut accepts = journal.messages.iter().filter(|it| it.kind == "ACCEPT" && it.slot == Some(FIRST_SLOT));
+    accepts.find(|accept| accept.ballot == Some(ballot))?.value.as_deref()
 }
 
 /// The name in a text such as `seat=Ann --if-absent`.
@@ -71,15 +92,16 @@ impl Terms {
     /// The lines of each role.
     fn server(&self, server: &Roles) -> Value {
         let proposer = match &server.attempt {
-            None if server.has_campaigned => vec!["gave up".into()],
-            None => vec!["–".into()],
+            None if server.has_campaigned && server.is_up => vec!["gave up".into()],
+            None => Vec::new(),
+            Some((_, Progress::Promises(_))) if !self.basics.promises => Vec::new(),
             Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
             Some((ballot, Progress::Votes(value, count))) => {
                 vec![self.proposal(value, ballot), counted(*count, "vote")]
             }
             Some((ballot, Progress::Chosen(value))) => vec![self.proposal(value, ballot), "chosen".into()],
         };
-        let vote = match &server.vote {
+        let vote = match server.votes.last() {
             Some((ballot, value)) => format!("voted {}", self.proposal(value, ballot)),
             None => "no vote".into(),
         };
@@ -91,24 +113,57 @@ impl Terms {
         })
     }
 
-    /// The messages about the seat that arrive at some step, in that order.
-    fn messages(&self, journal: &Journal) -> Vec<Value> {
-        let arrival = |message: &MessageRecord| match message.fate {
-            Fate::Arrived(at) => Some(at),
-            Fate::Flying | Fate::Lost(_) => None,
+    /// For each proposer, the majority that it has reached last. Of three servers, that is the proposer itself and the
+    /// first one to answer it.
+    fn majorities(&self, journal: &Journal, servers: &[Roles]) -> Vec<Value> {
+        let mut answers = BTreeMap::<u16, (Ballot, &MessageRecord)>::new();
+        for answer in journal.messages.iter().filter(|_| self.majority) {
+            let is_answer = matches!(&*answer.kind, "PROMISE" | "NACK")
+                || (answer.kind == "ACCEPTED" && answer.slot == Some(FIRST_SLOT));
+            let Some(ballot) = answer.ballot.filter(|_| is_answer) else { continue };
+            if answers.get(&answer.to).is_none_or(|(at, earlier)| (*at, &earlier.kind) != (ballot, &answer.kind)) {
+                answers.insert(answer.to, (ballot, answer));
+            }
+        }
+        let majority = |(ballot, answer): (Ballot, &MessageRecord)| {
+            let members = [answer.from.min(answer.to), answer.from.max(answer.to)];
+            let value = proposed(journal, ballot).unwrap_or_default();
+            let (tone, text) = match &*answer.kind {
+                "ACCEPTED" => (name(value), format!("This majority chose {}", self.proposal(value, ballot))),
+                "NACK" => (Some("refused"), format!("{} did not get this majority", self.proposal(value, ballot))),
+                _ => {
+                    let members = servers.iter().filter(|server| members.contains(&server.id.0));
+                    (None, format!("This majority promised {ballot}{}", self.reports(members, ballot)))
+                }
+            };
+            json!({ "proposer": answer.to, "members": members, "tone": tone.unwrap_or("promised"), "text": text })
         };
-        let mut arrived = Vec::from_iter(journal.messages.iter().filter_map(|it| Some((arrival(it)?, it))));
-        arrived.sort_by_key(|(at, _)| *at);
-        let step = |moment: usize| journal.step_ends.partition_point(|end| *end <= moment);
+        answers.into_values().map(majority).collect()
+    }
+
+    /// What these servers have reported with their promises of `ballot`, as the end of a sentence.
+    fn reports<'a>(&self, servers: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
+        let votes = servers.filter_map(|server| server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot));
+        let votes = Vec::from_iter(votes.map(|(voted_at, value)| self.proposal(value, voted_at)));
+        if votes.is_empty() || !self.basics.adoption {
+            return String::new();
+        }
+        format!(", and reported {}", votes.join(" and "))
+    }
+
+    /// The messages about the seat in the order of sending, without repetitions.
+    fn messages(&self, journal: &Journal) -> Vec<Value> {
         let mut seen = BTreeSet::new();
-        let drawn = arrived.into_iter().filter_map(|(at, message)| {
+        let drawn = journal.messages.iter().filter_map(|message| {
             let (tone, text) = self.label(journal, message)?;
-            seen.insert((message.from, message.to, message.ballot, tone, text.clone())).then(|| {
-                json!({
-                    "from": message.from, "to": message.to, "tone": tone, "text": text,
-                    "sent": step(message.sent), "arrived": step(at),
-                })
-            })
+            let state = match message.fate {
+                Fate::Flying => "flying",
+                Fate::Arrived(_) => "arrived",
+                Fate::Lost(_) => "lost",
+            };
+            let is_first = seen.insert((message.from, message.to, message.ballot, tone, text.clone()));
+            is_first
+                .then(|| json!({ "from": message.from, "to": message.to, "tone": tone, "text": text, "state": state }))
         });
         drawn.collect()
     }
@@ -116,10 +171,8 @@ impl Terms {
     /// The colour and the words of an arrow; `None` if it adds nothing to the story.
     fn label(&self, journal: &Journal, message: &MessageRecord) -> Option<(&'static str, String)> {
         let (ballot, is_first) = (message.ballot?, message.slot == Some(FIRST_SLOT));
-        let proposed = || {
-            let mut accepts = journal.messages.iter().filter(|it| it.kind == "ACCEPT" && it.slot == Some(FIRST_SLOT));
-            accepts.find(|accept| accept.ballot == message.ballot)?.value.as_deref()
-        };
+        let value = proposed(journal, ballot);
+        let has_watermark = message.fields.iter().any(|(field, slot)| field == "chosen_upto" && slot != "0");
         Some(match message.kind.as_str() {
             "PREPARE" => ("election", format!("promise {ballot}?")),
             "PROMISE" if !self.basics.adoption => ("election", "promised".into()),
@@ -127,12 +180,11 @@ impl Terms {
                 Some((value, voted_at)) => ("report", format!("promised; I voted {}", self.proposal(value, voted_at))),
                 None => ("election", "promised; no vote".into()),
             },
-            "ACCEPT" if !self.majority => ("accept", format!("{} has the seat", name(proposed()?)?)),
-            "ACCEPT" if is_first => ("accept", format!("vote {}?", self.proposal(proposed()?, ballot))),
+            "ACCEPT" if !self.majority => ("accept", format!("{} has the seat", name(value?)?)),
+            "ACCEPT" if is_first => ("accept", format!("vote {}?", self.proposal(value?, ballot))),
             "ACCEPTED" if is_first => ("vote", "yes".into()),
-            "NACK" => ("refusal", "no".into()),
-            // Both carry the leader's watermark.
-            "ACCEPT" | "HEARTBEAT" => ("vote", format!("{} is chosen", name(proposed()?)?)),
+            "NACK" if self.majority => ("refusal", "no".into()),
+            "ACCEPT" | "HEARTBEAT" if has_watermark => ("vote", format!("{} is chosen", name(value?)?)),
             _ => return None,
         })
     }

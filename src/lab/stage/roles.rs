@@ -14,9 +14,9 @@ pub(crate) struct Roles {
     /// It has campaigned at some time.
     pub(crate) has_campaigned: bool,
     pub(crate) attempt: Option<(Ballot, Progress)>,
-    /// The acceptor's promise and last vote, as its disk has them.
+    /// The acceptor's promise, and its votes from the first to the last, as its disk has them.
     pub(crate) promised: Ballot,
-    pub(crate) vote: Option<(Ballot, String)>,
+    pub(crate) votes: Vec<(Ballot, String)>,
     /// The keys and values that it has applied.
     pub(crate) data: Option<String>,
 }
@@ -31,17 +31,18 @@ pub(crate) enum Progress {
 impl Stage {
     pub(crate) fn roles(&self) -> Vec<Roles> {
         let roles = |(id, node): (&NodeId, &Node)| {
-            let mut records = node.disk.records().iter().rev();
+            let records = node.disk.records();
+            let votes = records.iter().filter_map(|record| match record {
+                Record::Accepted { slot: FIRST_SLOT, ballot, entry } => Some((*ballot, value_of(entry))),
+                _ => None,
+            });
             Roles {
                 id: *id,
                 is_up: node.machine.is_some(),
-                has_campaigned: records.clone().any(|record| matches!(record, Record::Used(_))),
+                has_campaigned: records.iter().any(|record| matches!(record, Record::Used(_))),
                 attempt: node.machine.as_ref().and_then(|machine| attempt(machine.replica())),
                 promised: node.disk.promised(),
-                vote: records.find_map(|record| match record {
-                    Record::Accepted { slot: FIRST_SLOT, ballot, entry } => Some((*ballot, value_of(entry))),
-                    _ => None,
-                }),
+                votes: votes.collect(),
                 data: self.data(node),
             }
         };

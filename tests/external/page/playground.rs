@@ -6,8 +6,9 @@ use crate::support::run::synod;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use synod_lab::playground::catalog::{CHALLENGES, EXERCISES};
+use synod_lab::playground::catalog::{CHALLENGES, EXERCISES, script_of};
 use synod_lab::playground::script::Script;
+use synod_sim::lessons::LESSONS;
 
 /// The button of the planned move.
 const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .primary')";
@@ -15,27 +16,47 @@ const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .pr
 const CONTROLS: &str = "[...document.querySelectorAll('a[href]:not(.skip), button, select, input')]
     .filter((it) => it.checkVisibility()).map((it) => it.localName === 'button' ? it.textContent : it.id)";
 
-/// `synod playground`, and a browser that shows it.
+/// Maximum number of controls that an exercise, a challenge or a lesson shows unasked.
+const CONTROLS_MAX: usize = 20;
+
+/// A browser that shows the playground.
 struct Playground {
-    process: Process,
-    url: String,
+    /// `synod playground`, unless the page is a file.
+    _server: Option<Process>,
     browser: Browser,
 }
 
 impl Playground {
     fn start(arguments: &[&str]) -> Playground {
-        let browser = Browser::start(&[]);
-        let process = Process::spawn(synod(["playground", "--port", "0"]).args(arguments).stdout(Stdio::piped()));
-        let url = String::new();
-        let mut playground = Playground { process, url, browser };
-        let (output, mut line) = (playground.process.0.stdout.take(), String::new());
+        let mut server = Process::spawn(synod(["playground", "--port", "0"]).args(arguments).stdout(Stdio::piped()));
+        let (output, mut line) = (server.0.stdout.take(), String::new());
         let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
         read.expect("synod prints its address");
-        playground.url = line.split(' ').nth(1).expect("an address").into();
+        Playground::open(line.split(' ').nth(1).expect("an address"), Some(server))
+    }
+
+    /// The page in `docs`, without a server.
+    fn from_file() -> Playground {
+        Playground::open(concat!("file://", env!("CARGO_MANIFEST_DIR"), "/../../docs/learn-paxos.html"), None)
+    }
+
+    fn open(url: &str, server: Option<Process>) -> Playground {
+        let mut playground = Playground { _server: server, browser: Browser::start(&[]) };
         playground.browser.resize(1366, 768);
-        playground.browser.open(&playground.url);
+        playground.set_motion("reduce");
+        playground.browser.open(url);
         playground.browser.wait_for("document.body.dataset.kind");
         playground
+    }
+
+    fn set_motion(&mut self, preference: &str) {
+        let features = json!([{ "name": "prefers-reduced-motion", "value": preference }]);
+        self.browser.call("Emulation.setEmulatedMedia", json!({ "features": features }));
+    }
+
+    fn assert_few_controls(&mut self) {
+        let controls = self.browser.eval(CONTROLS);
+        assert!(controls.as_array().expect("a list").len() <= CONTROLS_MAX, "{controls}");
     }
 
     /// Delays each request, or lets none through.
@@ -102,6 +123,7 @@ impl Playground {
             assert_eq!(self.text("#position-text"), format!("step {step} of {steps}"));
             assert_ne!(self.text("#task"), "");
             assert_eq!(self.text("#verdict"), "");
+            self.assert_few_controls();
             self.click(HIGHLIGHTED);
         }
         assert_ne!(self.text("#task.finished"), "");
@@ -118,30 +140,77 @@ impl Playground {
 }
 
 #[test]
-fn the_story_needs_only_next_and_back_on_a_phone_without_a_network() {
-    let mut playground = Playground::start(&[]);
+fn the_file_in_docs_tells_the_story_and_all_lessons_on_a_phone_without_a_network() {
+    let mut playground = Playground::from_file();
     playground.browser.resize(360, 740);
     playground.assert_shows("#story-text", "consensus");
     playground.set_link(None);
-    let mut outcomes = Vec::new();
-    while playground.text("#story-title") != "That is Paxos" {
-        assert_eq!(playground.browser.eval(CONTROLS), json!(["Back", "Next"]));
+    let (mut outcomes, mut verdicts) = (Vec::new(), Vec::new());
+    while playground.text("#lessons").is_empty() {
         assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
         outcomes
             .extend(playground.text("#outcome").split(' ').next_back().filter(|it| !it.is_empty()).map(String::from));
         let place = playground.text("#story-place");
-        playground.press("#story", "Next");
+        if playground.text("#question").is_empty() {
+            playground.press("#story-turn", "Next");
+        } else {
+            playground.click("document.querySelector('#answers button')");
+            verdicts.push(playground.text("#story-verdict strong"));
+        }
         assert_ne!(playground.text("#story-place"), place);
     }
-    assert_eq!(outcomes, ["twice", "once", "seat", "once", "twice", "once", "twice", "once", "once"]);
+    assert_eq!(outcomes.join(" "), "twice once sold once twice once twice once twice once once once");
+    assert_eq!(verdicts[..2], ["Right:", "Not quite. The answer:"]);
+    playground.assert_shows("#story-more", "make playground");
+
+    playground.press("#story-turn", "lesson 1");
+    for (number, lesson) in (1..).zip(&LESSONS) {
+        playground.assert_shows("#intro", lesson.rule);
+        let script = Script::parse(script_of(lesson).as_bytes()).expect("a script");
+        for command in &script.commands()[1..] {
+            assert!(!playground.text("#task").contains(command), "{}: {command}", lesson.name);
+            playground.browser.eval("document.getElementById('step').click()");
+        }
+        let run = script.play().expect("a run");
+        assert_eq!(Some(&*playground.text("#verdict")), run.conflict());
+        assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
+        playground.assert_few_controls();
+        playground.press("#offers", if number < LESSONS.len() { "Next" } else { "All lessons" });
+    }
+    playground.assert_shows("#lessons", "Less than a majority");
+    assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() {
+    let mut playground = Playground::start(&[]);
+    let open_chapter = |playground: &mut Playground, name: &str| {
+        playground.click(&format!("[...document.querySelectorAll('#chapters a')].find((it) => it.text === {name:?})"));
+        playground.browser.wait_for(&format!("document.querySelector('#chapters [aria-current]').text === {name:?}"));
+    };
+    open_chapter(&mut playground, "Adoption");
+    playground.assert_shows(".server.down .acceptor", "voted Ann");
+    playground.assert_shows("#exchange .lost", "lost");
+    let moves_after_next = "document.getElementById('story-next').click();
+        document.getElementById('exchange').getAnimations({ subtree: true }).length > 0";
+    assert_eq!(playground.browser.eval(moves_after_next), false);
+    playground.assert_shows(".server:has(.shared) h3", "Server 2");
+    playground.assert_shows(".majority.above", "chose Ann");
+    playground.assert_shows(".majority.below", "reported Ann");
+    playground.set_motion("no-preference");
+    assert_eq!(playground.browser.eval(moves_after_next), true);
+    playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");
 
     // The address keeps the place.
-    playground.set_link(Some(0));
-    playground.key("ArrowLeft");
     playground.browser.eval("delete document.body.dataset.kind; location.reload()");
     playground.browser.wait_for("document.body.dataset.kind");
-    playground.assert_shows("#story-text", "highest ballot");
-    (0..2).for_each(|_| playground.key("ArrowRight"));
+    playground.assert_shows("#story-text", "So it proposes Ann");
+    open_chapter(&mut playground, "A log");
+    playground.key("ArrowRight");
+    playground.assert_shows("#story #nodes .leader", "slot 1");
+    open_chapter(&mut playground, "Lessons");
+    playground.browser.resize(360, 740);
+    playground.key("ArrowRight");
     let first = ["scenario", "← Back", "Step →", "Timeout", "Timeout", "Timeout", "Show all controls"];
     assert_eq!(playground.browser.eval(CONTROLS), json!(first));
     playground.follow(EXERCISES[0].1);
@@ -157,8 +226,9 @@ fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
         assert_eq!(playground.text("#verdict").is_empty(), *name != "rescue-ignored", "{name}");
         playground.press("#offers", "Next");
     }
-    for (rule, script) in CHALLENGES {
-        playground.assert_shows("#kind", rule);
+    for (number, (_, script)) in (1..).zip(CHALLENGES) {
+        playground.assert_shows("#kind", &format!("Challenge {number} of"));
+        playground.assert_few_controls();
         assert_eq!(playground.browser.eval(HIGHLIGHTED), Value::Null, "the solution is hidden");
         playground.press("#offers", "Show a solution");
         playground.follow(script);
@@ -172,6 +242,7 @@ fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
 fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     let mut playground = Playground::start(&[]);
     playground.select("scenario", "challenge/majority");
+    playground.press("#offers", "Show all controls");
     playground.browser.eval("document.getElementById('write').value = 'x=<b><img>'");
     playground.press("[data-node=\"1\"]", "Write");
     playground.press("#network", "Deliver all");
@@ -252,6 +323,7 @@ fn the_keyboard_steps_explains_and_takes_another_course_on_a_phone_with_a_slow_l
 
     // Node 2 crashes instead, and its promise is lost.
     playground.key("ArrowLeft");
+    playground.browser.eval("document.querySelector('#offers button:last-child').click()"); // all controls
     playground.browser.eval(
         "[...document.querySelectorAll('[data-node=\"2\"] button')].find((it) => it.textContent === 'Crash').click()",
     );
@@ -273,7 +345,9 @@ fn a_lesson_opens_at_once_and_can_be_changed() {
         playground.press("#tools", "Step");
     }
     assert_ne!(playground.text("#verdict"), "");
+    playground.assert_shows("#title", "A deposed leader answers a read");
     playground.press("#tools", "Back");
+    playground.press("#offers", "Show all controls");
     playground.press("[data-node=\"3\"]", "Crash");
     playground.assert_shows("#task", "another course");
     assert_eq!(playground.browser.complaints(), [""; 0]);

@@ -76,7 +76,7 @@ function messageDetail({ message }) {
   return [
     `${clock(timeOfMessage(message))}. ${fateOf(message)}`,
     words && make("p", {}, filled(words.means)),
-    words && make("p", {}, make("strong", {}, "Why it was safe: "), filled(words.safe)),
+    words?.safe && make("p", {}, make("strong", {}, "Why it was safe: "), filled(words.safe)),
     words?.invariants.length > 0 && make("p", { class: "about" }, `Invariants: ${words.invariants.join(", ")}`),
     request && followButton(request, "Follow "),
   ];

@@ -9,7 +9,7 @@
 // notes     { node, at_us, text, tone }
 // gaps      { from_us, to_us }: times of which nothing is known
 // untilUs   the present. `startUnixMs`: the time of day at time 0.
-// words     by kind of message: what it `means`, why it is `safe`, and its `invariants`
+// words     by kind of message: what it `means`, why it is `safe` (optional), and its `invariants`
 // isStepped times are numbers of steps, not microseconds
 //
 // Any record may have an `id` that identifies it across scenes, a `mark` that highlights it, and for the detail panel

@@ -18,33 +18,13 @@ const TITLES = {
   "Wait 10 ms": "Let 10 ms pass at all nodes, without delivering anything",
 };
 
-/** Commands that share a button with the command that they undo. */
-const UNDOING = { start: "crash", heal: "cut", release: "hold", "hold-sync": "sync", "finish-sync": "sync" };
-
 let words = {};
 let pickedCard = null;
 
-function controlOf(command) {
-  const [verb] = command.split(" ");
-  return UNDOING[verb] ?? verb;
-}
-
-/** In the exercises, a control appears with the first step that needs it. */
-function isOffered(control) {
-  const { scenario, commands, at } = course;
-  if (scenario.kind !== "exercise" || guide.showsAll) return true;
-  const earlier = guide.scenarios.slice(0, guide.scenarios.indexOf(scenario)).flatMap(planOf);
-  if (control === "play") return earlier.length > 0;
-  const reached = planOf(scenario).slice(0, Math.min(at, stepsOnPlan(scenario, commands)) + 1);
-  return [...earlier, ...reached, ...commands.slice(0, at)].some((command) => controlOf(command) === control);
-}
-
-const offered = (moves) => moves.filter(([, command]) => isOffered(controlOf(command)));
-
-/** The reasons why a message is safe assume rules that a challenge or a lesson switches off. */
+/** The reasons why a message is safe assume all rules, so a run that breaks one does not give them. */
 function wordsFor({ setup }) {
   if (!/ (?!pre_vote|backoff)\S+=off/.test(setup)) return words;
-  return Object.fromEntries(Object.entries(words).map(([kind, row]) => [kind, { ...row, safe: `This holds only with all rules kept. ${row.safe}` }]));
+  return Object.fromEntries(Object.entries(words).map(([kind, { means }]) => [kind, { means, invariants: [] }]));
 }
 
 /** A write or read takes its key from the input field. */
@@ -74,33 +54,39 @@ const plannedWrite = () => /^put n\d (\S+)$/.exec(plannedCommand() ?? "")?.[1];
 function showCluster() {
   const { run, at, scenario } = course;
   if (plannedWrite()) byId("write").value = plannedWrite();
-  for (const element of document.querySelectorAll("[data-with]")) element.hidden = !isOffered(element.dataset.with);
-  document.querySelector(".zoom").hidden = !isOffered("all");
-  byId("legend").hidden = run.messages.length === 0;
-  const cards = run.cards.map((card) => ({
-    ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: offered(card.moves).map(actionOf),
-    rows: card.rows.map((row) => (row.text.startsWith("setup") ? { ...row, tone: `${row.tone} setup` } : row)),
-  }));
-  showCards(cards);
-  pickCard(byId("nodes").querySelector("li:has(.primary)"));
+  showControls();
+  showNodes(run);
   // The diagram comes last, since it takes the space that the others leave.
   showWaiting();
+  showMessages(run, at, wordsFor(scenario));
+}
+
+function showNodes({ cards }) {
+  showCards(cards.map((card) => ({
+    ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: offered(card.moves).map(actionOf),
+    rows: card.rows.map((row) => (row.text.startsWith("setup") ? { ...row, tone: `${row.tone} setup` } : row)),
+  })));
+  pickCard(byId("nodes").querySelector("li:has(.primary)"));
+}
+
+function showMessages(run, at, words) {
+  byId("legend").hidden = run.messages.length === 0;
   const messages = run.messages.map((message) => {
     const waiting = run.waiting.find((other) => other.id === message.id);
     const why = waiting?.is_delayed ? "It is delayed until you release it." : message.why;
     return { ...message, why, actions: waiting && offered(waiting.moves).map(actionOf) };
   });
-  const leaders = cards.filter((card) => card.role === "leader");
+  const leaders = run.cards.filter((card) => card.role === "leader");
   showDiagram({
-    nodes: cards.map((card) => card.id), leader: leaders.length === 1 ? leaders[0].id : null, isStepped: true, untilUs: at,
-    words: wordsFor(scenario), messages, syncs: run.syncs, notes: run.notes,
+    nodes: run.cards.map((card) => card.id), leader: leaders.length === 1 ? leaders[0].id : null, isStepped: true, untilUs: at,
+    words, messages, syncs: run.syncs, notes: run.notes,
   });
 }
 
 /** A phone has space for the buttons of one card only. */
 function pickCard(card) {
   const cards = [...byId("nodes").children];
-  pickedCard = [card, pickedCard, cards[0]].find((it) => cards.includes(it));
+  pickedCard = [card, pickedCard, ...cards].find((it) => cards.includes(it) && it.querySelector("button"));
   for (const other of cards) other.classList.toggle("picked", other === pickedCard);
 }
 

@@ -9,7 +9,7 @@ const SCENES_MAX = 16;
 const QUEUED_MAX = 16;
 
 /**
- * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }
+ * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }, and `scenes` if it is recorded
  * commands  the course, of which the first `at` are done
  * isGuided  the plan is shown, and Step follows it
  * run       the server's scene after `at` commands
@@ -52,6 +52,7 @@ function scriptOf({ scenario, commands, at, isGuided }) {
 }
 
 function sceneOf(state) {
+  if (state.scenario.scenes) return state.scenario.scenes[state.at];
   const script = scriptOf(state);
   if (!scenes.has(script)) {
     if (scenes.size >= SCENES_MAX) scenes.delete(scenes.keys().next().value);

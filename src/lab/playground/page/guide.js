@@ -4,7 +4,7 @@ const GOAL = "Your goal: get two different values chosen for one slot.";
 /** Deliveries of one step that the guide explains. */
 const EXPLAINED_MAX = 2;
 
-const guide = { showsHint: false, showsAll: false, scenarios: [] };
+const guide = { showsHint: false, scenarios: [] };
 
 const paragraph = (text) => make("p", {}, text);
 
@@ -44,36 +44,41 @@ function task() {
   if (!isOnPlan()) return ["You have taken another course. Explore as you like.", "astray"];
   if (at === scenario.plan.length) return [scenario.conclusion.join(" "), "finished"];
   const { comment, command } = scenario.plan[at];
-  return [["script", "lesson"].includes(scenario.kind) ? `${comment.join(" ")} Next: ${command}` : comment.join(" ")];
+  if (scenario.kind === "lesson") return [`Next: ${comment.join(" ")}`];
+  return [scenario.kind === "script" ? `${comment.join(" ")} Next: ${command}` : comment.join(" ")];
 }
 
 function offers() {
   const { scenario, at, isGuided, run } = course;
   const isChallenge = scenario.kind === "challenge";
-  const isFinished = isChallenge ? run.conflict : scenario.kind === "exercise" && isOnPlan() && at === scenario.plan.length;
+  const isFinished = isChallenge ? run.conflict : hasFewControls(scenario) && isOnPlan() && at === scenario.plan.length;
   const following = guide.scenarios[guide.scenarios.indexOf(scenario) + 1];
   const offer = (name, run, isPrimary) => ({ name, run: byHand(run), isPrimary });
   const lastOnPlan = () => stepsOnPlan(scenario, course.commands);
   return [
-    isFinished && offer(`Next: ${following.title}`, () => open(following), true),
+    isFinished && following && offer(`Next: ${following.title}`, () => open(following), true),
     !isFinished && isGuided && !isOnPlan() && offer(`Return to step ${lastOnPlan()}`, () => goTo(lastOnPlan()), true),
     !isFinished && isChallenge && !isGuided && offer(guide.showsHint ? "Hide the hint" : "Show a hint", () => {
       guide.showsHint = !guide.showsHint;
       showGuide();
     }),
-    scenario.kind === "exercise" && !guide.showsAll && offer("Show all controls", () => {
-      guide.showsAll = true;
-      course.onChange(null);
-    }),
     isChallenge && !isGuided && offer("Show a solution", () => change({ isGuided: true, commands: [], at: 0 })),
     isChallenge && isGuided && offer("Try it yourself", () => change({ isGuided: false, commands: [], at: 0 })),
+    hasFewControls(scenario) && !scenario.scenes && offer(controls.showsAll ? "Show fewer controls" : "Show all controls", () => {
+      controls.showsAll = !controls.showsAll;
+      course.onChange(null);
+    }),
+    scenario.kind === "lesson" && offer("All lessons", () => open(guide.scenarios[0], Infinity)),
   ];
 }
 
 /** Shows the story or another kind of scenario, and keeps its place in the address. */
 function showPlace(kind, hash) {
   document.body.dataset.kind = kind;
-  if (location.hash !== hash) history.replaceState(null, "", hash || location.pathname);
+  // The story's last chapter borrows the cards and the diagram.
+  const [stage, home] = [byId("stage"), kind === "story" ? byId("story-stage") : byId("below").parentElement];
+  if (stage.parentElement !== home) home.prepend(stage);
+  if (location.hash !== hash) history.replaceState(null, "", hash);
 }
 
 /** Opens a scenario at its start, or the story at any step. */
@@ -88,5 +93,7 @@ async function open(scenario, storyStep = 0) {
   byId("write").value = "x=1";
   choose(null);
   const isGuided = scenario.kind !== "challenge" && scenario.kind !== "free";
-  if (await change({ scenario, commands: [], at: 0, isGuided })) showNewest();
+  if (!(await change({ scenario, commands: [], at: 0, isGuided }))) return;
+  showNewest();
+  scrollTo(0, 0);
 }

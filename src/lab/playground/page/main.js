@@ -9,20 +9,20 @@ const FREE_PLAY = [
 ];
 const GROUPS = { story: "Story", exercise: "Exercises", challenge: "Challenges", free: "Free play", script: "Loaded" };
 
-const STATE = "Paxos: the real code, on a simulated network";
+const STATE = `Paxos: ${RECORDING ? "recorded runs of " : ""}the real code, on a simulated network`;
 
 let scriptBytesMax = 0;
 
 const isInStory = () => document.body.dataset.kind === "story";
 
 /** A scenario from the steps of a script. The first step creates the cluster. */
-function scripted(kind, id, { steps: [first, ...plan], conclusion }) {
+function scripted(kind, id, { steps: [first, ...plan], conclusion, scenes }) {
   const [title, ...rest] = first.comment;
   const [intro, hint] = rest.join(" ").split(/(?=Hint:)/);
-  return { kind, id, title, intro: [intro], hint, header: first.comment, setup: first.command, plan, conclusion };
+  return { kind, id, title, intro: [intro], hint, header: first.comment, setup: first.command, plan, conclusion, scenes: scenes && expanded(scenes) };
 }
 
-function scenariosOf({ exercises, challenges, lessons }) {
+function scenariosOf({ exercises = [], challenges = [], lessons }) {
   // An exercise whose name continues that of the one before is its second part.
   let number = 0;
   const numbers = exercises.map(({ name }, at) => {
@@ -31,21 +31,22 @@ function scenariosOf({ exercises, challenges, lessons }) {
     return exercises[at + 1]?.name.startsWith(name) ? `${number}a` : number;
   });
   return [
-    { kind: "story", id: "story", title: "Why Paxos? A story in five minutes", plan: [] },
+    { kind: "story", id: "story", title: "Why Paxos? A story with questions", plan: [] },
     ...exercises.map((script, at) => ({
       ...scripted("exercise", script.name, script), number: numbers[at], label: `Exercise ${numbers[at]} of ${number}`,
     })),
     ...challenges.map((script, at) => ({
       ...scripted("challenge", `challenge/${script.name}`, script), number: at + 1,
-      label: `Challenge ${at + 1} of ${challenges.length}: ${script.name} is off`,
+      label: `Challenge ${at + 1} of ${challenges.length}`,
     })),
-    ...FREE_PLAY.map(([id, title, command, intro]) => ({
+    ...(RECORDING ? [] : FREE_PLAY).map(([id, title, command, intro]) => ({
       ...scripted("free", id, { steps: [{ command, comment: [title, intro] }], conclusion: [] }), label: "Free play", header: [title],
     })),
-    ...lessons.map((lesson) => ({
-      ...scripted("lesson", `lesson/${lesson.name}`, lesson), topic: lesson.topic, title: lesson.name, label: "Lesson",
-      intro: [`The rule: ${lesson.rule}`, `Here instead: ${lesson.broken}`],
-    })),
+    ...lessons.map((lesson, at) => {
+      const scenario = scripted("lesson", `lesson/${lesson.name}`, lesson);
+      const intro = [`The rule: ${lesson.rule}`, `This run breaks it. ${scenario.intro}`];
+      return { ...scenario, topic: lesson.topic, label: `Lesson ${at + 1} of ${lessons.length}: ${lesson.topic}`, intro };
+    }),
   ];
 }
 
@@ -74,7 +75,7 @@ course.onChange = (problem) => {
   say(byId("position-text"), `step ${at} of ${commands.length}`);
   byId("rewind").disabled = byId("back").disabled = at === 0;
   byId("step").disabled = byId("play").disabled = nextCommand() === null;
-  byId("step").title = `${nextCommand() ?? "Nothing"} (→)`;
+  byId("step").title = `${hasFewControls(scenario) ? "Take the next step" : nextCommand() ?? "Nothing"} (→)`;
   showGuide();
   // A refused step must not reset what the learner has typed.
   if (!problem) showCluster();
@@ -128,11 +129,11 @@ function openLinked() {
 
 async function start() {
   showState("playground", "Loading…", "paused");
-  const catalog = await (await fetch("/catalog.json", { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })).json();
+  const catalog = RECORDING ?? await (await fetch("/catalog.json", { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })).json();
   showState("playground", STATE, "paused");
   ({ words, script_bytes_max: scriptBytesMax } = catalog);
   guide.scenarios = scenariosOf(catalog);
-  Object.assign(story, { steps: stepsOfStory(catalog.story), onEnd: () => open(guide.scenarios[1]) });
+  startStory(catalog.story, guide.scenarios.filter(({ kind }) => kind === "lesson"), () => open(guide.scenarios[1]));
   listScenarios();
   const clicks = { rewind: byHand(() => goTo(0)), back, play: togglePlay, step: forward, save, load: () => byId("file").click() };
   for (const [id, action] of Object.entries(clicks)) byId(id).addEventListener("click", () => course.run && action());

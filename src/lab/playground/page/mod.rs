@@ -6,11 +6,14 @@ use synod_gateway::page::{Document, Parts};
 pub(super) static PAGE: LazyLock<Document> = LazyLock::new(|| {
     Document::new(&Parts {
         body: include_str!("body.html"),
-        style: concat!(include_str!("style.css"), include_str!("story.css")),
+        style: concat!(include_str!("style.css"), include_str!("story.css"), include_str!("picture.css")),
         script: concat!(
+            include_str!("recording.js"),
             include_str!("course.js"),
+            include_str!("controls.js"),
             include_str!("cluster.js"),
             include_str!("guide.js"),
+            include_str!("picture.js"),
             include_str!("story.js"),
             include_str!("main.js")
         ),

@@ -1,97 +1,110 @@
-// The story: a text and a picture for each step, with only Next and Back. The server has played all of it already, so no
-// step waits for the network.
+// The story: a text and a picture for each screen, and a question in each chapter. All of it is played already, so no screen
+// waits for the network.
 
-const RULES = ["Majority", "Ballots", "Promises", "Adoption"];
-const CUSTOMER_STATES = { absent: "wants the seat", waiting: "is waiting", booked: "has a ticket", refused: "is too late" };
-/** How a chapter ends, by the number of tickets. */
-const OUTCOMES = [["Stuck: nobody gets the seat", "failed"], ["The seat is sold once", "done"], ["The seat is sold twice", "failed"]];
-/** Time between two messages of one step. */
-const MESSAGE_MS = 350;
+/**
+ * screens  { chapter, step, name, title, paragraphs, question }. `step` counts within the chapter, and only a screen that
+ *          begins a part of the story has a `name`.
+ * answers  what the learner has picked, by the number of the screen that asked
+ */
+const story = { screens: [], at: 0, answers: new Map(), onEnd: () => {} };
 
-/** `steps`: { chapter, number, title, paragraphs, picture }, where `number` counts within the chapter. */
-const story = { steps: [], at: 0, onEnd: () => {} };
+const isLastScreen = () => story.at === story.screens.length - 1;
 
-const paragraphsOf = (lines) => lines.map((line) => line || "\n").join(" ").split("\n").map((text) => text.trim());
+/** The paragraphs and the question of a comment. story.rs describes its form. */
+function textOf(lines) {
+  const marked = (marks) => lines.filter((line) => marks.includes(line[0]) && line[1] === " ").map((line) => line.slice(2));
+  const start = lines.findIndex((line) => line.startsWith("? "));
+  const prose = (start < 0 ? lines : lines.slice(0, start)).map((line) => line || "\n").join(" ");
+  const paragraphs = prose.split("\n").map((text) => text.trim()).filter(Boolean);
+  return { paragraphs, question: start < 0 ? null : { text: marked("?")[0], answers: marked("+-"), right: marked("+")[0] } };
+}
 
-function stepsOfStory(chapters) {
-  const steps = chapters.flatMap((chapter) => chapter.steps.map(({ comment }, number) => ({
-    chapter, number, title: chapter.steps[0].comment[0], paragraphs: paragraphsOf(comment.slice(number === 0 ? 1 : 0)), picture: chapter.pictures[number],
-  })));
-  const chapter = chapters.at(-1);
-  const [title, ...summary] = chapter.conclusion;
-  return [...steps, { chapter, title, paragraphs: paragraphsOf(summary) }];
+function screensOf({ steps, conclusion, pictures, scenes, ...rest }) {
+  const chapter = { ...rest, pictures: pictures && expanded(pictures), scenes: scenes && expanded(scenes) };
+  const opening = ([heading, ...lines], step) => {
+    const [name, title] = heading.split(" | ");
+    return { chapter, step, name, title, ...textOf(lines) };
+  };
+  const first = opening(steps[0].comment, 0);
+  const others = steps.slice(1).map(({ comment }, at) => ({ chapter, step: at + 1, title: first.title, ...textOf(comment) }));
+  return [first, ...others, ...(conclusion.length > 0 ? [opening(conclusion, steps.length - 1)] : [])];
+}
+
+function startStory(chapters, lessons, onEnd) {
+  Object.assign(story, { screens: chapters.flatMap(screensOf), onEnd });
+  const link = ({ name, title }, at) => name && make("a", { href: `#story/${at + 1}`, title, "data-at": at, class: title.startsWith("Rule") && "rule" }, name);
+  byId("chapters").replaceChildren(...story.screens.map(link).filter(Boolean));
+  byId("lessons").replaceChildren(...[...Map.groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
+    make("section", {}, make("h3", {}, topic), ...members.map(({ id, title }) => make("a", { href: `#${id}` }, title)))));
 }
 
 /** Words between asterisks are stressed. */
 const stressed = (text) => text.split("*").map((part, at) => (at % 2 ? make("strong", {}, part) : part));
 
-/** A name stays in one line with its ballot. */
-const unbroken = (text) => text.replace(" at ", "\u00a0at\u00a0");
-
-const withName = (text) => unbroken(text).split(/(Ann|Bob)/).map((part, at) => (at % 2 ? make("span", { class: `name ${part}` }, part) : part));
-
 function showStory(at) {
-  const isForward = at > story.at;
-  story.at = Math.max(0, Math.min(at, story.steps.length - 1));
-  const step = story.steps[story.at];
-  const isLast = story.at === story.steps.length - 1;
-  showPlace("story", story.at === 0 ? "" : `#story/${story.at + 1}`);
-  byId("story-rules").replaceChildren(...RULES.map((name, rule) =>
-    make("li", { class: step.chapter.rules[rule] ? "kept" : undefined }, step.chapter.rules[rule] ? name : `Rule ${rule + 1}`)));
-  say(byId("story-title"), step.title);
-  byId("story-text").replaceChildren(...step.paragraphs.map((text) => make("p", {}, ...stressed(text))));
-  say(byId("story-place"), `${story.at + 1} of ${story.steps.length}`);
-  say(byId("story-next"), isLast ? "Next: try it yourself" : "Next");
-  if (story.at === 0 || !byId("story").contains(document.activeElement)) byId("story-next").focus({ preventScroll: true });
+  const isNext = at === story.at + 1 && document.body.dataset.kind === "story";
+  story.at = Math.max(0, Math.min(at, story.screens.length - 1));
+  const { chapter, step, name, title, paragraphs, question } = story.screens[story.at];
+  showPlace("story", `#story/${story.at + 1}`);
+  showChapters();
+  say(byId("story-title"), title);
+  byId("story-text").replaceChildren(...paragraphs.map((text) => make("p", {}, ...stressed(text))));
+  showVerdict();
+  showQuestion(question);
+  say(byId("story-place"), `${story.at + 1} of ${story.screens.length}`);
+  say(byId("story-next"), isLastScreen() ? `Next: ${RECORDING ? "lesson 1" : "try it yourself"}` : question ? "Skip" : "Next");
+  byId("story-next").classList.toggle("primary", !question);
   byId("story-back").disabled = story.at === 0;
-  byId("picture").hidden = !step.picture;
-  if (step.picture) showPicture(step, isForward && !isCalm.matches);
-  scrollTo(0, 0);
-}
+  if (story.at === 0 || !byId("story").contains(document.activeElement)) byId("story-next").focus({ preventScroll: true });
 
-function showPicture({ chapter, number, picture: { customers, servers } }, isAnimated) {
-  const before = chapter.pictures[number - 1];
-  byId("customers").replaceChildren(...customers.map(({ name, server, state }) =>
-    make("li", { class: `${state} at-${server}` }, make("span", {}, ...withName(name)), " ", make("span", {}, CUSTOMER_STATES[state]))));
-  // A card names a role only after the text has introduced it.
-  const roles = { hasVotes: chapter.rules[0], hasLearner: story.steps.slice(0, story.at + 1).some((step) => step.paragraphs.join().includes("*learner*")) };
-  byId("servers").replaceChildren(...servers.map((server, at) => serverCard(server, before?.servers[at], roles)));
-
-  const sent = chapter.messages.filter((message) => message.sent <= number);
-  const isNew = (message) => message.sent === number || message.arrived === number;
-  const rows = sent.map((message) => messageRow(message, message.arrived > number, isNew(message)));
-  byId("exchange").replaceChildren(...rows);
-  if (isAnimated && number > 0) {
-    rows.filter((_, at) => isNew(sent[at])).forEach((row, at) => {
-      const hidden = row.classList.contains("leftwards") ? "inset(-9px -9px -9px 100%)" : "inset(-9px 100% -9px -9px)";
-      row.firstChild.animate({ clipPath: [hidden, "inset(-9px)"] }, { duration: MESSAGE_MS, delay: at * MESSAGE_MS, fill: "backwards" });
-    });
+  byId("story-more").hidden = !(isLastScreen() && RECORDING);
+  byId("lessons").hidden = !isLastScreen();
+  byId("story-stage").hidden = isLastScreen() || !chapter.scenes;
+  byId("picture").hidden = !chapter.pictures;
+  if (chapter.pictures) {
+    const hasLearner = story.screens.slice(0, story.at + 1).some((screen) => screen.paragraphs.join().includes("*learner*"));
+    showPicture(chapter, step, { hasLearner, isMoving: isNext && !name && !isCalm.matches });
+  } else {
+    showNodes(chapter.scenes[step]);
+    showMessages(chapter.scenes[step], step, words);
+    showNewest();
   }
-  const tickets = customers.filter(({ state }) => state === "booked").length;
-  showText("outcome", ...(number === chapter.pictures.length - 1 ? OUTCOMES[tickets] : [null]));
+  scrollTo(0, 0);
+  byId("story-words").scrollTop = 0;
 }
 
-/** What differs from the step before is marked. */
-function serverCard(server, before, { hasVotes, hasLearner }) {
-  const part = (role, field, lines) => {
-    const isChanged = before && server.is_up && String(before[field]) !== String(server[field]);
-    return make("div", { class: `${field}${isChanged ? " changed" : ""}` }, make("dt", {}, role),
-      make("dd", {}, ...lines.map((line) => make("p", {}, ...withName(line)))));
+function showChapters() {
+  const links = [...byId("chapters").children];
+  const current = links.findLast((link) => Number(link.dataset.at) <= story.at);
+  for (const link of links) {
+    link.ariaCurrent = link === current ? "step" : null;
+    link.classList.toggle("reached", Number(link.dataset.at) <= story.at);
+  }
+  current.scrollIntoView({ block: "nearest", inline: "center" });
+}
+
+/** An answer leads to the next screen, whose run shows what happens. */
+function showQuestion(question) {
+  byId("question").hidden = !question;
+  say(byId("question-text"), question?.text ?? "");
+  const pick = (answer) => () => {
+    story.answers.set(story.at, answer);
+    storyNext();
   };
-  return make("li", { class: server.is_up ? undefined : "down" },
-    make("h3", {}, `Server ${server.id}`, server.is_up ? null : make("span", {}, " crashed")),
-    make("dl", {}, ...(hasVotes ? [part("Proposer", "proposer", server.proposer), part("Acceptor", "acceptor", server.acceptor)] : []),
-      part(hasLearner ? "Learner" : "Data", "seat", [`seat: ${server.seat ?? "free"}`])));
+  byId("answers").replaceChildren(...(question?.answers ?? []).map((answer) => make("button", { type: "button", onclick: pick(answer) }, answer)));
 }
 
-function messageRow({ from, to, tone, text }, isFlying, isNew) {
-  const classes = [tone, `between-${Math.min(from, to)}-${Math.max(from, to)}`, to < from && "leftwards", isFlying && "flying", isNew && "new"];
-  return make("li", { class: classes.filter(Boolean).join(" ") },
-    make("div", {}, make("span", { class: "unseen" }, `Server ${from} to server ${to}: `), make("span", { class: "says" }, unbroken(text)),
-      make("i", {}), isFlying ? make("span", { class: "way" }, " on the way") : null));
+/** The question of the screen before, with its answer. */
+function showVerdict() {
+  const [question, picked] = [story.screens[story.at - 1]?.question, story.answers.get(story.at - 1)];
+  byId("story-verdict").hidden = !question;
+  if (!question) return;
+  const [className, opening] = !picked ? ["", "The answer:"] : picked === question.right ? ["right", "Right:"] : ["wrong", "Not quite. The answer:"];
+  byId("story-verdict").className = className;
+  byId("story-verdict").replaceChildren(make("span", { class: "asked" }, `${question.text} `), make("strong", {}, opening), ` ${question.right}.`);
 }
 
-const storyNext = () => (story.at === story.steps.length - 1 ? story.onEnd() : showStory(story.at + 1));
+const storyNext = () => (isLastScreen() ? story.onEnd() : showStory(story.at + 1));
 const storyBack = () => showStory(story.at - 1);
 
 byId("story-next").addEventListener("click", storyNext);
