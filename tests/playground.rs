@@ -181,7 +181,7 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
         { "proposer": 1, "members": [1, 2], "tone": "Ann", "text": "This majority chose Ann at 1.1" },
         {
             "proposer": 3, "members": [2, 3], "tone": "promised",
-            "text": "This majority promised 1.3, and reported Ann at 1.1",
+            "text": "This majority promised 1.3. Server 2 reported Ann at 1.1",
         },
     ]);
     assert_eq!(adoption[1]["majorities"], majorities);
@@ -190,6 +190,12 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
     assert_eq!(json!([lost["to"], lost["text"], lost["state"]]), json!([3, "promise 1.1?", "lost"]));
     assert_eq!(adoption[2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
     assert_eq!(adoption[3]["customers"][1]["state"], "refused");
+
+    // The argument for rule 5 meets a rival vote, and keeps the majority that it is about in view.
+    let why = &chapters[10];
+    let rivals = "This majority promised 2.3. Server 2 reported Ann at 2.1. Server 3 reported Bob at 1.3";
+    assert_eq!(why[1]["majorities"][1]["text"], rivals);
+    assert!(why.iter().all(|picture| picture["majorities"][0]["text"] == "This majority chose Ann at 2.1"));
 }
 
 #[test]

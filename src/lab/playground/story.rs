@@ -141,14 +141,13 @@ impl Terms {
         answers.into_values().map(majority).collect()
     }
 
-    /// What these servers have reported with their promises of `ballot`, as the end of a sentence.
+    /// What these servers have reported with their promises of `ballot`, as further sentences.
     fn reports<'a>(&self, servers: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
-        let votes = servers.filter_map(|server| server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot));
-        let votes = Vec::from_iter(votes.map(|(voted_at, value)| self.proposal(value, voted_at)));
-        if votes.is_empty() || !self.basics.adoption {
-            return String::new();
-        }
-        format!(", and reported {}", votes.join(" and "))
+        let report = |server: &Roles| {
+            let (voted_at, value) = server.votes.iter().rfind(|(voted_at, _)| *voted_at < ballot)?;
+            Some(format!(". Server {} reported {}", server.id.0, self.proposal(value, voted_at)))
+        };
+        servers.filter(|_| self.basics.adoption).filter_map(report).collect()
     }
 
     /// The messages about the seat in the order of sending, without repetitions.

@@ -196,7 +196,7 @@ fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() 
     assert_eq!(playground.browser.eval(moves_after_next), false);
     playground.assert_shows(".server:has(.shared) h3", "Server 2");
     playground.assert_shows(".majority.above", "chose Ann");
-    playground.assert_shows(".majority.below", "reported Ann");
+    playground.assert_shows(".majority.below", "2 reported Ann");
     playground.set_motion("no-preference");
     assert_eq!(playground.browser.eval(moves_after_next), true);
     playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");

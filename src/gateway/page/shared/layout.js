@@ -105,6 +105,9 @@ function take(taken, y, { left, right }, rise, drop) {
 
 const around = (x, reach) => ({ left: x - reach, right: x + reach });
 
+/** A message that takes no time has a row of its own. */
+const isLevel = (item) => scene.isStepped && item.message && item.to === item.from;
+
 function placeStart(item, y, zoom, columns, taken) {
   const x = columns.x.get(item.column);
   if (item.isLabelled && zoom < LABEL_ZOOM) {
@@ -113,7 +116,8 @@ function placeStart(item, y, zoom, columns, taken) {
     item.label = labelOf(item, columns);
     // The arrow of a request is level, so it needs the whole row up to its node.
     const right = item.requests ? columns.x.get(item.requests[0].node) : item.label.right;
-    y = take(taken, y, { left: item.label.left, right: Math.max(right, item.label.right) }, 9, 9 + (item.label.lines.length - 1) * LINE_HEIGHT);
+    const extent = isLevel(item) ? { left: 0, right: columns.width } : { left: item.label.left, right: Math.max(right, item.label.right) };
+    y = take(taken, y, extent, 9, 9 + (item.label.lines.length - 1) * LINE_HEIGHT);
   } else if (item.sync && zoom >= LABEL_ZOOM) {
     y = take(taken, y, around(x, 4), 1, 4);
   }
@@ -123,7 +127,7 @@ function placeStart(item, y, zoom, columns, taken) {
 
 function placeEnd(item, y, zoom, columns, taken) {
   const node = item.message?.to ?? item.requests?.[0].node ?? item.column;
-  if (zoom >= LABEL_ZOOM) {
+  if (zoom >= LABEL_ZOOM && !isLevel(item)) {
     const extent = item.requests ? { left: columns.gutter, right: columns.x.get(node) } : around(columns.x.get(node), 8);
     y = take(taken, y, extent, item.sync ? 0 : 4, item.sync ? 1 : 3);
   }

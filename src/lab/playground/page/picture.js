@@ -10,8 +10,8 @@ const MOVE_MS = 600;
 /** Counts the pictures that were asked for, so that an older one stops moving. */
 let pictureTicket = 0;
 
-/** A name stays in one line with its ballot. */
-const unbroken = (text) => text.replaceAll(" at ", "\u00a0at\u00a0");
+/** A name stays in one line with its ballot, and a server with its number. */
+const unbroken = (text) => text.replaceAll(" at ", "\u00a0at\u00a0").replaceAll("Server ", "Server\u00a0");
 
 const withName = (text) => unbroken(text).split(/(Ann|Bob)/).map((part, at) => (at % 2 ? make("span", { class: `name ${part}` }, part) : part));
 
@@ -101,7 +101,7 @@ function showExchange(messages, shown, ofStepBefore, pictures) {
   const order = [...messages.keys()].sort((a, b) => end(a) - end(b));
   const rows = order.map((at) => messageRow(messages[at], messages[at].state === "flying" || messages[at].state !== ofStepBefore[at]?.state));
   byId("exchange").replaceChildren(...rows);
-  byId("exchange").scrollTop = byId("exchange").scrollHeight;
+  showLastRows();
   order.forEach((at, place) => {
     const [arrow, from, to] = [rows[place].querySelector("i"), REACH[shown[at]?.state ?? "unsent"], REACH[messages[at].state]];
     arrow.style.width = to;
@@ -111,10 +111,24 @@ function showExchange(messages, shown, ofStepBefore, pictures) {
   });
 }
 
+function showLastRows() {
+  byId("exchange").scrollTop = byId("exchange").scrollHeight;
+  hideCutRows();
+}
+
+/** A row that has begun to scroll out of view would show half of its label. */
+function hideCutRows() {
+  const { children, scrollTop } = byId("exchange");
+  for (const row of children) row.classList.toggle("cut", row.offsetTop < scrollTop - 1);
+}
+
+byId("exchange").addEventListener("scroll", hideCutRows);
+new ResizeObserver(showLastRows).observe(byId("exchange"));
+
 function messageRow({ from, to, tone, text, state }, isNew) {
   const classes = [tone, state, `between-${Math.min(from, to)}-${Math.max(from, to)}`, to < from && "leftwards", isNew && "new"];
   const fate = { flying: "on the way", lost: "lost" }[state];
   return make("li", { class: classes.filter(Boolean).join(" ") },
     make("div", {}, make("span", { class: "unseen" }, `Server ${from} to server ${to}: `),
-      make("span", { class: "says" }, unbroken(text), fate && make("span", { class: "fate" }, ` ${fate}`)), make("i", {})));
+      make("span", { class: "says" }, ...(tone === "report" ? withName(text) : [unbroken(text)]), fate && make("span", { class: "fate" }, ` ${fate}`)), make("i", {})));
 }

@@ -66,11 +66,23 @@ function showStory(at) {
     showPicture(chapter, step, { hasLearner, isMoving: isNext && !name && !isCalm.matches });
   } else {
     showNodes(chapter.scenes[step]);
-    showMessages(chapter.scenes[step], step, words);
+    showMessages(simplified(chapter.scenes[step]), step, words);
     showNewest();
   }
   scrollTo(0, 0);
   byId("story-words").scrollTop = 0;
+}
+
+/**
+ * In the log's chapter no message is delayed, so each gets a level arrow: a request when it is sent, and an answer when it
+ * arrives. Notes that belong to no node are left to the exercises.
+ */
+function simplified({ messages, notes, ...rest }) {
+  const level = (message) => {
+    const at = ["PROMISE", "ACCEPTED"].includes(message.kind) ? message.received_us : message.sent_us;
+    return message.state === "ok" ? { ...message, sent_us: at, received_us: at } : message;
+  };
+  return { ...rest, messages: messages.map(level), notes: notes.filter(({ node }) => node !== CLIENTS) };
 }
 
 function showChapters() {
