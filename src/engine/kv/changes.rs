@@ -267,9 +267,9 @@ impl Changes {
     }
 }
 
-/// The bound does not count the empty places of a list, so it may have only a few.
+/// The bound does not count the empty places of a list, so a long one may have only a few. A short one doubles.
 fn spare_places<T>(list: &VecDeque<T>) -> usize {
-    list.len() / 8 + 64
+    (list.len() / 8).max(list.len().min(4096)) + 64
 }
 
 /// A full list would double by itself.

@@ -8,7 +8,7 @@
 //! A second digest covers only the content, whatever its history. It is a sum of one number for each key, session and
 //! kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change updates it, and it does not depend on the order
 //! of reading. From version 5 on, the first digest takes this sum after each command. It then hashes only the commands
-//! that were refused, or that sent messages or events.
+//! that were refused, or that published a message.
 
 use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,

@@ -82,13 +82,11 @@ impl Notices {
         self.unfinished += 1;
     }
 
-    /// Gives the notices of a program their revision, which is known only after its last effect. Returns their number.
-    pub(super) fn end_program(&mut self, revision: u64) -> usize {
-        let count = std::mem::take(&mut self.unfinished);
-        let first = self.recent.len() - count;
+    /// Gives the notices of a program their revision, which is known only after its last effect.
+    pub(super) fn end_program(&mut self, revision: u64) {
+        let first = self.recent.len() - std::mem::take(&mut self.unfinished);
         self.recent.range_mut(first..).for_each(|notice| notice.revision = revision);
         self.forget(Slot::ZERO);
-        count
     }
 
     /// A turn begins.

@@ -25,7 +25,7 @@ use super::command::{
     Answer, Applied, Command, Done, EntryContent, Op, Part, Refusal, SessionRef, Stamp, Versioned, Writer,
 };
 use super::digest::Digest;
-use super::effect::Effects;
+use super::effect::{Effect, Effects};
 use super::holdings::Held;
 use super::item::Position;
 use super::notices::{Notice, Notices};
@@ -694,15 +694,20 @@ impl State {
                 return applied;
             }
         };
-        let noted = effects.iter().inspect(|effect| self.notices.push(at.slot, *effect));
+        let mut has_messages = false;
+        let noted = effects.iter().inspect(|effect| {
+            has_messages |= matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. });
+            self.notices.push(at.slot, *effect);
+        });
         let latest = self.store.apply_effects(noted, clock.log_time);
         if let Some(latest) = latest.filter(|_| effects.is_conditional) {
             self.timeline.guard(latest);
         }
         done.revision = self.store.revision();
         client.keep(command.number, &done).expect("there is space for the reply");
-        // No sum of the content covers a notice.
-        if self.notices.end_program(done.revision) > 0 && self.has(Capability::ContentDigest) {
+        self.notices.end_program(done.revision);
+        // No sum of the content covers a message.
+        if has_messages && self.has(Capability::ContentDigest) {
             self.digest.command(command);
         }
         Applied::Done(done)

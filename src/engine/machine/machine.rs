@@ -237,7 +237,7 @@ impl Machine {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
             Input::Client { id, request } => {
                 let author = self.clients.take_author(id);
-                return self.on_request(now, Requester::Client(id), (request, author), directives);
+                return self.on_request(now, Requester::Client(id), request, author, directives);
             }
             Input::AuthorOfWrite { id, author } => {
                 return self.clients.expect_author(id, self.state.users().shortened(&author));

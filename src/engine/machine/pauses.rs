@@ -44,8 +44,8 @@ enum Phase {
 /// The monotonic clock without announced pauses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServiceClock {
-    /// The length of all pauses before `since`.
-    paused: Duration,
+    /// The length of all pauses before `since`, in nanoseconds.
+    paused_ns: u64,
     /// The clock stands still from the one time to the other.
     since: Time,
     until: Time,
@@ -53,14 +53,20 @@ pub struct ServiceClock {
 
 impl ServiceClock {
     /// How far it is behind the monotonic clock at `now`.
+    #[inline]
     pub fn paused(&self, now: Time) -> Duration {
-        self.paused + now.min(self.until).since(self.since)
+        Duration::from_nanos(self.paused_ns(now))
+    }
+
+    #[inline]
+    fn paused_ns(&self, now: Time) -> u64 {
+        self.paused_ns + now.min(self.until).0.saturating_sub(self.since.0)
     }
 
     /// Its reading at `now`.
     #[inline]
     pub fn read(&self, now: Time) -> Time {
-        now - self.paused(now)
+        Time(now.0.saturating_sub(self.paused_ns(now)))
     }
 }
 
@@ -130,7 +136,7 @@ impl Pauses {
         ends.sort_unstable();
         let of_quorum = ends.get(quorum.saturating_sub(1)).copied();
         let until = needed.into_iter().map(end_of).chain(of_quorum).fold(since, Time::max);
-        self.clock = ServiceClock { paused: self.clock.paused(since), since, until };
+        self.clock = ServiceClock { paused_ns: self.clock.paused_ns(since), since, until };
     }
 
     pub(super) fn clock(&self) -> ServiceClock {

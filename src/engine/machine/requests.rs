@@ -41,14 +41,15 @@ impl Machine {
         {
             return reply(requester, refusal, &agreement, directives);
         }
-        self.on_request(now, requester, (request, author), directives);
+        self.on_request(now, requester, request, author, directives);
     }
 
     pub(super) fn on_request(
         &mut self,
         now: Time,
         requester: Requester,
-        (request, author): (Request, Author),
+        request: Request,
+        author: Author,
         directives: &mut Vec<Directive>,
     ) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
@@ -83,7 +84,7 @@ impl Machine {
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
-        self.clients.on_request(now, requester, (request, author), &agreement, &self.state, directives);
+        self.clients.on_request(now, requester, request, author, (&agreement, &self.state), directives);
         if is_stale {
             self.answer_stale_reads(now, directives);
         }

@@ -178,15 +178,15 @@ impl Clients {
         &mut self,
         now: Time,
         requester: Requester,
-        (request, author): (Request, Author),
-        agreement: &Agreement<'_>,
-        state: &State,
+        request: Request,
+        author: Author,
+        (agreement, state): (&Agreement<'_>, &State),
         directives: &mut Vec<Directive>,
     ) {
         let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
         let result = if is_stale || agreement.role.keeps_clients() {
-            self.queue(now, requester, (request, author), deadline, agreement, state)
+            self.queue(now, requester, request, author, deadline, (agreement, state))
         } else {
             self.forward(now, requester, (request, author), deadline, agreement, directives)
         };
@@ -229,10 +229,10 @@ impl Clients {
         &mut self,
         now: Time,
         requester: Requester,
-        (request, author): (Request, Author),
+        request: Request,
+        author: Author,
         deadline: Time,
-        agreement: &Agreement<'_>,
-        state: &State,
+        (agreement, state): (&Agreement<'_>, &State),
     ) -> Result<(), Outcome> {
         let bytes = request_bytes(&request);
         match request.op.is_stale_read() {

@@ -86,7 +86,7 @@ impl Node {
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, directives| {
-            clients.on_request(NOW, requester, (request, Author::NOBODY), agreement, &state, directives);
+            clients.on_request(NOW, requester, request, Author::NOBODY, (agreement, &state), directives);
         });
     }
 

@@ -120,6 +120,7 @@ impl Requests {
         let entry = self.places.entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
         let place = self.unused.pop().unwrap_or_else(|| {
+            records.reserve(REQUESTS_MAX.saturating_sub(records.len()));
             records.push(RequestRecord::default());
             (records.len() - 1) as u32
         });
