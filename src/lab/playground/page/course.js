@@ -147,3 +147,16 @@ const inTurn = (action) => () => {
   if (!isBusy()) action();
   else if (course.queue.length < QUEUED_MAX) course.queue.push(action);
 };
+
+/**
+ * Like `Map.groupBy`, which Safari has only from version 17.4 on.
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => string} nameOf
+ * @returns {Map<string, T[]>}
+ */
+function groupBy(items, nameOf) {
+  const groups = new Map();
+  for (const item of items) groups.set(nameOf(item), [...(groups.get(nameOf(item)) ?? []), item]);
+  return groups;
+}

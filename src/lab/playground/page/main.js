@@ -52,7 +52,7 @@ function scenariosOf({ exercises = [], challenges = [], lessons }) {
 
 function listScenarios() {
   const option = ({ id, number, title }) => make("option", { value: id }, number ? `${number}. ${title}` : title);
-  const groups = Map.groupBy(guide.scenarios, ({ kind, topic }) => GROUPS[kind] ?? `Lessons: ${topic}`);
+  const groups = groupBy(guide.scenarios, ({ kind, topic }) => GROUPS[kind] ?? `Lessons: ${topic}`);
   byId("scenario").replaceChildren(...[...groups].map(([label, scenarios]) => make("optgroup", { label }, ...scenarios.map(option))));
 }
 
@@ -81,7 +81,7 @@ course.onChange = (problem) => {
   if (!problem) showCluster();
   byId("step").classList.toggle("primary", Boolean(plannedCommand()) && !document.querySelector(":is(#nodes, #network) .primary"));
   // The keyboard follows the highlighted button, and is not left on a control that has gone.
-  if (wasPrimary || focused.disabled || !focused.checkVisibility()) (document.querySelector("main button.primary") ?? byId("diagram")).focus({ preventScroll: true });
+  if (wasPrimary || focused.disabled || focused.getClientRects().length === 0) (document.querySelector("main button.primary") ?? byId("diagram")).focus({ preventScroll: true });
 };
 
 function save() {
@@ -150,4 +150,4 @@ async function start() {
   sceneOf({ scenario: guide.scenarios[1], commands: [], at: 0, isGuided: true });
 }
 
-start().catch((error) => course.onChange(`The playground does not answer: ${error.message}`));
+start().catch((error) => course.onChange(`The page could not start: ${error.message}`));

@@ -34,7 +34,7 @@ function startStory(chapters, lessons, onEnd) {
   Object.assign(story, { screens: chapters.flatMap(screensOf), onEnd });
   const link = ({ name, title }, at) => name && make("a", { href: `#story/${at + 1}`, title, "data-at": at, class: title.startsWith("Rule") && "rule" }, name);
   byId("chapters").replaceChildren(...story.screens.map(link).filter(Boolean));
-  byId("lessons").replaceChildren(...[...Map.groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
+  byId("lessons").replaceChildren(...[...groupBy(lessons, ({ topic }) => topic)].map(([topic, members]) =>
     make("section", {}, make("h3", {}, topic), ...members.map(({ id, title }) => make("a", { href: `#${id}` }, title)))));
 }
 
