@@ -56,6 +56,7 @@ fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
     assert_eq!(debug("list c/ --values\n", 2), entries);
     assert!(debug("json list c/ --values\n", 1)[0].contains(r#"{"key":"c/b","type":"hash","#));
     assert_eq!(debug("watch c/b --from 0\n", 1), [r#"put "c/b" value="" revision=2 type=hash"#]);
+    let json = [r#"{"revision":2,"change":"put","key":"c/b","value":"","type":"hash"}"#];
     assert_eq!(debug("json watch c/b --from 0\n", 1), json);
 
     let string = |value: &'static str| TypedValue::String(value.into());

@@ -40,7 +40,7 @@ pub(super) fn times<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let old = api.get(&format!("/v1/keys?prefix=timed&at={time}")).ok()["entries"][0].take();
     assert_eq!(json!([old["version"], old["time"], old["lease"], old["ttl_ms"]]), json!([version, time, lease, 0]));
     assert_eq!(api.get(&format!("/v1/keys/timed?raw&stale&at={time}")).body, b"a");
-    assert_eq!(api.get("/v1/keys/tick?at=1h").error(), "404 not_found");
+    assert_eq!(api.get("/v1/keys/tick?at=1h").error(), "410 compacted", "a large value has displaced that part");
     for target in ["keys/k?at=soon", "keys?at=2999-01-01T00:00:00Z", "watch?key=k&after=2026-01-31"] {
         assert_eq!(api.get(&format!("/v1/{target}")).error(), "400 bad_request");
     }

@@ -24,7 +24,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// Attempts to find the beginning. Busy nodes keep dropping their oldest changes, so each skips more of them.
 const ATTEMPTS_MAX: u64 = 16;
 
-/// Print the recent changes of KEY or a prefix, with old values, times and users
+/// Print the recent changes of KEY or a prefix, with old values
 ///
 /// A `was` line shows the key just before a change. Pass its revision to --at of get, list or export. Nodes keep the
 /// history in memory, so it does not replace backups. Changes from before protocol version 5 have no time and no user.

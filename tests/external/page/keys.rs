@@ -3,6 +3,7 @@
 use super::browser::Browser;
 use super::{KEY, ask};
 use crate::support::redis::Redis;
+use crate::support::run::Run;
 use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
