@@ -93,3 +93,18 @@ fn a_revision_that_exceeds_one_reply_of_a_watch_is_read_in_parts() {
     let planned = synod("undo 4 --dry-run").reports(0, "this takes 3 transactions").stdout;
     assert_eq!(actions(&planned), ["restore a", "restore b", "restore c"]);
 }
+
+#[test]
+fn an_undo_destroys_a_collection_only_if_it_is_forced() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let synod = |line: &str| cluster.synod(line.split(' ')).run();
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.ask("HSET h a 1 b 2");
+    let before = client(&cluster.addresses(), PATIENCE).revision().expect("read");
+    redis.ask("RENAME h h2");
+    let to = format!("undo --key h2 --to {before} --yes");
+    for line in [&format!("undo {}", before + 1), &to] {
+        assert!(synod(line).reports(1, "cannot be restored").stdout.contains("skip\th2\tit is now a hash"));
+    }
+    synod(&format!("{to} --force")).reports(0, "changed 1 key");
+}

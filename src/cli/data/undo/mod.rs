@@ -50,8 +50,8 @@ pub(in crate::cli) struct UndoArgs {
     /// Show what would be done, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Also overwrite keys that were changed again after REV
-    #[arg(long, conflicts_with = "to")]
+    /// Also overwrite keys that were changed again after REV, and destroy collections that are in the way
+    #[arg(long)]
     force: bool,
     /// With --to, do not ask for confirmation
     #[arg(long)]

@@ -1,7 +1,8 @@
 //! What an undo does with each key, decided from the history alone.
 //!
-//! `undo-overwrites-nothing-unasked`: A key that was changed outside the undone revisions is left alone, and every write
-//! requires the version that the plan has seen. A key that already has its old state needs no write, so a repeat is safe.
+//! `undo-overwrites-nothing-unasked`: A key that was changed outside the undone revisions, or is now a collection, is left
+//! alone. Every write requires the version that the plan has seen. A key that already has its old state needs no write, so a
+//! repeat is safe.
 
 use crate::cli::data::changes::Change;
 use bytes::Bytes;
@@ -105,8 +106,8 @@ impl Plan {
         dates.max_by_key(|(.., unix_ms)| *unix_ms)
     }
 
-    /// Keys that need nothing have no step. `is_forced`: later changes are overwritten. `names_revisions`: the user has
-    /// chosen these very changes, and not a point before them.
+    /// Keys that need nothing have no step. `is_forced`: later changes and collections are overwritten.
+    /// `names_revisions`: the user has chosen these very changes, and not a point before them.
     pub(super) fn steps(self, now_ms: u64, is_forced: bool, names_revisions: bool) -> Vec<Step> {
         let step = |(key, track): (Bytes, Track)| {
             let (verdict, words) = track.decide(&key, now_ms, is_forced, names_revisions)?;
@@ -145,10 +146,14 @@ impl Track {
                 Err(why) => return Some((Verdict::Skip, why)),
             },
         };
-        let words = match later {
-            Some(later) if !is_forced => return Some((Verdict::Skip, format!("{later}; --force overwrites that"))),
-            Some(later) => format!("{words}; {later}"),
-            None => words,
+        let loss = current.as_ref().and_then(|current| match &current.value {
+            TypedValue::Collection(name) => Some(format!("it is now a {name}, whose elements no undo can bring back")),
+            TypedValue::String(_) => None,
+        });
+        let words = match Vec::from_iter(later.into_iter().chain(loss)).join(", and ") {
+            risks if risks.is_empty() => words,
+            risks if is_forced => format!("{words}; {risks}"),
+            risks => return Some((Verdict::Skip, format!("{risks}; --force overwrites that"))),
         };
         let test = current.map_or(Test::Absent, |current| Test::Version(current.version));
         let mut conditions = vec![Condition { key: key.clone(), test }];

@@ -47,7 +47,9 @@ function restoreButton(key, revision, previous) {
   if (previous?.type !== "string") return "";
   const onclick = () => {
     const version = editor.entry?.version ?? 0;
-    const effect = `${version === 0 ? "The key is created again" : `Version ${version} is replaced`}, with the value and expiry of version ${previous.version}.`;
+    const type = editor.entry?.type ?? "string";
+    const loss = type === "string" ? "" : ` The key is now a ${type}, and its elements are lost for good.`;
+    const effect = `${version === 0 ? "The key is created again" : `Version ${version} is replaced`}, with the value and expiry of version ${previous.version}.${loss}`;
     const restore = () => attempt("outcome", "restored", () => restoreVersion(key, revision - 1, version));
     confirmThen({ verb: "Restore", what: `version ${previous.version}`, subject: key, effect }, restore);
   };
