@@ -24,14 +24,14 @@ use synod_command::{DataCommand, ParseError, render};
 use synod_node::console::{counted, print, print_error, print_note, report};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{ActionAnswer, Point, Range, Txn};
+use synod_proto::kv::{ActionAnswer, Moment, Point, Range, Txn};
 use synod_proto::wire::Code;
 
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
 /// It prints ACTION<tab>KEY<tab>DETAILS for each key, and then writes. Keys get their original expiry. Locks, and keys
 /// whose TTL or lease has ended, stay gone. A key that was changed again is skipped, and so is a collection: then the exit
-/// code is 1. After an interruption, repeat the command. `synod history` shows the revisions.
+/// code is 1. After an interruption, repeat the command with the same revisions or date. `synod history` shows the revisions.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 pub(in crate::cli) struct UndoArgs {
@@ -53,7 +53,7 @@ pub(in crate::cli) struct UndoArgs {
     /// Also overwrite keys that were changed again after REV, and destroy collections that are in the way
     #[arg(long)]
     force: bool,
-    /// With --to, do not ask for confirmation
+    /// With --to and a revision or date, do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -61,6 +61,8 @@ pub(in crate::cli) struct UndoArgs {
 /// How far the writes have come.
 #[derive(Default)]
 struct Tally {
+    /// The revision that `--to` stands for.
+    to: Option<u64>,
     written: u64,
     skipped: u64,
     /// Those of the undo itself.
@@ -76,6 +78,11 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         Ok((range, _)) => range,
         Err(error) => return refuse(&error),
     };
+    // It means a later point at each run, so a repeat could delete what the first run has restored.
+    if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
+        let words = "--yes needs a revision or date, because a time ago moves on; --dry-run prints the revision";
+        return refuse(&ParseError::usage(words));
+    }
     let asks = args.to.is_some() && !args.yes && !args.dry_run;
     if asks && !io::stdin().is_terminal() {
         let words =
@@ -83,7 +90,11 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         return refuse(&ParseError::usage(words));
     }
     let mut client = global.client()?;
-    let steps = match read_steps(global, &mut client, args, range) {
+    let to = match args.to.map(|point| revision_of(&mut client, point, false)).transpose() {
+        Ok(to) => to,
+        Err(error) => return show_error(global, error),
+    };
+    let steps = match read_steps(global, &mut client, (args, to), range) {
         Ok(Ok(steps)) => steps,
         Ok(Err(words)) => return refuse(&ParseError::usage(words)),
         Err(error) => {
@@ -99,6 +110,10 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter(|step| matches!(step.verdict, Verdict::Write(..))));
     let batches = batches(&writes);
+    // Before the writes, so that it is there after any interruption.
+    if let Some(to) = to {
+        print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
+    }
     if batches.len() > 1 {
         print_note(format_args!("this takes {} transactions, so others may see a part of it", batches.len()));
     }
@@ -106,12 +121,13 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
         print_error("nothing was changed");
         return Ok(exit::NO);
     }
-    let mut tally = Tally { skipped, ..Tally::default() };
+    let mut tally = Tally { to, skipped, ..Tally::default() };
     if args.dry_run {
         tally.written = writes.len() as u64;
     } else if let Err(error) = batches.iter().try_for_each(|batch| tally.write(global, &mut client, batch)) {
         let (written, all) = (tally.written, counted(writes.len() as u64, "key"));
-        print_error(&format!("the undo has stopped after {written} of {all}; repeat the command for the rest"));
+        let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
+        print_error(&format!("the undo has stopped after {written} of {all}; repeat the command{with} for the rest"));
         return show_error(global, error).or_else(|error| {
             print_error(&format!("unknown, the last transaction may or may not take effect: {error}"));
             Ok(exit::UNKNOWN)
@@ -125,10 +141,9 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
 fn read_steps(
     global: &Global,
     client: &mut Client,
-    args: &UndoArgs,
+    (args, to): (&UndoArgs, Option<u64>),
     range: Range,
 ) -> Result<Result<Vec<Step>, String>, Error> {
-    let to = args.to.map(|point| revision_of(client, point, false)).transpose()?;
     let end = client.revision()?;
     let after = to.or(args.revisions.iter().map(|it| it.first - 1).min()).unwrap_or(end);
     let last = args.revisions.iter().map(|it| it.last).max().unwrap_or(end).max(after);
@@ -215,12 +230,12 @@ impl Tally {
     }
 
     fn summarize(&self, global: &Global, is_dry: bool, planned_transactions: usize) {
-        let Tally { written, skipped, revisions } = self;
+        let Tally { to, written, skipped, revisions } = self;
         if global.output == Output::Json {
             let transactions = if is_dry { planned_transactions } else { revisions.len() };
             return report(&line(&json!({
                 "outcome": "done", "answer": "undo", "dry_run": is_dry, "changed": written, "skipped": skipped,
-                "transactions": transactions, "revisions": revisions,
+                "transactions": transactions, "revisions": revisions, "to": to,
             })));
         }
         let keys = counted(*written, "key");
