@@ -414,3 +414,22 @@ macro_rules! in_all_languages {
 }
 
 in_all_languages!(configuration, discovery, election, job_that_runs_once, job_queue);
+
+#[test]
+fn the_audit_file_resumes_where_a_snapshot_ends() {
+    let mut scene = Scene::new(Language::Shell);
+    scene.client().put("a", "1").expect("the cluster answers");
+    let first = scene.start("audit log");
+    scene.wait_until("the present key is written", |scene| scene.read("log").ends_with('\n'));
+    scene.kill(first);
+    for node in 1..=3 {
+        let mut backup = scene.cluster.synod(["backup", "--node", &node.to_string()]);
+        backup.arg(scene.directory.path().join(format!("{node}.snap"))).run().ok();
+    }
+    scene.cluster.kill_all();
+    (1..=3).for_each(|node| scene.cluster.start_node(node).expect("it starts"));
+    scene.client().put("b", "1").expect("the cluster answers");
+    scene.start("audit log");
+    scene.wait_until("the next change is written", |scene| scene.read("log").contains(r#""key":"b""#));
+    assert!(scene.read("log").contains("compacted"), "the nodes had forgotten the first revision");
+}
