@@ -3,7 +3,7 @@
 //!
 //! Not here: the queues and the replies (`clients`), and whether this node serves at all (`availability`).
 
-use super::admission::availability::Availability;
+use super::admission::availability::{Availability, not_yet};
 use super::admission::quota::QuotaCheck;
 use super::admission::{Admission, Disks, delays};
 use super::agreement::Agreement;
@@ -16,7 +16,7 @@ use synod_paxos::EntryKind;
 use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
-use synod_proto::kv::Author;
+use synod_proto::kv::{Author, Moment, Query};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
@@ -48,7 +48,7 @@ impl Machine {
         &mut self,
         now: Time,
         requester: Requester,
-        (request, author): (Request, Author),
+        (mut request, author): (Request, Author),
         directives: &mut Vec<Directive>,
     ) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
@@ -80,6 +80,17 @@ impl Machine {
             let earlier = directives.len();
             self.after_step(now, directives);
             return self.clients.split_long_replies(now, &mut directives[earlier..]);
+        }
+        // `dates-by-majority`: a time ago counts back from the date of the log, which only a leader knows.
+        if let RequestOp::Query(Query::RevisionAt(moment)) = &mut request.op
+            && let Moment::Ago(ms) = *moment
+            && agreement.role.keeps_clients()
+            && self.state.has(Capability::Details)
+        {
+            let Some(unix_ms) = self.time.date_of_next_change(&self.state) else {
+                return reply(requester, not_yet("the leader does not know the date yet"), &agreement, directives);
+            };
+            *moment = Moment::Date(unix_ms.saturating_sub(ms));
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();

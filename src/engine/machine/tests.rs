@@ -10,6 +10,7 @@ mod read_txn;
 mod reply_room;
 mod serial;
 mod slow_units;
+mod times;
 mod undecodable;
 mod under_load;
 mod uploads;

@@ -44,7 +44,7 @@ use super::admission::queues::check_forwarded_read;
 use super::admission::{QueueLimits, check, memory, places};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
-use crate::kv::{Author, Command, Op, State, UnitMemory};
+use crate::kv::{Author, Command, Moment, Op, Query, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
 use read_queue::{Lookup, Read};
@@ -320,7 +320,8 @@ impl Clients {
         };
         // Whoever sends an empty program goes on to look at this node's state.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
-        if has_read_index(to, agreement) || (is_local && agreement.is_backlogged) {
+        let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
+        if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {
             match self.push_read(requester, request, deadline) {
                 None => return Ok(()),
                 Some(other) => request = other,

@@ -83,7 +83,7 @@ impl OldReads {
     fn revision_at(&self, moment: Moment, state: &State) -> Result<u64, Outcome> {
         let unix_ms = match moment {
             Moment::Date(unix_ms) => unix_ms,
-            Moment::Ago(ms) => self.unix_ms.saturating_sub(ms),
+            Moment::Ago(ms) => self.unix_ms.max(state.last_change_ms()).saturating_sub(ms), // only of a stale read
         };
         let (code, words) = match state.revision_at(unix_ms) {
             _ if !state.has(Capability::Details) => (

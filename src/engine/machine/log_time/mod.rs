@@ -435,6 +435,11 @@ impl Timekeeper {
         }
     }
 
+    /// The Unix time in milliseconds that this leader would give a change now.
+    pub(super) fn date_of_next_change(&self, state: &State) -> Option<u64> {
+        Some(self.dates()?.earliest.max(state.last_change_ms()))
+    }
+
     fn dates(&self) -> Option<Dates> {
         let (term, turn) = (self.term.as_ref()?, self.turn?);
         term.wall_clocks.dates(term.quorum, turn.boottime, turn.unix_ms)
