@@ -31,7 +31,7 @@ impl Machine {
         directives: &mut Vec<Directive>,
     ) {
         let (requester, agreement) = (Requester::Peer { node, relay }, Agreement::of(&self.replica, &self.identity));
-        let request = match self.clients.assemble(now, node, request) {
+        let request = match self.clients.assemble(now, node, request, &self.state) {
             Ok(request) => request,
             Err(outcome) => return reply(requester, outcome, &agreement, directives),
         };

@@ -9,7 +9,7 @@
 use crate::kv::{UnitMemory, native_footprint};
 use crate::machine::clients::refuse_for;
 use synod_proto::units::round_size;
-use synod_proto::wire::{Outcome, QuotaLimit, RefusalCause};
+use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause};
 
 /// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
 /// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
@@ -75,6 +75,12 @@ pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_byt
          values, delete keys, or give {node} more memory"
     );
     Err(refuse_for(RefusalCause::OverQuota, words))
+}
+
+/// The answer to a write that [`check_write`] has refused. A repeat under an idempotency key cannot be settled like other
+/// writes, and its sender may not know that it is a repeat, so it must not hear that nothing was done.
+pub(in crate::machine) fn refusal_unless(is_keyed_repeat: bool, refusal: Outcome) -> Outcome {
+    if is_keyed_repeat { Outcome::Unknown { code: Code::DeadlinePassed } } else { refusal }
 }
 
 /// Whether a node has lowered this quota because of its real memory.

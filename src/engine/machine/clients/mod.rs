@@ -352,7 +352,13 @@ impl Clients {
     ///
     /// # Errors
     /// The answer to a part that does not end its write.
-    pub(super) fn assemble(&mut self, now: Time, peer: NodeId, request: Request) -> Result<Request, Outcome> {
+    pub(super) fn assemble(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        request: Request,
+        state: &State,
+    ) -> Result<Request, Outcome> {
         let RequestOp::WritePart(part) = &request.op else { return Ok(request) };
         check(&request)?;
         if !self.role.keeps_clients() {
@@ -360,7 +366,9 @@ impl Clients {
         }
         // Each attempt begins with an empty part.
         if part.bytes.is_empty() {
-            memory::check_write(self.spare_memory, part.body.length.into(), 0)?;
+            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
+            memory::check_write(self.spare_memory, part.body.length.into(), 0)
+                .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }
         self.sweep_soon(now);
         let times = (self.runner.service_time(now), self.deadline_of(now, &request));

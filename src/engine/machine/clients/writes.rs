@@ -472,7 +472,15 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            memory::check_write(self.next.admission.spare_memory, command_bytes(command) as u64, rebuilt_bytes)?;
+            let (state, spare, bytes) =
+                (self.next.state, self.next.admission.spare_memory, command_bytes(command) as u64);
+            if let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) {
+                // A repeat rebuilds nothing, but its own bytes still go through the log.
+                let is_repeat = state.keeps_no_reply_for(command);
+                if !is_repeat || memory::check_write(spare, bytes, 0).is_err() {
+                    return Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal));
+                }
+            }
             let cost = admit(command)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;

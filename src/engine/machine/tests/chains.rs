@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
 use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
-use synod_proto::wire::{Code, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 const SOON: Duration = Duration::from_millis(200);
 
@@ -305,4 +305,31 @@ fn a_native_write_is_limited_by_the_least_free_memory() {
     let delete = cluster.write(leader, Op::Del { key: "k".into(), want_previous: false });
     cluster.run(SOON);
     assert_eq!(answer(&cluster, delete).err(), None);
+}
+
+#[test]
+fn a_lack_of_memory_never_denies_that_a_keyed_write_has_run() {
+    let (mut cluster, leader) = started();
+    let [small, follower] = others(leader);
+    let keyed = |id, op| Request {
+        session: SessionRef { id, ..SessionRef::default() },
+        number: 1,
+        low: 0,
+        ..Request::without_session(RequestOp::WriteOnce { valid_until: LogTime(30_000), op })
+    };
+    let put = keyed(901, put_of("k", vec![0; 6_000_000]));
+    let append = keyed(902, Op::Txn(Box::new(Txn::of(Action::Append { key: "k".into(), suffix: "x".into() }))));
+    let send = |cluster: &mut Cluster, node, request: &Request| {
+        let number = cluster.submit(node, None, request.clone());
+        cluster.run(SOON);
+        cluster.reply(number).expect("answered").outcome.clone()
+    };
+    let first = [&put, &append].map(|request| send(&mut cluster, leader, request));
+    assert!(matches!(first, [Outcome::Done(_), Outcome::Done(_)]), "{first:?}");
+    cluster.measure_memory(small, Memory { limit: 1 << 30, used: 1002 << 20 });
+    cluster.run(SOON);
+    assert_eq!(send(&mut cluster, leader, &append), first[1]);
+    for node in [leader, follower] {
+        assert_eq!(send(&mut cluster, node, &put), Outcome::Unknown { code: Code::DeadlinePassed });
+    }
 }

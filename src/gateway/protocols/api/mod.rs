@@ -356,6 +356,11 @@ impl ApiSession {
             None if buffers.missing() == 0 => {
                 let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
                 match node.machine.check_long_request(bytes) {
+                    // Without the body, the node cannot tell whether this is a repeat.
+                    Err(Outcome::NotDone { code, detail, .. }) if received.name.is_some() => {
+                        let advice = "an earlier request with this Idempotency-Key may have run, so repeat it later or elsewhere";
+                        Err(ApiError::unknown(code, &format!("{detail}; {advice}")))
+                    }
                     Err(Outcome::NotDone { code, detail, .. }) => Err(ApiError::of_code(code, detail)),
                     _ => Ok(None),
                 }
