@@ -75,13 +75,19 @@ impl LargeReplies {
             if let (Op::Effects(effects), Applied::Done(done)) = (&command.op, applied)
                 && let Some(reply) = effects.reply.filter(|_| done.answer == Answer::ReplyLost && done.slot == slot)
             {
-                while self.logged_bytes() + reply.len() > 2 * self.held_bytes_max() && self.logged.pop_front().is_some()
-                {
-                }
                 let (client, number, reply) = (command.writer.id(), command.number, Bytes::copy_from_slice(reply));
-                self.logged.push_back(Logged { client, number, slot, reply });
+                self.keep(Logged { client, number, slot, reply });
             }
         }
+    }
+
+    /// The new reply does not count, whatever its size. A leader makes one only below [`LargeReplies::held_bytes_max`], so its
+    /// own replies never displace any.
+    fn keep(&mut self, logged: Logged) {
+        while self.logged_bytes() > 2 * self.held_bytes_max() {
+            self.logged.pop_front();
+        }
+        self.logged.push_back(logged);
     }
 
     /// Drops the replies that their clients' records no longer wait for.
@@ -151,5 +157,19 @@ impl LargeReplies {
     /// Drops the replies that no client waits for any more.
     pub(super) fn drop_expired(&mut self, now: Time) {
         self.fetched.retain(|_, fetched| now < fetched.deadline);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reply_that_this_node_would_not_have_made_displaces_another() {
+        let mut replies = LargeReplies { memory_bytes: Some(256 << 20), ..LargeReplies::default() };
+        for (mebibytes, held) in [(7, 7), (10, 17), (3, 13)] {
+            replies.keep(Logged { client: 1, number: 1, slot: Slot::ZERO, reply: vec![0; mebibytes << 20].into() });
+            assert_eq!(replies.bytes(), held << 20);
+        }
     }
 }
