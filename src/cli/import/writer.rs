@@ -17,8 +17,9 @@ use std::ops::Range;
 use std::time::Duration;
 use synod_client::options::CLOSE_TIMEOUT;
 use synod_client::{Cause, ClientMachine, Completion, End, Failure, Pool};
-use synod_proto::kv::elements::{ELEMENTS_MAX, Load};
-use synod_proto::kv::{Action, Answer, Condition, Op, Ttl, Txn};
+use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
+use synod_proto::kv::{Action, Answer, Condition, Op, Query, Ttl, Txn};
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Content, in_write_order};
 
@@ -84,6 +85,15 @@ impl Batch {
             Content::Collection(kind, elements) => Some(in_write_order(*kind, elements, 0).len()),
             Content::String(_) => None,
         }
+    }
+
+    /// Whether an element and its index together need [`Capability::IndexedLoads`].
+    fn has_indexed_load(&self) -> bool {
+        let Content::Collection(kind, tree) = &self.entries[0].content else { return false };
+        self.bytes > ELEMENTS_BYTES_MAX
+            && in_write_order(*kind, tree, 0).any(|(subkey, value, index)| {
+                subkey.len() + value.len() + index.map_or(0, |index| index.len()) > ELEMENTS_BYTES_MAX
+            })
     }
 
     /// The write of all its strings, or of the next part of its collection.
@@ -210,6 +220,12 @@ impl Writer {
                 && (bytes == 0 || bytes + batch.bytes <= IN_FLIGHT_BYTES)
                 && !batch.entries.iter().any(is_open)
         })?;
+        if self.failed.is_none()
+            && batch.has_indexed_load()
+            && let Some(end) = self.refusal_of_indexed_loads()?
+        {
+            self.fail(&batch, end);
+        }
         if self.failed.is_some() {
             self.next = batch;
             return Ok(());
@@ -218,6 +234,33 @@ impl Writer {
         self.submit(batch);
         // Sends it, and takes the answers that are there, without waiting.
         self.turn(true)
+    }
+
+    /// Asks before a collection's first part replaces the key, since the cluster itself would refuse only the large part.
+    fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
+        self.wait(|writer| writer.open.is_empty())?;
+        // The client knows the version once it is connected.
+        self.token += 1;
+        self.pool.submit(
+            self.pool.now(),
+            self.client,
+            self.token,
+            RequestOp::Query(Query::Keys(Vec::new())),
+            self.timeout,
+        );
+        let mut completions = Vec::new();
+        while completions.is_empty() {
+            self.pool.turn(None, &mut completions)?;
+        }
+        Ok(match completions.remove(0).end {
+            End::NotDone(failure) | End::Unknown(failure) => Some(End::NotDone(failure)),
+            End::Done(_) if Capability::IndexedLoads.is_in(self.pool.protocol_version(self.client)) => None,
+            End::Done(_) => {
+                let detail = "a member of a sorted set, or the names of a pending stream entry, exceed 16 MiB: upgrade all \
+                              nodes, and run `synod finish-upgrade`";
+                Some(End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail: detail.into() }))
+            }
+        })
     }
 
     fn submit(&mut self, mut batch: Batch) {
@@ -357,7 +400,8 @@ mod tests {
             let content = Content::Collection(kind, built(kind, elements.into_iter()));
             let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
             assert_eq!(entry.check(), Ok(()), "{kind:?}");
-            let mut batch = Batch { entries: vec![entry], ..Batch::default() };
+            let mut batch = Batch { bytes: entry.value_bytes(), entries: vec![entry], ..Batch::default() };
+            assert_eq!(batch.has_indexed_load(), kind != Kind::List);
             while Some(batch.ranks.end) != batch.elements() {
                 batch.ranks.start = batch.ranks.end;
                 assert_eq!(RequestOp::Write(batch.next_op(false)).check(), Ok(()), "{kind:?}");
