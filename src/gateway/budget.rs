@@ -142,6 +142,11 @@ impl Budget {
         self.spare_bytes_max.map_or(spare, |most| most.min(spare))
     }
 
+    /// What is left of the three quarters that large replies and many subscriptions may fill.
+    pub(crate) fn free_large_bytes(&self) -> usize {
+        (self.bytes_max / 4 * 3).saturating_sub(self.outgoing())
+    }
+
     /// Whether a reply of this size would leave most of the memory free.
     pub(crate) fn has_plenty_for(&self, bytes: usize) -> bool {
         self.outgoing() + bytes <= self.bytes_max / 4

@@ -409,6 +409,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             position: port.position,
             version: port.version,
             spare_reply_bytes: shared.budget.spare_reply_bytes(),
+            free_large_bytes: shared.budget.free_large_bytes(),
             users: shared.users.as_ref(),
             others: *others,
         },
@@ -444,6 +445,7 @@ struct NodeView<'a> {
     position: Position,
     version: u16,
     spare_reply_bytes: usize,
+    free_large_bytes: usize,
     users: Option<&'a Users>,
     others: &'a dyn OtherClients,
 }
@@ -475,6 +477,10 @@ impl session::Node for NodeView<'_> {
 
     fn spare_reply_bytes(&self) -> usize {
         self.spare_reply_bytes
+    }
+
+    fn free_large_bytes(&self) -> usize {
+        self.free_large_bytes
     }
 
     fn facts(&self) -> Facts {

@@ -31,6 +31,10 @@ pub trait Node {
     fn spare_reply_bytes(&self) -> usize {
         usize::MAX
     }
+    /// The memory that the buffers have left for large replies and many subscriptions, bytes.
+    fn free_large_bytes(&self) -> usize {
+        usize::MAX
+    }
     /// What INFO shows.
     fn facts(&self) -> Facts;
     /// The other connections of this kind.

@@ -15,6 +15,8 @@ use synod_redis::subscribers::Kind;
 
 /// Maximum memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
 const BYTES_MAX: usize = 32 << 20;
+/// A connection may subscribe up to this many bytes even if others have filled the buffers.
+const SURE_BYTES: usize = 16 << 10;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
 /// Maximum bytes of a name or pattern.
@@ -74,6 +76,10 @@ impl Subscriptions {
         }
         if self.bytes + bytes > BYTES_MAX {
             return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
+        }
+        // The buffers count a command's subscriptions only after it, so all of this connection's must fit what is free.
+        if self.bytes + bytes > context.node.free_large_bytes().max(SURE_BYTES) {
+            return Err(Error::new("ERR too many subscriptions: this node's --buffer-bytes are nearly used up"));
         }
         // The name must not keep the memory of all input that came with it.
         let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };

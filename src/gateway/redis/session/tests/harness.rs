@@ -47,6 +47,10 @@ impl Node for TestNode {
         self.version
     }
 
+    fn free_large_bytes(&self) -> usize {
+        self.spare_reply_bytes()
+    }
+
     fn spare_reply_bytes(&self) -> usize {
         self.spare_reply_bytes.unwrap_or(usize::MAX)
     }
