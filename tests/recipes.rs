@@ -422,8 +422,8 @@ fn the_audit_file_resumes_where_a_snapshot_ends() {
     let first = scene.start("audit log");
     scene.wait_until("the present key is written", |scene| scene.read("log").ends_with('\n'));
     scene.kill(first);
-    for node in 1..=3 {
-        let mut backup = scene.cluster.synod(["backup", "--node", &node.to_string()]);
+    for (node, address) in scene.cluster.addresses().iter().enumerate() {
+        let mut backup = scene.cluster.synod(["--endpoints", &address.to_string(), "backup"]);
         backup.arg(scene.directory.path().join(format!("{node}.snap"))).run().ok();
     }
     scene.cluster.kill_all();
