@@ -45,7 +45,7 @@ fn a_message_reaches_the_subscribers_that_were_there_before_it() {
 #[test]
 fn full_buffers_leave_a_client_only_a_few_subscriptions() {
     let (mut store, mut client) = (Store::new(), Client::new());
-    store.node.spare_reply_bytes = Some(0);
+    client.node.spare_reply_bytes = Some(0);
     let names = Vec::from_iter((0..40).map(|number| format!("c{number}")));
     let replies = client.talk(&mut store, &format!("SUBSCRIBE {}", names.join(" ")));
     assert!(replies.contains("c30 :31 -ERR too many subscriptions"), "{replies}");
