@@ -78,7 +78,10 @@ fn a_prefix_returns_to_an_earlier_point_in_several_transactions() {
     synod("undo --prefix app/ --to 2 --yes").reports(0, "this takes 2 transactions");
     assert!(values(&mut client) == before && client.get("other").expect("read").is_some());
     synod("undo --prefix app/ --to 2 --yes").reports(0, "nothing to undo");
-    synod("undo --key other --to 1h --yes").reports(0, "changed 1 key");
+    synod("undo --key other --to 1h --yes").reports(2, "--dry-run prints the revision");
+    let planned = synod("undo --key other --to 1h --dry-run --output json").reports(0, "use --to 0");
+    assert!(planned.stdout.contains(r#""to":0"#), "{}", planned.stdout);
+    synod("undo --key other --to 0 --yes").reports(0, "changed 1 key");
 }
 
 #[test]
@@ -92,4 +95,19 @@ fn a_revision_that_exceeds_one_reply_of_a_watch_is_read_in_parts() {
     synod("del a b c").ok();
     let planned = synod("undo 4 --dry-run").reports(0, "this takes 3 transactions").stdout;
     assert_eq!(actions(&planned), ["restore a", "restore b", "restore c"]);
+}
+
+#[test]
+fn an_undo_destroys_a_collection_only_if_it_is_forced() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let synod = |line: &str| cluster.synod(line.split(' ')).run();
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.ask("HSET h a 1 b 2");
+    let before = client(&cluster.addresses(), PATIENCE).revision().expect("read");
+    redis.ask("RENAME h h2");
+    let to = format!("undo --key h2 --to {before} --yes");
+    for line in [&format!("undo {}", before + 1), &to] {
+        assert!(synod(line).reports(1, "cannot be restored").stdout.contains("skip\th2\tit is now a hash"));
+    }
+    synod(&format!("{to} --force")).reports(0, "changed 1 key");
 }

@@ -44,7 +44,7 @@ use super::admission::queues::check_forwarded_read;
 use super::admission::{QueueLimits, check, memory, places};
 use super::agreement::Agreement;
 use super::io::{Directive, Input, RequestId, Settings};
-use crate::kv::{Author, Command, Op, State, UnitMemory};
+use crate::kv::{Author, Command, Moment, Op, Query, State, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
 use read_queue::{Lookup, Read};
@@ -320,7 +320,8 @@ impl Clients {
         };
         // Whoever sends an empty program goes on to look at this node's state.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
-        if has_read_index(to, agreement) || (is_local && agreement.is_backlogged) {
+        let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
+        if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {
             match self.push_read(requester, request, deadline) {
                 None => return Ok(()),
                 Some(other) => request = other,
@@ -351,7 +352,13 @@ impl Clients {
     ///
     /// # Errors
     /// The answer to a part that does not end its write.
-    pub(super) fn assemble(&mut self, now: Time, peer: NodeId, request: Request) -> Result<Request, Outcome> {
+    pub(super) fn assemble(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        request: Request,
+        state: &State,
+    ) -> Result<Request, Outcome> {
         let RequestOp::WritePart(part) = &request.op else { return Ok(request) };
         check(&request)?;
         if !self.role.keeps_clients() {
@@ -359,7 +366,9 @@ impl Clients {
         }
         // Each attempt begins with an empty part.
         if part.bytes.is_empty() {
-            memory::check_write(self.spare_memory, part.body.length.into(), 0)?;
+            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
+            memory::check_write(self.spare_memory, part.body.length.into(), 0)
+                .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }
         self.sweep_soon(now);
         let times = (self.runner.service_time(now), self.deadline_of(now, &request));
