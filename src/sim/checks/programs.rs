@@ -70,7 +70,8 @@ impl Programs {
         let encoded = view.finish();
         self.checked += 1;
         // The number of subscribers is not in the log.
-        let publishes = effects.iter().any(|effect| matches!(effect, Effect::Publish { .. }));
+        let publishes =
+            effects.iter().any(|effect| matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. }));
         if (outcomes == logged || publishes) && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
             return Ok(());
         }
