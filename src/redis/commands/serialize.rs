@@ -87,7 +87,10 @@ fn read(cx: &mut Context<'_>, payload: &[u8]) -> Result<Content, Error> {
     let mut source = source.ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
     let content = source.byte().and_then(|tag| rdb::read_value(&mut source, tag));
     cx.spend(source.steps())?;
-    let content = content.map_err(|_| error::fixed("ERR Bad data format"))?;
+    let content = match content {
+        Err(why) if why == rdb::INLINE_TEMPLATE => Err(why),
+        content => content.map_err(|_| error::fixed("ERR Bad data format"))?,
+    };
     content.map_err(|why| Error::new(format!("ERR nothing was done: {why}")))
 }
 

@@ -15,7 +15,7 @@ mod write;
 
 pub use source::{Source, damaged};
 pub use values::{read_template, read_value, skip_module_data};
-pub(crate) use write::payload;
+pub(crate) use {values::INLINE_TEMPLATE, write::payload};
 
 use crc::{CRC_64_REDIS, Crc};
 

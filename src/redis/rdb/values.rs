@@ -43,6 +43,10 @@ enum Encoding {
     Stream { version: u8 },
 }
 
+/// The error for a hash in the form that DUMP gives to one with a template.
+pub(crate) const INLINE_TEMPLATE: &str = "the hash carries its own template of Redis 8.10, which Synod cannot read; \
+    copy it with HGETALL and HSET, or import a file that SAVE has written";
+
 /// Reads a value with this tag. The inner error says why Synod cannot store it; the source is then at its end.
 pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
     let content = match tag {
@@ -51,6 +55,7 @@ pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<
         6 => return Err(MODULE.into()), // only the module knows where it ends
         7 => skip_module_data(source).map(|()| Err(MODULE.into()))?,
         28 => skip_array(source).map(|()| Err("the value is an array, a type that Synod does not have".into()))?,
+        29 | 31 => return Err(INLINE_TEMPLATE.into()),
         _ => read_collection(source, tag)?,
     };
     Ok(match (source.take_unsupported(), content) {

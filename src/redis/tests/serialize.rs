@@ -87,3 +87,11 @@ fn a_small_payload_cannot_stand_for_unlimited_work() {
     let reply = restore(&mut store, "RESTORE k 0", &sealed(b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff"), &[]);
     assert_eq!((&*reply, &*store.ask("EXISTS k")), ("-ERR Bad data format", ":0"));
 }
+
+#[test]
+fn a_hash_that_carries_its_template_is_refused_with_the_cause() {
+    for tag in [29, 31] {
+        let reply = restore(&mut Store::default(), "RESTORE k 0", &sealed(&[tag, 0]), &[]);
+        assert!(reply.starts_with("-ERR nothing was done: the hash carries its own template"), "{reply}");
+    }
+}
