@@ -49,12 +49,10 @@ pub struct KeyCursors {
 impl Cursor {
     /// The name at which the page begins, if this is the key of the cursor.
     pub fn start_at(self, name: &[u8]) -> Option<Bytes> {
-        let hash = hash(name);
-        if self == Cursor::of(self.lane(), hash) {
+        if self == Cursor::of(self.lane(), hash(name)) {
             return Some(Bytes::copy_from_slice(name));
         }
-        // Releases up to 0.4.0 give 53 bits of the hash of the page's last key.
-        (self.0 == (hash >> 1) % (1 << 53)).then(|| next_key(name))
+        (self.0 == cursor_after(name)).then(|| next_key(name))
     }
 
     fn of(lane: u64, hash: u64) -> Cursor {
@@ -99,6 +97,11 @@ impl KeyCursors {
             }
         }
     }
+}
+
+/// The cursor that releases up to 0.4.0 give for a page with this last key.
+pub fn cursor_after(name: &[u8]) -> u64 {
+    ((hash(name) >> 1) % (1 << 53)).max(1)
 }
 
 fn slot(lane: u64, prefix: &[u8]) -> u32 {
