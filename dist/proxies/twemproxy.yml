@@ -8,7 +8,7 @@ synod:
   distribution: ketama
   # With true, writes go to the wrong cluster during a failover, and are lost afterwards.
   auto_eject_hosts: false
-  # In milliseconds. Keep it above the nodes' --redis-timeout.
+  # In milliseconds. This suits the nodes' default --redis-timeout of 1500ms. If you raise that, use it plus 2500.
   timeout: 4000
   servers:
     - 127.0.0.1:6381:1 a
