@@ -126,6 +126,7 @@ fn clients_are_listed_unblocked_and_killed_at_other_nodes() {
 
     let watching = ask(&mut cluster, other, &format!("WATCH k | MULTI | CLIENT KILL ID {id} | EXEC"));
     assert!(watching.ends_with("send it on its own"), "{watching}");
+    assert!(ask(&mut cluster, other, &format!("MULTI | CLIENT KILL ID {id} | NOSUCH | EXEC")).contains("EXECABORT"));
     ask(&mut cluster, other, "CLIENT KILL TYPE normal");
     assert!(cluster.is_open(worker));
     assert_eq!(ask(&mut cluster, other, &format!("CLIENT KILL ID {id} | CLIENT KILL ID {id}")), ":1 :0");
@@ -144,6 +145,37 @@ fn a_list_that_would_lack_a_busy_node_is_an_error() {
         cluster.run_for(SECOND);
         assert!(!ask(&mut cluster, other, command).starts_with('-'), "{command}");
     }
+}
+
+#[test]
+fn a_client_of_a_node_that_is_cut_off_is_not_reported_as_gone() {
+    let (mut cluster, [_, one, other]) = healthy(3, 6);
+    let id = ask(&mut cluster, one, "CLIENT ID").replace(':', "");
+    cluster.cut(one, other);
+    cluster.cut(other, one);
+    cluster.run_for(AFTER_LEASE);
+    let lines = format!("CLIENT KILL ID {id} | CLIENT UNBLOCK {id}");
+    assert_eq!(ask(&mut cluster, other, &lines).matches("-TRYAGAIN").count(), 2);
+    cluster.heal();
+    cluster.kill(one);
+    cluster.run_for(5 * SECOND);
+    assert_eq!(ask(&mut cluster, other, &lines), ":0 :0");
+}
+
+#[test]
+fn beside_a_full_table_other_subscribers_are_counted() {
+    let (mut cluster, [leader, one, other]) = healthy(3, 7);
+    let many = cluster.connect(leader, Port::Redis);
+    for group in 0..80 {
+        let names: Vec<String> = (0..10).map(|number| format!("{:04096}", 10 * group + number)).collect();
+        talk(&mut cluster, many, &format!("SUBSCRIBE {}", names.join(" "))).unwrap();
+    }
+    for node in [leader, one] {
+        subscribe(&mut cluster, node, "SUBSCRIBE a").unwrap();
+    }
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :2");
+    cluster.pause(one, 5 * SECOND);
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBSUB CHANNELS a"), "*2 $1 a :2 *1 $1 a");
 }
 
 /// Brings a fault, and returns how long it should last.

@@ -26,6 +26,7 @@ pub struct SubscriberCounts(Rc<RefCell<Counts>>);
 struct Counts {
     by_kind: [BTreeMap<Bytes, usize>; 3],
     is_partial: bool,
+    has_unknown_node: bool,
     wants_new_keys: bool,
 }
 
@@ -44,12 +45,24 @@ impl SubscriberCounts {
         self.0.borrow_mut().is_partial = is_partial;
     }
 
-    /// Fails if a node has subscribers that are not counted here.
+    /// Sets whether a node may have subscribers from before this one started, and has not reported them yet.
+    pub fn set_unknown_node(&self, has_unknown_node: bool) {
+        self.0.borrow_mut().has_unknown_node = has_unknown_node;
+    }
+
+    /// Fails if a node may have subscribers that are not counted here.
     pub(crate) fn check_complete(&self) -> Result<(), Error> {
         const PARTIAL: Error = error::fixed(
-            "ERR a node has more than 3 MiB of channel names, which scripts cannot count: call PUBSUB directly",
+            "ERR a node has over 2.5 MiB of channel names, which scripts cannot count: call PUBSUB directly",
         );
-        if self.0.borrow().is_partial { Err(PARTIAL) } else { Ok(()) }
+        const UNKNOWN: Error = error::fixed(
+            "ERR the node that runs this script has just started, and does not know all subscribers yet: try again",
+        );
+        match *self.0.borrow() {
+            Counts { is_partial: true, .. } => Err(PARTIAL),
+            Counts { has_unknown_node: true, .. } => Err(UNKNOWN),
+            _ => Ok(()),
+        }
     }
 
     /// Sets whether `notify-keyspace-events` has the event `new`.

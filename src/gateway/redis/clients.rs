@@ -93,6 +93,18 @@ impl ClientQuestion {
         Some(ClientQuestion { user: Some(user.to_string()).filter(|user| !user.is_empty()), action })
     }
 
+    /// Whether it has the id of a client of this node.
+    pub(super) fn names(&self, node: u16) -> bool {
+        let is_there = |id: &u64| id / IDS_PER_NODE == u64::from(node);
+        match &self.action {
+            Action::List(after) => after.iter().any(is_there),
+            Action::Kill(filter) => {
+                filter.fields.iter().filter_map(|field| field.strip_prefix("id=")?.parse().ok()).any(|id| is_there(&id))
+            }
+            Action::Unblock { id, .. } => is_there(id),
+        }
+    }
+
     /// The clients that it concerns.
     pub(super) fn select(&self, mut clients: Vec<ClientInfo>) -> Vec<ClientInfo> {
         clients.retain(|client| self.user.as_ref().is_none_or(|user| *user == client.user));

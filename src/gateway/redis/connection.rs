@@ -4,7 +4,7 @@
 use crate::access::Users;
 use crate::budget::Pressure;
 use crate::client::Client;
-use crate::cluster::collector::{Answer, NO_ANSWER, Purpose};
+use crate::cluster::collector::{Answer, CONNECTION_LOST, NO_ANSWER, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::{Action, Node};
 use crate::kept_replies::Occasion;
@@ -12,7 +12,7 @@ use crate::limits::{
     FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX,
 };
 use crate::local_client::{LocalClient, Next, Task};
-use crate::redis::count_exchange::{Link, Peers};
+use crate::redis::count_exchange::{Exchange, Link, Peers};
 use crate::redis::questions::{self, Question};
 use crate::redis::sentinel::{Sentinel, Switch, View};
 use crate::redis::session::{self, Ask, ClientInfo, Facts};
@@ -142,7 +142,9 @@ impl RedisSession {
 
     fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
         let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
-        let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
+        let exchange = &context.shared.redis.shared.subscribers.exchange;
+        let is_asked = |id: &NodeId| !question.counts_subscribers() || exchange.must_ask(*id);
+        let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).filter(is_asked).collect();
         let line = question.line();
         let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
         let timeout = context.shared.redis.shared.timeout() / divisor;
@@ -199,12 +201,9 @@ impl Session for RedisSession {
         self.wake(context, |session, context| session.follow(context, next));
     }
 
-    fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
-        let content = |(node, answer): (NodeId, Answer)| match answer {
-            Ok(answer) => Some(answer),
-            Err(reason) => reason.starts_with(NO_ANSWER).then(|| questions::silence(node)),
-        };
-        let answers: Vec<Bytes> = answers.into_iter().filter_map(content).collect();
+    fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        let Some(question) = self.commands.open_question() else { return };
+        let answers = complete(question, answers, &context.shared.redis.shared.subscribers.exchange, node);
         self.wake(context, |session, context| {
             run(context, |_, _, inner| session.commands.on_answers(Some(&answers), inner));
             None
@@ -318,6 +317,29 @@ impl Session for SentinelSession {
     fn describe(&self, now: Time, user: &str) -> Option<ClientInfo> {
         Some(self.0.session().client_info(now, user))
     }
+}
+
+/// The answers of the peers, with a copy of subscriber counts or a [`questions::silence`] in place of those that are missing.
+fn complete(
+    question: &Question,
+    answers: BTreeMap<NodeId, Answer>,
+    exchange: &Exchange,
+    node: &Node<'_>,
+) -> Vec<Bytes> {
+    let copies =
+        exchange.copies().filter(|(id, _)| question.counts_subscribers() && !matches!(answers.get(id), Some(Ok(_))));
+    let mut all: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
+    let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
+    let is_missed = |id: NodeId, reason: &str| match question {
+        _ if reason.starts_with(NO_ANSWER) => true,
+        Question::Clients(question) => reason == CONNECTION_LOST || question.names(id.0) && is_cut_off(id),
+        _ => question.counts_subscribers() && exchange.is_partial(id),
+    };
+    all.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
+        Ok(answer) => Some(answer),
+        Err(reason) => is_missed(id, &reason).then(|| questions::silence(id)),
+    }));
+    all
 }
 
 /// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.

@@ -1,13 +1,14 @@
 //! How nodes keep each other informed of their numbers of subscribers, with SUBSCRIBERS frames.
 //!
-//! Every node has a copy of every table, so commands count without asking. Without subscribers and PUBSUB, no frame is sent.
+//! Every node has a copy of every table, so commands count without asking. A node asks for them when it starts.
+//! After that, no frame is sent without subscribers and PUBSUB.
 //! Frames may be lost, repeated and reordered. Invariants:
 //! * `subscription-is-counted`: A subscription is confirmed only after the leader and a majority count it. Any other peer is
 //!   awaited too, unless it has stopped answering.
 //! * `silent-subscribers-count`: A node drops a silent peer's copy only after that peer's lease. A node closes its
 //!   subscribers when the leader and a majority have answered no report that it sent within its lease.
 //! * `counts-are-complete`: PUBSUB first hears from all peers, or from a majority of which none has a newer copy of a silent
-//!   node's table. Otherwise it fails.
+//!   node's table, or may have lost one in a restart. Otherwise it fails.
 //!
 //! Not here: the tables (`count_table`), and the commands that wait (`session::pubsub`, `session::peers`).
 
@@ -38,7 +39,7 @@ pub(super) enum Link {
     /// Not at all, but it may be running.
     #[default]
     Down,
-    /// No process listens at its address, so it has no subscribers.
+    /// Its address refuses connections. So it has no subscribers, unless another node still hears from it.
     Absent,
 }
 
@@ -79,6 +80,8 @@ struct Contact {
     run: u64,
     stamp: u64,
     copy: CopiedTable,
+    /// This node may have confirmed subscriptions of the peer before its own start, and has not learned of them again.
+    is_unknown: bool,
     expires_at: Time,
     has_gap: bool,
     is_owed_answer: bool,
@@ -103,7 +106,7 @@ struct Contact {
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     /// Differs for every start.
-    pub(crate) run: u64,
+    run: u64,
     /// As of the last step.
     pub(super) peers: Peers,
     /// The reports to send, with their connections. The owner takes them out.
@@ -133,7 +136,16 @@ pub(super) struct Stepped {
     pub(super) has_lost_lease: bool,
 }
 
+/// Stands among the copies of a report for a node that [is unknown](Contact::is_unknown) to the sender. No run is 0.
+fn unknown(node: NodeId) -> TableVersion {
+    TableVersion { node, run: 0, version: 0 }
+}
+
 impl Contact {
+    fn new() -> Contact {
+        Contact { is_unknown: true, ..Contact::default() }
+    }
+
     fn is_late(&self, now: Time) -> bool {
         self.unanswered_since.is_some_and(|since| now.since(since) >= RENEW_EVERY)
     }
@@ -154,6 +166,25 @@ impl Exchange {
     pub(super) fn set(&mut self, topic: &Topic, count: usize) {
         self.table.set(topic, u32::try_from(count).unwrap_or(u32::MAX), &self.totals);
         self.step_at = Some(Time::ZERO);
+    }
+
+    /// Lets a name that was just set use the reserve of the table.
+    pub(super) fn prefer(&mut self, topic: &Topic) {
+        self.table.prefer(topic, &self.totals);
+    }
+
+    /// Whether a peer has subscribers that its copy lacks.
+    pub(super) fn is_partial(&self, node: NodeId) -> bool {
+        self.contacts.get(&node).is_some_and(|contact| contact.copy.is_partial)
+    }
+
+    /// Whether a peer can be counted only by asking it.
+    pub(super) fn must_ask(&self, node: NodeId) -> bool {
+        self.is_partial(node) || self.peers.links.get(&node) == Some(&Link::Older)
+    }
+
+    pub(super) fn copies(&self) -> impl Iterator<Item = (NodeId, &CopiedTable)> {
+        self.contacts.iter().map(|(node, contact)| (*node, &contact.copy))
     }
 
     /// Changes with every [`Exchange::set`].
@@ -190,6 +221,11 @@ impl Exchange {
 
 /// What peers and time do.
 impl Exchange {
+    /// Begins a run, which is not 0. Unless it `asks_peers` for their tables at once, it does so when it first needs them.
+    pub(crate) fn start(&mut self, run: u64, asks_peers: bool) {
+        (self.run, self.step_at) = (run, asks_peers.then_some(Time::ZERO));
+    }
+
     pub(super) fn deadline(&self) -> Option<Time> {
         self.step_at
     }
@@ -200,7 +236,7 @@ impl Exchange {
     }
 
     pub(crate) fn on_report(&mut self, from: NodeId, report: SubscriberReport, now: Time) {
-        let contact = self.contacts.entry(from).or_default();
+        let contact = self.contacts.entry(from).or_insert_with(Contact::new);
         if contact.run != report.run {
             contact.copy.clear(&self.totals);
             (contact.run, contact.held) = (report.run, 0);
@@ -216,6 +252,7 @@ impl Exchange {
                 contact.copy.clear(&self.totals);
             }
             contact.copy.update(report.counts, &self.totals);
+            contact.is_unknown = false;
             (contact.copy.version, contact.copy.is_partial) = (report.version, report.is_partial);
         }
         if report.heard_run == self.run && report.heard_stamp <= self.stamp {
@@ -240,7 +277,9 @@ impl Exchange {
     pub(super) fn step(&mut self, now: Time, timeout: Duration) -> Stepped {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
-        self.update_contacts(now);
+        // The clock begins at the start. A lease that this node renewed before then has ended by this time.
+        let is_young = now.since(Time::ZERO) < lease + lease / 8;
+        self.update_contacts(now, is_young);
         let has_lost_lease = self.renew_lease(now, lease);
         let verdict = |(connection, (wait, since)): (&u64, &(Wait, Time))| {
             let verdict = match *wait {
@@ -262,7 +301,8 @@ impl Exchange {
         self.waits.retain(|connection, _| !verdicts.contains_key(connection));
         self.send(now, lease);
         let has_copies = self.contacts.values().any(|contact| !contact.copy.is_empty());
-        let is_active = has_copies || now < self.copies_expire_at || !self.waits.is_empty();
+        let is_learning = self.has_unknown_peers() || is_young && self.contacts.len() + 1 < self.peers.voters.len();
+        let is_active = has_copies || is_learning || now < self.copies_expire_at || !self.waits.is_empty();
         self.step_at = is_active.then(|| now + RETRY_EVERY);
         let decided = verdicts.keys().copied().collect();
         self.verdicts.extend(verdicts);
@@ -273,21 +313,28 @@ impl Exchange {
         self.contacts.values().any(|contact| contact.copy.is_partial)
     }
 
+    fn has_unknown_peers(&self) -> bool {
+        self.contacts.values().any(|contact| contact.is_unknown)
+    }
+
     /// Notes new links, and drops the copies whose subscribers must be gone.
-    fn update_contacts(&mut self, now: Time) {
-        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_default());
+    fn update_contacts(&mut self, now: Time, is_young: bool) {
+        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_insert_with(Contact::new));
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
                 (contact.asked, contact.unanswered_since) = (None, None);
             }
-            let is_gone = now >= contact.expires_at || matches!(contact.link, Link::Absent | Link::Older);
+            let has_no_table = matches!(contact.link, Link::Absent | Link::Older);
+            contact.is_unknown &= is_young && !has_no_table;
+            let is_gone = now >= contact.expires_at || has_no_table;
             if is_gone && !contact.copy.is_empty() {
                 contact.copy.clear(&self.totals);
             }
             link.is_some() || !contact.copy.is_empty()
         });
         self.totals.set_partial(self.has_partial_copies());
+        self.totals.set_unknown_node(self.has_unknown_peers());
     }
 
     /// The highest value that a majority of the voters has reached. This node and older builds have reached any.
@@ -333,17 +380,23 @@ impl Exchange {
 
     /// A node that may have subscribers which were confirmed before `stamp`, and are not in the totals.
     fn missing_node(&self, stamp: u64, since: Time, now: Time) -> Option<NodeId> {
-        let has_majority = self.at_majority(|contact| contact.current) >= stamp;
         let is_missing = |(node, contact): &(&NodeId, &Contact)| {
             let heard = self.contacts.values().filter(|other| other.current >= stamp);
-            let mut copies = heard.flat_map(|other| &other.copies).filter(|copy| copy.node == **node);
+            let mut copies = heard.flat_map(|other| &other.copies).filter(|copy| copy.node == **node && copy.run != 0);
             match contact.link {
                 _ if contact.current >= stamp => false,
                 Link::Older => false,
-                // It may have started again since the last dial.
-                Link::Absent => copies.any(|copy| copy.run != contact.run),
+                // It may have started again since the last dial, or a firewall may refuse only this node.
+                Link::Absent => copies.next().is_some(),
                 Link::Open(_) | Link::Down => {
                     let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
+                    let vouched =
+                        |other: &Contact| if other.copies.contains(&unknown(**node)) { 0 } else { other.current };
+                    let vouches = |voter: &&NodeId| match **voter == self.peers.own {
+                        true => !contact.is_unknown,
+                        false => self.at(**voter, vouched) >= stamp,
+                    };
+                    let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
                     contact.is_awaited(since, now) || !has_majority || copies.any(is_newer)
                 }
             }
@@ -354,13 +407,15 @@ impl Exchange {
     fn send(&mut self, now: Time, lease: Duration) {
         let stamp_of = |(wait, _): &(Wait, Time)| if let Wait::Current { stamp } = wait { Some(*stamp) } else { None };
         let (wanted_stamp, version) = (self.waits.values().filter_map(stamp_of).max(), self.table.version);
-        let has_rows = |(_, contact): &(&NodeId, &Contact)| !contact.copy.is_empty();
-        let copies = self.contacts.iter().filter(has_rows).map(|(node, contact)| contact.version(*node));
-        let copies: Vec<TableVersion> = copies.collect();
+        let copy = |(node, contact): (&NodeId, &Contact)| match contact.is_unknown {
+            true => Some(unknown(*node)),
+            false => (!contact.copy.is_empty()).then(|| contact.version(*node)),
+        };
+        let copies: Vec<TableVersion> = self.contacts.iter().filter_map(copy).collect();
         for contact in self.contacts.values_mut() {
             let Link::Open(connection) = contact.link else { continue };
             let is_behind = contact.held < version && (now < self.copies_expire_at || !self.waits.is_empty());
-            let is_needed = is_behind || wanted_stamp.is_some();
+            let is_needed = is_behind || contact.is_unknown || wanted_stamp.is_some();
             let is_time = |(at, stamp): (Time, u64)| match contact.is_late(now) || !is_needed {
                 true => now.since(at) >= RENEW_EVERY,
                 false => contact.sent < version || Some(stamp) < wanted_stamp || now.since(at) >= RETRY_EVERY,

@@ -11,6 +11,8 @@ use synod_redis::subscribers::{Kind, SubscriberCounts};
 
 /// Maximum size of a table, which fits into one frame. Peers learn only that there are further names.
 const TABLE_BYTES_MAX: usize = 3 << 20;
+/// The part of it that is kept for connections with few subscriptions, so that one with many cannot crowd them out.
+const RESERVE_BYTES: usize = 512 << 10;
 /// Maximum size of the remembered changes. A peer that is further behind gets the whole table.
 const RECENT_BYTES_MAX: usize = 1 << 20;
 /// The size of a row in addition to its name.
@@ -29,7 +31,7 @@ struct Rows {
 #[derive(Debug, Default)]
 pub(super) struct OwnTable {
     listed: Rows,
-    /// The names that did not fit when they got their first subscriber.
+    /// The names that do not fit.
     unlisted: Rows,
     /// The number of changes since the start.
     pub(super) version: u64,
@@ -76,8 +78,33 @@ impl OwnTable {
     }
 
     pub(super) fn set(&mut self, topic: &Topic, count: u32, totals: &SubscriberCounts) {
-        let is_listed = !self.unlisted.counts.contains_key(topic) && self.listed.has_room_for(topic, TABLE_BYTES_MAX);
+        let bytes_max = TABLE_BYTES_MAX - RESERVE_BYTES;
+        let is_listed = !self.unlisted.counts.contains_key(topic) && self.listed.has_room_for(topic, bytes_max);
         if is_listed { &mut self.listed } else { &mut self.unlisted }.set(topic, count, totals);
+        self.note_change(topic);
+        while let Some(first) = self.unlisted.counts.keys().next().cloned()
+            && self.promote(&first, bytes_max, totals)
+        {}
+    }
+
+    /// Lists a name in the reserve, if it has found no other room.
+    pub(super) fn prefer(&mut self, topic: &Topic, totals: &SubscriberCounts) {
+        self.promote(topic, TABLE_BYTES_MAX, totals);
+    }
+
+    /// Returns whether the name was unlisted, and has found room.
+    fn promote(&mut self, topic: &Topic, bytes_max: usize, totals: &SubscriberCounts) -> bool {
+        let Some(&count) = self.unlisted.counts.get(topic).filter(|_| self.listed.has_room_for(topic, bytes_max))
+        else {
+            return false;
+        };
+        self.unlisted.set(topic, 0, totals);
+        self.listed.set(topic, count, totals);
+        self.note_change(topic);
+        true
+    }
+
+    fn note_change(&mut self, topic: &Topic) {
         self.version += 1;
         self.recent.push_back(topic.clone());
         self.recent_bytes += bytes_of(topic);
@@ -104,6 +131,10 @@ impl OwnTable {
 impl CopiedTable {
     pub(super) fn is_empty(&self) -> bool {
         self.rows.counts.is_empty() && !self.is_partial
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = (&Topic, &u32)> {
+        self.rows.counts.iter()
     }
 
     pub(super) fn clear(&mut self, totals: &SubscriberCounts) {

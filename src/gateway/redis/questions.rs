@@ -6,6 +6,7 @@
 
 use super::claims::ClaimList;
 use super::clients::{Action, ClientQuestion};
+use super::count_table::CopiedTable;
 use super::notifications::Flags;
 use super::scripts::Scripts;
 use super::slow_log::SlowLogCommand;
@@ -13,7 +14,7 @@ use super::subscribers::Subscribers;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::NodeId;
 use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
@@ -24,7 +25,7 @@ use synod_redis::subscribers::Kind;
 /// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
 
-/// The beginning of what stands for the answer of a peer that is connected, and has not answered in time.
+/// The beginning of a [`silence`].
 const SILENT: &str = "-silent ";
 
 /// Maximum number of comparisons of bytes with which a node matches its channels against a pattern: some 50 ms.
@@ -104,6 +105,27 @@ impl Question {
         )
     }
 
+    /// Whether it is that of PUBSUB.
+    pub(super) fn counts_subscribers(&self) -> bool {
+        use Question::{Channels, Patterns, ShardChannels, ShardSubscribers, Subscribers};
+        matches!(self, Channels(_) | Subscribers(_) | Patterns | ShardChannels(_) | ShardSubscribers(_))
+    }
+
+    /// The answer of a peer, from the copy of its table.
+    pub(super) fn answer_from(&self, copy: &CopiedTable) -> Bytes {
+        let rows = copy.rows().filter(|(topic, _)| topic.kind == self.kind());
+        let rows = rows.map(|(topic, count)| (topic.name.clone(), *count as usize));
+        let counts = match self {
+            Question::Channels(pattern) | Question::ShardChannels(pattern) => matching(pattern, rows),
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                let names = BTreeSet::from_iter(names);
+                Some(rows.filter(|(name, _)| names.contains(name)).collect())
+            }
+            _ => Some(rows.collect()),
+        };
+        counts.map_or(TOO_LONG.into(), |counts| format!("+{}", lines(counts)).into())
+    }
+
     /// The kind of the subscriptions that it counts, if it counts any.
     fn kind(&self) -> Kind {
         match self {
@@ -149,9 +171,7 @@ impl Question {
                 let Some(counts) = self.own_counts(subscribers) else {
                     return TOO_LONG.into();
                 };
-                for (name, count) in counts {
-                    answer.extend_from_slice(format!("{} {count}\n", BASE64.encode(name)).as_bytes());
-                }
+                answer.extend_from_slice(lines(counts).as_bytes());
             }
         }
         if answer.len() > DEBUG_REPLY_BYTES_MAX { TOO_LONG.into() } else { answer.into() }
@@ -206,6 +226,10 @@ impl Question {
     }
 }
 
+fn lines(counts: BTreeMap<Bytes, usize>) -> String {
+    counts.into_iter().map(|(name, count)| BASE64.encode(name) + &format!(" {count}\n")).collect()
+}
+
 /// The rows whose names match. `None`: that takes too long.
 fn matching(pattern: &[u8], rows: impl Iterator<Item = (Bytes, usize)>) -> Option<BTreeMap<Bytes, usize>> {
     let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
@@ -218,7 +242,7 @@ fn matching(pattern: &[u8], rows: impl Iterator<Item = (Bytes, usize)>) -> Optio
     Some(matching)
 }
 
-/// What stands for the answer of a peer that is connected, and has not answered in time.
+/// What stands for a missing answer without which the reply would be wrong.
 pub(crate) fn silence(node: NodeId) -> Bytes {
     format!("{SILENT}{}", node.0).into()
 }

@@ -35,7 +35,7 @@ pub struct SubscriberReport {
     pub base: u64,
     /// The version of the sender's table.
     pub version: u64,
-    /// The sender's copies that have subscribers.
+    /// The sender's copies that have subscribers. Run 0: it has not learned that table since its recent start.
     pub copies: Vec<TableVersion>,
     /// The current counts.
     pub counts: Vec<SubscriberCount>,

@@ -55,6 +55,11 @@ impl Network {
         }
     }
 
+    fn link(&mut self, one: u16, other: u16, link: Link) {
+        self.nodes[usize::from(one)].peers.links.insert(NodeId(other), link);
+        self.nodes[usize::from(other)].peers.links.insert(NodeId(one), link);
+    }
+
     fn verdict(&mut self, node: usize) -> Verdict {
         let verdict = (0..1_000).find_map(|_| {
             self.tick();
@@ -131,8 +136,40 @@ fn names_beyond_the_limit_of_a_table_are_not_counted_as_absent() {
     assert_eq!([&topics[0], &topics[799]].map(|topic| network.count(0, topic)), [2, 0]);
     assert_eq!(network.nodes[0].totals.receivers(Kind::Channel, &topics[799].name), 1);
     assert_eq!(network.ask(2), Verdict::AskPeers);
-    topics[1..].iter().for_each(|topic| network.nodes[1].set(topic, 0));
+    network.nodes[1].prefer(&topics[798]);
+    network.confirm(1);
+    assert_eq!(network.count(0, &topics[798]), 2);
+    topics[..799].iter().for_each(|topic| network.nodes[1].set(topic, 0));
     network.confirm(1);
     assert_eq!(network.ask(2), Verdict::Done);
-    assert_eq!(network.nodes[2].totals.names(Kind::Channel), [topics[0].name.clone()]);
+    assert_eq!(network.nodes[2].totals.names(Kind::Channel), [topics[799].name.clone()]);
+}
+
+#[test]
+fn a_node_that_refuses_only_this_one_is_not_taken_for_dead() {
+    let mut network = Network::new(1, 0);
+    network.link(1, 2, Link::Absent);
+    network.nodes[1].set(&channel("a"), 1);
+    network.confirm(1);
+    assert_eq!(network.ask(2), Verdict::Unreachable(NodeId(1)));
+    network.link(1, 0, Link::Absent);
+    assert_eq!(network.ask(2), Verdict::Done);
+}
+
+#[test]
+fn a_node_that_has_just_started_vouches_for_no_silent_peer() {
+    for reader in [0, 2] {
+        let mut network = Network::new(1, 0);
+        assert_eq!(network.ask(2), Verdict::Done);
+        network.link(1, 2, Link::Down);
+        network.nodes[1].set(&channel("a"), 1);
+        network.confirm(1);
+        // Node 1 pauses, and the only other node that knows its subscriber starts again.
+        (network.nodes[0], network.nodes[1].step_at) = (start(0, 2), None);
+        network.frames.clear();
+        network.link(1, 0, Link::Down);
+        assert_eq!(network.ask(reader), Verdict::Unreachable(NodeId(1)));
+        (0..1_125).for_each(|_| network.tick());
+        assert_eq!(network.ask(reader), Verdict::Done);
+    }
 }

@@ -246,6 +246,7 @@ impl Session {
         of_task
             + self.command_bytes()
             + self.pending.front().map_or(0, Pending::held_bytes)
+            + self.prepared.learned.as_ref().map_or(0, |learned| learned.held_bytes())
             + self.subscriptions.bytes()
             + self.tracking.as_ref().map_or(0, |tracking| tracking.bytes())
     }
@@ -259,8 +260,9 @@ impl Session {
             + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
     }
 
-    /// Ends every step that may change [`Session::command_bytes`].
+    /// Ends every step that may change [`Session::command_bytes`], or finish the request for which the peers were asked.
     fn count_commands(&mut self, shared: &mut Shared) {
+        self.prepared.learned.take_if(|_| self.ahead.is_none() && self.batch.is_empty());
         let bytes = self.command_bytes();
         shared.requests.update(&mut self.reservation, bytes);
     }

@@ -28,6 +28,10 @@ pub(super) struct Learned {
 }
 
 impl Learned {
+    pub(super) fn held_bytes(&self) -> usize {
+        self.answers.iter().flat_map(|(_, answers)| answers.iter().flatten()).map(Bytes::len).sum()
+    }
+
     fn find(&self, question: &Question) -> Option<&Option<Vec<Bytes>>> {
         self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answers)| answers)
     }
@@ -41,7 +45,7 @@ impl Session {
                 self.work_for(command, context)
             }
             (Item::Command(_, Command::Transaction(TransactionCommand::Exec)), Some(transaction)) => {
-                // A transaction that may not run must have no effect beforehand.
+                // A transaction that may not run must have no effect beforehand. A broken one has dropped its commands.
                 let is_conditional = !self.watched.is_empty() || self.has_failed_watch;
                 let mut works = transaction.local_commands().filter_map(|command| self.work_for(command, context));
                 works.find(|work| !(is_conditional && matches!(work, Work::Peers(question) if question.has_effect())))
@@ -62,6 +66,11 @@ impl Session {
         };
         let is_new = |learned: &Learned| learned.answers.len() < QUESTIONS_MAX && learned.find(&question).is_none();
         learned.is_none_or(is_new).then_some(Work::Peers(question))
+    }
+
+    /// The question whose answers the session waits for.
+    pub(in crate::redis) fn open_question(&self) -> Option<&Question> {
+        if let Work::Peers(question) = &self.work { Some(question) } else { None }
     }
 
     pub(super) fn learn(&mut self, question: Question, answers: Option<&[Bytes]>) {

@@ -15,6 +15,8 @@ use synod_redis::subscribers::Kind;
 
 /// Maximum memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
 const BYTES_MAX: usize = 32 << 20;
+/// The subscriptions within this much memory of a connection may use the reserve of the node's table of counts.
+const SHARE_BYTES: usize = 64 << 10;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
 /// Maximum bytes of a name or pattern.
@@ -81,6 +83,9 @@ impl Subscriptions {
         self.counts[topic.kind as usize] += 1;
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;
+        if self.bytes <= SHARE_BYTES {
+            context.shared.subscribers.exchange.prefer(&topic);
+        }
         self.all.insert(topic);
         Ok(())
     }

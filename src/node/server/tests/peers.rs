@@ -9,7 +9,7 @@ use synod_paxos::{Ballot, Message};
 use synod_proto::wire::Transfer;
 
 /// The features of a played peer. Regular reports would come between the frames that a test expects.
-const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS;
+const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS & !hello::FEATURE_SUBSCRIBERS;
 
 /// Starts node 1 of three. The test plays node 2 and listens at its address. Nothing listens at the address of node 3.
 fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
