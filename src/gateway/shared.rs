@@ -92,8 +92,7 @@ impl Shared {
         shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;
         shared.redis.shared.requests.buffer_bytes = Some(shared.config.buffer_bytes);
         shared.redis.facts.run_id = shared.random_id();
-        let has_redis_port = shared.config.redis_listen.is_some();
-        shared.redis.shared.subscribers.exchange.start(shared.redis.facts.run_id as u64 | 1, has_redis_port);
+        shared.redis.shared.subscribers.exchange.start(shared.redis.facts.run_id as u64 | 1);
         shared
     }
 

@@ -115,6 +115,8 @@ pub(crate) struct Exchange {
     pub(super) totals: SubscriberCounts,
     table: OwnTable,
     contacts: BTreeMap<NodeId, Contact>,
+    /// The time of the first step.
+    started_at: Option<Time>,
     /// That of the last step.
     stamp: u64,
     /// When the lease was last renewed; `None`: there are no subscribers.
@@ -142,7 +144,7 @@ fn unknown(node: NodeId) -> TableVersion {
 }
 
 impl Contact {
-    fn new() -> Contact {
+    fn unheard() -> Contact {
         Contact { is_unknown: true, ..Contact::default() }
     }
 
@@ -221,9 +223,9 @@ impl Exchange {
 
 /// What peers and time do.
 impl Exchange {
-    /// Begins a run, which is not 0. Unless it `asks_peers` for their tables at once, it does so when it first needs them.
-    pub(crate) fn start(&mut self, run: u64, asks_peers: bool) {
-        (self.run, self.step_at) = (run, asks_peers.then_some(Time::ZERO));
+    /// Begins a run, which is not 0. Its first step asks the peers for their tables.
+    pub(crate) fn start(&mut self, run: u64) {
+        (self.run, self.step_at) = (run, Some(Time::ZERO));
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -236,7 +238,7 @@ impl Exchange {
     }
 
     pub(crate) fn on_report(&mut self, from: NodeId, report: SubscriberReport, now: Time) {
-        let contact = self.contacts.entry(from).or_insert_with(Contact::new);
+        let contact = self.contacts.entry(from).or_insert_with(Contact::unheard);
         if contact.run != report.run {
             contact.copy.clear(&self.totals);
             (contact.run, contact.held) = (report.run, 0);
@@ -277,8 +279,8 @@ impl Exchange {
     pub(super) fn step(&mut self, now: Time, timeout: Duration) -> Stepped {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
-        // The clock begins at the start. A lease that this node renewed before then has ended by this time.
-        let is_young = now.since(Time::ZERO) < lease + lease / 8;
+        // After this time, any lease that this node renewed before its start has ended.
+        let is_young = now.since(*self.started_at.get_or_insert(now)) < lease + lease / 8;
         self.update_contacts(now, is_young);
         let has_lost_lease = self.renew_lease(now, lease);
         let verdict = |(connection, (wait, since)): (&u64, &(Wait, Time))| {
@@ -319,7 +321,7 @@ impl Exchange {
 
     /// Notes new links, and drops the copies whose subscribers must be gone.
     fn update_contacts(&mut self, now: Time, is_young: bool) {
-        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_insert_with(Contact::new));
+        self.peers.links.keys().for_each(|node| _ = self.contacts.entry(*node).or_insert_with(Contact::unheard));
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
