@@ -17,6 +17,8 @@ use synod_redis::subscribers::Kind;
 const BYTES_MAX: usize = 32 << 20;
 /// A connection may subscribe up to this many bytes even if others have filled the buffers.
 const SURE_BYTES: usize = 16 << 10;
+/// The subscriptions within this much memory of a connection may use the reserve of the node's table of counts.
+const SHARE_BYTES: usize = 64 << 10;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
 /// Maximum bytes of a name or pattern.
@@ -87,6 +89,9 @@ impl Subscriptions {
         self.counts[topic.kind as usize] += 1;
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;
+        if self.bytes <= SHARE_BYTES {
+            context.shared.subscribers.exchange.prefer(&topic);
+        }
         self.all.insert(topic);
         Ok(())
     }
