@@ -120,9 +120,13 @@ impl<'a> UnitKeys<'a> {
         self.pending(at).is_some_and(|pending| pending.undo.is_some())
     }
 
-    /// By how many bytes this unit has raised the usage.
+    /// By how many bytes this unit has raised the usage. A key that it leaves due counts, because it is stored until it expires.
     pub(super) fn growth(&self) -> u64 {
-        let after: u64 = self.overlay.journal.keys.iter().map(|changed| self.usage_at(changed.place)).sum();
+        let usage = |changed: &Changed| {
+            let (key, pending) = self.overlay.keys.at(changed.place);
+            pending.draft.as_ref().map_or(0, |draft| key_usage(key, draft.found(self.state.store().leases()).value))
+        };
+        let after: u64 = self.overlay.journal.keys.iter().map(usage).sum();
         after.saturating_sub(self.usage_before)
     }
 
