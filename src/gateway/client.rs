@@ -6,6 +6,7 @@ use crate::buffers::Buffers;
 use crate::in_flight::InFlight;
 use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, CLIENT_OUTPUT_LOW_BYTES, LINGER, TYPED_BYTES_MAX};
 use crate::port::Port;
+use crate::stalls::StalledInput;
 use crate::timers::Timer;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,8 +34,8 @@ pub(crate) struct Client {
     pub(crate) limits: Limits,
     /// Since when the socket may have had unread input, by the service clock. An overloaded node leaves clients unread for several turns.
     pub(crate) unread_since: Option<Time>,
-    /// The longest stall of the node through which a request may have waited that has not ended.
-    pub(crate) stall: Duration,
+    /// The stalls of the node through which a request may have waited that has not ended.
+    pub(crate) stalled: StalledInput,
     /// No input is processed for now.
     pub(crate) is_paused: bool,
     /// The client has closed its direction. Its requests still get their replies.
@@ -101,7 +102,7 @@ impl Client {
             in_flight: InFlight::default(),
             limits: Limits::TEXT,
             unread_since: None,
-            stall: Duration::ZERO,
+            stalled: StalledInput::default(),
             is_paused: false,
             has_input_ended: false,
             has_watched: false,
@@ -142,7 +143,9 @@ impl Client {
     pub(crate) fn on_readable(&mut self, service_time: Time, stall: Duration) {
         let is_late = !stall.is_zero() && !self.has_deadlines();
         self.unread_since.get_or_insert(if is_late { service_time - stall } else { service_time });
-        self.stall = self.stall.max(stall);
+        if is_late {
+            self.stalled.note(stall, self.buffers.received(), service_time);
+        }
     }
 
     pub(crate) fn unsent_bytes(&self) -> usize {

@@ -120,18 +120,24 @@ impl Context<'_> {
     }
 
     /// What remains of `timeout` for an operation whose request has no deadline of its own, and has `waited` to be read.
+    /// Only the first write of a request loses that time.
     ///
     /// # Errors
     /// The refusal of a write that its client may have given up (`given-up-write-runs-soon-or-never`).
     #[inline]
-    pub(crate) fn time_left(&self, op: &RequestOp, timeout: Duration, waited: Duration) -> Result<Duration, Outcome> {
+    pub(crate) fn time_left(
+        &self,
+        op: &RequestOp,
+        timeout: Duration,
+        waited: &mut Duration,
+    ) -> Result<Duration, Outcome> {
         if !op.has_effect() || op.read_only_txn().is_some() {
             return Ok(timeout);
         }
         // No poll has noticed a stall of the present turn.
-        let late = waited.max(self.client.stall).max(self.shared.stalls.of_input(self.service_time()));
+        let late = (*waited).max(self.client.stalled.longest()).max(self.shared.stalls.of_input(self.service_time()));
         if late < timeout {
-            return Ok(timeout - waited);
+            return Ok(timeout - std::mem::take(waited));
         }
         let detail = format!("this node stood still or was overloaded for {late:.1?}, and the write may be that old");
         Err(Outcome::NotDone { code: Code::Busy, retry_after_ms: 0, detail })

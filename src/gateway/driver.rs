@@ -9,6 +9,7 @@ use crate::limits::{READ_BUDGET_BYTES, USER_TIMEOUT};
 use crate::port::Port;
 use crate::reply_size::answer_bytes;
 use crate::session::{Session, Step};
+use crate::stalls::forget_stalls;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, busy_for};
@@ -17,9 +18,6 @@ use synod_proto::kv::{Answer, Done};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
-
-/// Longer input is not searched for anything but blank lines.
-const BLANK_BYTES_MAX: usize = 64;
 
 /// A session with its context.
 pub(crate) struct Driver<'a> {
@@ -266,9 +264,9 @@ impl Driver<'_> {
         }
         self.count_memory();
         let deadline = earliest(self.deadlines());
-        let Context { client, shared, .. } = &mut self.context;
+        let Context { client, shared, now, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
-        forget_stall(client, &**self.session);
+        forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
         let is_receiving = !client.is_paused && client.has_unfinished_request();
         shared.budget.note_receiving(client.id, is_receiving);
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
@@ -299,20 +297,6 @@ impl Driver<'_> {
         let port = client.port.filter(|_| client.limits.counts_while_lingering);
         self.context.answered.clear();
         self.enter(port);
-    }
-}
-
-/// A stall does not concern the requests that arrive after the client has had none.
-#[inline]
-pub(crate) fn forget_stall(client: &mut Client, session: &dyn Session) {
-    // Some HTTP clients send a blank line after each body, which stays in the input.
-    let is_blank = |input: &[u8]| input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
-    if !client.stall.is_zero()
-        && client.unread_since.is_none()
-        && is_blank(&client.buffers.input)
-        && !session.is_waiting(client)
-    {
-        client.stall = Duration::ZERO;
     }
 }
 

@@ -5,7 +5,7 @@ use crate::budget::{Budget, Held, Pressure};
 use crate::buffers::Buffers;
 use crate::client::{Client, State};
 use crate::config::Config;
-use crate::driver::{Driver, Lingering, forget_stall};
+use crate::driver::{Driver, Lingering};
 use crate::faults::Faults;
 use crate::first_line::Foreign;
 use crate::host::{Action, Node};
@@ -19,6 +19,7 @@ use crate::redis::connection::describe_clients;
 use crate::redis::questions::Question;
 use crate::session::Session;
 use crate::shared::Shared;
+use crate::stalls::forget_stalls;
 use crate::table::{Connection, Table};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -244,9 +245,10 @@ impl Gateway {
 
     /// The socket has unread input.
     pub fn on_readable(&mut self, id: u64, now: Time) {
-        if let Some(connection) = self.table.get_mut(id) {
+        if let Some(Connection { client, session }) = self.table.get_mut(id) {
             let service_time = self.shared.service_clock.read(now);
-            connection.client.on_readable(service_time, self.shared.stalls.of_input(service_time));
+            forget_stalls(client, &**session, || service_time);
+            client.on_readable(service_time, self.shared.stalls.of_input(service_time));
         }
     }
 
@@ -254,7 +256,7 @@ impl Gateway {
     pub fn on_accepted(&mut self, id: u64, now: Time) {
         if let Some(Connection { client, .. }) = self.table.get_mut(id) {
             let service_time = self.shared.service_clock.read(now);
-            let stall = client.port.map(|port| self.shared.stalls.of_connection(port, service_time));
+            let stall = client.port.map(|port| self.shared.stalls.on_accepted(port, service_time));
             client.on_readable(service_time, stall.unwrap_or_default());
         }
     }
@@ -299,7 +301,7 @@ impl Gateway {
             if client.is_silent() && !client.is_paused {
                 session.on_idle();
             }
-            forget_stall(client, &**session);
+            forget_stalls(client, &**session, || self.shared.service_clock.read(now));
         }
     }
 
@@ -360,7 +362,7 @@ impl Gateway {
         let Shared { stalls, service_clock, .. } = &mut self.shared;
         let stall = stalls.of_input(service_clock.read(now));
         if !stall.is_zero() {
-            self.table.on_stall(stall);
+            self.table.on_stall(stall, service_clock.read(now));
         }
         stalls.on_polled(began, service_clock, has_backlog);
     }

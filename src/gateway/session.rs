@@ -34,6 +34,11 @@ pub(crate) trait Session: Debug + Send {
     /// Whether the client still expects a reply.
     fn is_waiting(&self, client: &Client) -> bool;
 
+    /// Whether a session that is not waiting still has the last request that it took from the input, or is blocked by it.
+    fn holds_request(&self) -> bool {
+        false
+    }
+
     /// The last bytes for a connection that is refused.
     fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes;
 

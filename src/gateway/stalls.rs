@@ -5,15 +5,32 @@
 //! or from the end of the request before it. And after a stall as long as its timeout, every write is refused that may have
 //! waited through that stall. Times are those of the service clock, so announced pauses do not count.
 //!
-//! Not here: the stall that a client has met ([`Client`](crate::client::Client)), and the refusal
-//! ([`Context::time_left`](crate::context::Context::time_left)).
+//! A request has waited through a stall if its last byte has, so each connection knows up to which position its input is old.
+//!
+//! Not here: the refusal ([`Context::time_left`](crate::context::Context::time_left)).
 
+use crate::client::Client;
 use crate::config::Config;
 use crate::limits::{POLL_INTERVAL, STALL_AFTER};
 use crate::port::Port;
+use crate::session::Session;
+use std::collections::VecDeque;
 use std::time::Duration;
 use synod_engine::machine::ServiceClock;
 use synod_paxos::time::Time;
+
+/// The longest queue of connections that Linux keeps for a port by default.
+const ACCEPT_QUEUE_MAX: u64 = 4_097;
+/// The largest receive buffer that Linux gives a socket by default. Input beyond it has arrived after the stall.
+const SOCKET_BYTES_MAX: u64 = 32 << 20;
+/// So much input may have filled the window of its connection, and then the sender has held more back.
+const WINDOW_BYTES_MIN: u64 = 32 << 10;
+/// The time after a stall in which those bytes are expected. Later ones were delayed by the network.
+const HELD_BACK_TIME: Duration = Duration::from_secs(1);
+/// Maximum stalls that a connection tells apart.
+const STALLS_MAX: usize = 4;
+/// Longer input is not searched for anything but blank lines.
+const BLANK_BYTES_MAX: usize = 64;
 
 /// What the node knows of its sockets.
 #[derive(Debug)]
@@ -22,14 +39,38 @@ pub(crate) struct Stalls {
     is_on: bool,
     /// All input that arrived before this time has been reported. By the real clock and by the service clock.
     polled: Option<(Time, Time)>,
-    /// For each port, all connections that arrived before this time have been accepted.
-    accepted: [Option<Time>; Port::ALL.len()],
+    queues: [AcceptQueue; Port::ALL.len()],
+}
+
+/// What the node knows of the connections that wait at one port.
+#[derive(Debug, Default)]
+struct AcceptQueue {
+    /// All that arrived before this time have been accepted.
+    accepted_until: Option<Time>,
+    /// Number of accepted connections.
+    count: u64,
+    /// The later polls, which left a backlog, each with the count by which that backlog is gone.
+    backlogs: VecDeque<(Time, u64)>,
+}
+
+/// The stalls that the input of one connection has waited through. Each is later and shorter than the one before it.
+#[derive(Debug, Default)]
+pub(crate) struct StalledInput(Vec<Stall>);
+
+#[derive(Debug)]
+struct Stall {
+    length: Duration,
+    noticed_at: Time,
+    /// The position up to which the input had been read then.
+    from: u64,
+    /// The input behind this position has arrived after the stall.
+    until: u64,
 }
 
 impl Stalls {
     pub(crate) fn new(config: &Config) -> Stalls {
         let is_on = config.redis_listen.is_some() || config.api_listen.is_some();
-        Stalls { is_on, polled: None, accepted: Default::default() }
+        Stalls { is_on, polled: None, queues: Default::default() }
     }
 
     /// See [`Gateway::on_polled`](crate::Gateway::on_polled).
@@ -39,8 +80,17 @@ impl Stalls {
         }
         let at = clock.read(began);
         self.polled = Some((began, at));
-        for port in Port::ALL.into_iter().filter(|port| !has_backlog(*port)) {
-            self.accepted[port as usize] = Some(at);
+        for port in Port::ALL {
+            let queue = &mut self.queues[port as usize];
+            if has_backlog(port) {
+                let gone_by = queue.count + ACCEPT_QUEUE_MAX;
+                if queue.backlogs.back().is_none_or(|(_, last)| *last < gone_by) {
+                    queue.backlogs.push_back((at, gone_by));
+                }
+            } else {
+                queue.accepted_until = Some(at);
+                queue.backlogs.clear();
+            }
         }
     }
 
@@ -56,9 +106,70 @@ impl Stalls {
     }
 
     /// The same for a connection that is accepted now.
-    pub(crate) fn of_connection(&self, port: Port, service_time: Time) -> Duration {
-        overdue(self.accepted[port as usize], service_time)
+    pub(crate) fn on_accepted(&mut self, port: Port, service_time: Time) -> Duration {
+        let queue = &mut self.queues[port as usize];
+        if let Some(&(at, gone_by)) = queue.backlogs.front()
+            && gone_by <= queue.count
+        {
+            queue.accepted_until = Some(at);
+            queue.backlogs.pop_front();
+        }
+        queue.count += 1;
+        overdue(queue.accepted_until, service_time)
     }
+}
+
+impl StalledInput {
+    /// The node has noticed a stall, and has read the input up to the position `received`.
+    #[cold]
+    pub(crate) fn note(&mut self, length: Duration, received: u64, service_time: Time) {
+        let mut stall = Stall { length, noticed_at: service_time, from: received, until: received + SOCKET_BYTES_MAX };
+        while let Some(last) = self.0.last()
+            && (last.length <= stall.length || self.0.len() == STALLS_MAX)
+        {
+            (stall.length, stall.from) = (stall.length.max(last.length), last.from);
+            self.0.pop();
+        }
+        self.0.push(stall);
+    }
+
+    #[inline]
+    pub(crate) fn longest(&self) -> Duration {
+        self.0.first().map_or(Duration::ZERO, |stall| stall.length)
+    }
+}
+
+/// Forgets the stalls that no open request has waited through. Must not be called between new input and its processing.
+#[inline]
+pub(crate) fn forget_stalls(client: &mut Client, session: &dyn Session, service_time: impl FnOnce() -> Time) {
+    if !client.stalled.0.is_empty() {
+        forget_passed(client, session, service_time());
+    }
+}
+
+#[cold]
+fn forget_passed(client: &mut Client, session: &dyn Session, service_time: Time) {
+    let (received, input) = (client.buffers.received(), &client.buffers.input);
+    if client.unread_since.is_none() {
+        for stall in &mut client.stalled.0 {
+            if received - stall.from < WINDOW_BYTES_MIN || stall.noticed_at + HELD_BACK_TIME <= service_time {
+                stall.until = stall.until.min(received);
+            }
+        }
+    }
+    if session.is_waiting(client) {
+        return;
+    }
+    // Some HTTP clients send a blank line after each body, which stays in the input.
+    let is_blank = input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
+    let taken = received.saturating_sub(input.len() as u64);
+    // The earliest position at which the next request can end. Only a pause leaves whole requests in the input.
+    let end = match session.holds_request() {
+        true => taken,
+        false if client.is_paused && !is_blank => taken + 1,
+        false => received + 1,
+    };
+    client.stalled.0.retain(|stall| end <= stall.until);
 }
 
 #[inline]
@@ -68,8 +179,9 @@ fn overdue(known_at: Option<Time>, now: Time) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use super::{ACCEPT_QUEUE_MAX, SOCKET_BYTES_MAX, StalledInput};
     use crate::Port;
-    use crate::testing::Bench;
+    use crate::testing::{Bench, found};
     use std::time::Duration;
 
     const PUT: &[u8] = b"PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv\r\n";
@@ -84,6 +196,20 @@ mod tests {
 
     fn poll(bench: &mut Bench) {
         bench.gateway.on_polled(bench.now, bench.now, |_| false);
+    }
+
+    /// The node stands still for 9 s, and then finds input at the connection.
+    fn stall(bench: &mut Bench, id: u64) {
+        bench.now = bench.now + Duration::from_secs(9);
+        bench.gateway.on_readable(id, bench.now);
+        poll(bench);
+    }
+
+    fn run_for_2_s(bench: &mut Bench) {
+        for _ in 0..10 {
+            bench.now = bench.now + Duration::from_millis(200);
+            poll(bench);
+        }
     }
 
     /// Each leaves a tenth of its time for the reply, or 100 ms if that is less.
@@ -109,15 +235,98 @@ mod tests {
             [(Port::Redis, &b"SET k v\r\n"[..], "-TRYAGAIN "), (Port::Api, PUT, "HTTP/1.1 503 ")]
         {
             let (mut bench, id) = polled(port);
-            bench.now = bench.now + Duration::from_secs(9);
-            bench.gateway.on_readable(id, bench.now);
-            poll(&mut bench);
+            stall(&mut bench, id);
             bench.send(id, write);
             let text = bench.text(id);
             assert!(text.starts_with(refusal) && text.contains("stood still"), "{text}");
             assert!(bench.requests().is_empty());
             bench.send(id, write);
             assert_eq!(deadlines_ms(&mut bench).len(), 1, "{port:?}");
+        }
+    }
+
+    #[test]
+    fn the_last_command_of_a_pipeline_is_as_old_as_the_first() {
+        for write in ["BLPOP jobs 1", "BLMOVE a b LEFT LEFT 0"] {
+            let (mut bench, id) = polled(Port::Redis);
+            stall(&mut bench, id);
+            bench.send(id, format!("GET k\r\n{write}\r\n").as_bytes());
+            let [(read, _)] = bench.requests().try_into().unwrap();
+            bench.reply(read, found("v"));
+            let text = bench.text(id);
+            assert!(bench.requests().is_empty() && text.contains("stood still"), "{write}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_write_is_as_old_as_its_last_byte_unless_a_full_window_may_have_held_that_back() {
+        for port in [Port::Redis, Port::Api] {
+            for (bytes, is_later, runs) in [(1_000, false, true), (50_000, false, false), (50_000, true, true)] {
+                let (mut bench, id) = polled(port);
+                let head = match port {
+                    Port::Redis => format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", bytes + 1),
+                    _ => format!("PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", bytes + 1),
+                };
+                stall(&mut bench, id);
+                bench.send(id, (head + &"v".repeat(bytes)).as_bytes());
+                if is_later {
+                    run_for_2_s(&mut bench);
+                }
+                bench.send(id, b"v\r\n");
+                assert_eq!(bench.requests().len(), usize::from(runs), "{port:?} {bytes} {is_later}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_that_never_pauses_gets_past_a_stall() {
+        let (mut bench, id) = polled(Port::Redis);
+        stall(&mut bench, id);
+        bench.send(id, b"SET k old\r\nSET k ");
+        assert!(bench.requests().is_empty() && bench.text(id).contains("stood still"));
+        run_for_2_s(&mut bench);
+        bench.send(id, b"new\r\nSET k ");
+        assert_eq!(bench.requests().len(), 1);
+    }
+
+    #[test]
+    fn a_socket_that_is_never_empty_gets_past_a_stall() {
+        let (mut bench, id) = polled(Port::Redis);
+        let write = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n{}\r\n", "v".repeat(500_000));
+        stall(&mut bench, id);
+        let mut sent = 0;
+        while bench.requests().is_empty() {
+            assert!(sent < 2 * SOCKET_BYTES_MAX, "{}", bench.text(id));
+            bench.now = bench.now + Duration::from_millis(100);
+            poll(&mut bench);
+            bench.send_part(id, write.as_bytes());
+            sent += write.len() as u64;
+        }
+        assert!(sent > SOCKET_BYTES_MAX);
+    }
+
+    #[test]
+    fn short_stalls_do_not_prolong_a_long_one() {
+        let (mut stalled, now) = (StalledInput::default(), polled(Port::Redis).0.now);
+        for (received, ms) in (0..).zip([9_000, 50, 40, 30, 20, 10, 45]) {
+            stalled.note(Duration::from_millis(ms), received, now);
+        }
+        let ends = stalled.0.iter().map(|stall| (stall.length.as_millis(), stall.until - SOCKET_BYTES_MAX));
+        assert_eq!(Vec::from_iter(ends), [(9_000, 0), (50, 1), (45, 6)]);
+    }
+
+    #[test]
+    fn a_backlog_that_moves_is_no_stall() {
+        let (mut bench, _) = polled(Port::Redis);
+        let mut stalls = super::Stalls { is_on: true, polled: None, queues: Default::default() };
+        let clock = bench.machine.service_clock();
+        stalls.on_polled(bench.now, &clock, |_| false);
+        for _ in 0..100 {
+            bench.now = bench.now + Duration::from_millis(20);
+            for _ in 0..ACCEPT_QUEUE_MAX / 4 {
+                assert_eq!(stalls.on_accepted(Port::Redis, clock.read(bench.now)), Duration::ZERO);
+            }
+            stalls.on_polled(bench.now, &clock, |_| true);
         }
     }
 
@@ -146,7 +355,7 @@ mod tests {
                 poll(&mut bench);
             }
             bench.gateway.buffers(id).unwrap().append(b"SET k v\r\n");
-            bench.reply(read, crate::testing::found("v"));
+            bench.reply(read, found("v"));
             assert_eq!(deadlines_ms(&mut bench), if is_refused { vec![] } else { vec![1_400] });
         }
     }

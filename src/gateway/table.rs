@@ -2,10 +2,11 @@
 
 use crate::client::Client;
 use crate::context::{Context, OtherClients};
-use crate::driver::{Driver, forget_stall};
+use crate::driver::Driver;
 use crate::redis::session::ClientInfo;
 use crate::session::Session;
 use crate::shared::Shared;
+use crate::stalls::forget_stalls;
 use foldhash::fast::FixedState;
 use std::cell::Cell;
 use std::time::Duration;
@@ -76,10 +77,11 @@ impl Table {
     }
 
     /// The node has stood still for this long.
-    pub(crate) fn on_stall(&mut self, stall: Duration) {
+    pub(crate) fn on_stall(&mut self, stall: Duration, service_time: Time) {
         for connection in self.connections.iter_mut().flatten() {
-            connection.client.stall = connection.client.stall.max(stall);
-            forget_stall(&mut connection.client, &*connection.session);
+            let Connection { client, session } = &mut **connection;
+            client.stalled.note(stall, client.buffers.received(), service_time);
+            forget_stalls(client, &**session, || service_time);
         }
     }
 

@@ -75,6 +75,13 @@ impl Bench {
         self.serve(id);
     }
 
+    /// The same while the socket has more.
+    pub(crate) fn send_part(&mut self, id: u64, bytes: &[u8]) {
+        self.gateway.buffers(id).unwrap().append(bytes);
+        self.gateway.process(id, &Node { machine: &self.machine, host: &self.host }, self.now);
+        self.gateway.on_read(id, true, self.now);
+    }
+
     /// Reads the key `k`.
     pub(crate) fn get(&mut self, id: u64, port: Port) {
         match port {

@@ -29,8 +29,10 @@ pub struct Buffers {
     missing: usize,
     /// Since when a request has been incomplete, or has last made progress.
     unfinished_since: Option<Time>,
-    /// Bytes that have arrived since then.
-    progress_bytes: usize,
+    /// Bytes that had been received then.
+    unfinished_at: u64,
+    /// Bytes that were ever appended.
+    received: u64,
     /// Since when the socket has accepted none of the waiting output.
     stuck_since: Option<Time>,
 }
@@ -48,7 +50,12 @@ impl Buffers {
         self.is_large |= self.input.capacity() > self.kept_bytes;
         self.input.extend_from_slice(bytes);
         self.missing = self.missing.saturating_sub(bytes.len());
-        self.progress_bytes = self.progress_bytes.saturating_add(bytes.len());
+        self.received += bytes.len() as u64;
+    }
+
+    /// The position of the end of the input among all bytes of the connection.
+    pub(crate) fn received(&self) -> u64 {
+        self.received
     }
 
     /// Called when all complete requests were processed. `missing`: the rest of the next one, whose length was checked; 0
@@ -60,8 +67,8 @@ impl Buffers {
             if std::mem::take(&mut self.is_large) {
                 self.input = BytesMut::new();
             }
-        } else if self.unfinished_since.is_none() || self.progress_bytes >= FRAME_PROGRESS_BYTES {
-            (self.unfinished_since, self.progress_bytes) = (Some(now), 0);
+        } else if self.unfinished_since.is_none() || self.received - self.unfinished_at >= FRAME_PROGRESS_BYTES as u64 {
+            (self.unfinished_since, self.unfinished_at) = (Some(now), self.received);
         }
     }
 

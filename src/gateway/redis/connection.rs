@@ -66,7 +66,7 @@ impl RedisSession {
     fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
         while let Some(Ask::Cluster { op, timeout }) = ask {
             // A blocked command waits for as long as its connection is open.
-            let timeout = match context.time_left(&op, timeout, self.waited) {
+            let timeout = match context.time_left(&op, timeout, &mut self.waited) {
                 _ if self.commands.has_waited() => timeout,
                 Ok(left) => left,
                 Err(refusal) => {
@@ -188,6 +188,10 @@ impl Session for RedisSession {
 
     fn is_waiting(&self, _: &Client) -> bool {
         self.commands.is_waiting() && !self.commands.is_parked()
+    }
+
+    fn holds_request(&self) -> bool {
+        !self.commands.needs_input()
     }
 
     fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {

@@ -441,7 +441,7 @@ impl ApiSession {
 
     /// Begins an operation, which ends within `limit` and within `--request-timeout`.
     fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
-        let timeout = match context.time_left(&op, context.shared.config.request_timeout.min(limit), self.waited) {
+        let timeout = match context.time_left(&op, context.shared.config.request_timeout.min(limit), &mut self.waited) {
             Ok(timeout) => timeout,
             Err(refusal) => return self.on_outcome(context, refusal),
         };
