@@ -319,7 +319,7 @@ mod tests {
     fn a_backlog_that_moves_is_no_stall() {
         let (mut bench, _) = polled(Port::Redis);
         let mut stalls = super::Stalls { is_on: true, polled: None, queues: Default::default() };
-        let clock = bench.machine.service_clock();
+        let clock = synod_engine::machine::ServiceClock::default();
         stalls.on_polled(bench.now, &clock, |_| false);
         for _ in 0..100 {
             bench.now = bench.now + Duration::from_millis(20);
