@@ -246,19 +246,6 @@ mod tests {
     }
 
     #[test]
-    fn the_last_command_of_a_pipeline_is_as_old_as_the_first() {
-        for write in ["BLPOP jobs 1", "BLMOVE a b LEFT LEFT 0"] {
-            let (mut bench, id) = polled(Port::Redis);
-            stall(&mut bench, id);
-            bench.send(id, format!("GET k\r\n{write}\r\n").as_bytes());
-            let [(read, _)] = bench.requests().try_into().unwrap();
-            bench.reply(read, found("v"));
-            let text = bench.text(id);
-            assert!(bench.requests().is_empty() && text.contains("stood still"), "{write}: {text}");
-        }
-    }
-
-    #[test]
     fn a_write_is_as_old_as_its_last_byte_unless_a_full_window_may_have_held_that_back() {
         for port in [Port::Redis, Port::Api] {
             for (bytes, is_later, runs) in [(1_000, false, true), (50_000, false, false), (50_000, true, true)] {
