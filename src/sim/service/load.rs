@@ -2,7 +2,8 @@
 //! * `progress-is-no-timeout`: Every large write succeeds, and the leader stays.
 //! * `resend-after-arrival`: No link carries the large values more than twice.
 //! * `ordinary-requests-succeed`: Small writes at every member succeed meanwhile.
-//! * `quick-work-goes-first`: They wait for at most one large write, however many there are.
+//! * `quick-work-goes-first`: They wait for at most one large write, however many there are, except at the read replicas of
+//!   a single voter.
 //! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
 
 use super::dialect::{Dialect, resp};
@@ -51,6 +52,8 @@ struct Load<'a> {
     values: u64,
     /// The longest wait of a small write.
     wait_max: Duration,
+    /// What it may wait beyond that at another node than the leader.
+    replica_lag: Duration,
     rng: &'a mut Rng,
 }
 
@@ -68,11 +71,6 @@ impl Service<'_> {
     pub(super) fn check_load(&mut self) -> Result<(), Violation> {
         let mut nodes = vec![self.any_follower().unwrap_or_else(|| self.any_member())];
         nodes.extend((1..UPLOADERS[self.rng.usize(..UPLOADERS.len())]).map(|_| self.any_member()));
-        // Only voters slow the leader down. If it has no other, a write at a read replica waits for every chain before it.
-        let members = self.world.cluster.shared.checks.borrow().newest_configuration();
-        if self.any_follower().is_some() && members.ids(MemberRole::Voter).len() == 1 {
-            nodes.truncate(1);
-        }
         let has_slow_disks = self.is_rare(2);
         for node in &mut self.world.cluster.nodes {
             node.redis_timeout = TIMEOUT;
@@ -81,7 +79,16 @@ impl Service<'_> {
         let leader = self.world.cluster.leader().expect("the cluster is healthy");
         let bytes_per_second = self.scale.bytes(BYTES_PER_SECOND_MIN) * [1, 1, 2, 4][self.rng.usize(..4)];
         let (world, rng, large_bytes) = (&mut *self.world, &mut self.rng, self.scale.bytes(LARGE_BYTES));
-        let mut load = Load { world, host: self.host, leader, large_bytes, values: 0, wait_max: TIMEOUT, rng };
+        let mut load = Load {
+            world,
+            host: self.host,
+            leader,
+            large_bytes,
+            values: 0,
+            wait_max: TIMEOUT,
+            replica_lag: Duration::ZERO,
+            rng,
+        };
         load.run(&nodes, bytes_per_second as u64, has_slow_disks)?;
         // A node that has just sent a snapshot puts off its next one.
         if self.marked(FETCHES) > self.begun.1 && self.world.cluster.now.since(self.begun.0) < SEND_TIMEOUT {
@@ -109,13 +116,18 @@ impl Load<'_> {
         // The reply to a follower may also wait behind the first parts of the next chain.
         let chain = Duration::from_millis(1_000 * large_bytes as u64 / bytes_per_second);
         self.wait_max = chain + chain / 2 + RETRY_TIME;
+        // Only voters slow the leader down. If it has no other, a write at a read replica waits for every chain before it.
+        let members = self.world.cluster.shared.checks.borrow().newest_configuration();
+        if members.ids(MemberRole::Voter).len() == 1 {
+            self.replica_lag = chain * (nodes.len() as u32 - 1);
+        }
         self.upload(nodes)?;
         let bytes = self.world.cluster.network.bulk_bytes.values().max().copied().unwrap_or(0);
         require(bytes <= 2 * nodes.len() * large_bytes, "resend-after-arrival", || {
             format!("a link has carried {bytes} B for {} values of {large_bytes} B", nodes.len())
         })?;
         self.world.cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(bytes >= large_bytes / 2));
-        self.wait_max = TIMEOUT;
+        (self.wait_max, self.replica_lag) = (TIMEOUT, Duration::ZERO);
         if has_slow_disks {
             self.slow_down_followers();
             self.upload(&nodes[..1])?;
@@ -178,7 +190,8 @@ impl Load<'_> {
             for writer in &mut small {
                 self.receive(writer, ORDINARY)?;
                 let waited = writer.sent_at.map_or(Duration::ZERO, |sent_at| self.world.cluster.now.since(sent_at));
-                require(waited <= self.wait_max, "quick-work-goes-first", || {
+                let lag = if writer.node == self.leader { Duration::ZERO } else { self.replica_lag };
+                require(waited <= self.wait_max + lag, "quick-work-goes-first", || {
                     format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node))
                 })?;
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
