@@ -47,6 +47,7 @@ mod time;
 mod upgrades;
 mod watches;
 
+pub(super) use expected::Contents;
 pub(super) use outcomes::name_of;
 pub(super) use quota::{KnownQuotas, data_bytes};
 pub(super) use read_leases::check_read_leases;
@@ -350,6 +351,11 @@ impl Checks {
     /// The version of the protocol in force, as far as any node has applied the log.
     pub(super) fn version(&self) -> u16 {
         self.reference.version()
+    }
+
+    /// What the store must hold, as far as any node has applied the log.
+    pub(super) fn contents(&self) -> Contents {
+        self.expected.contents()
     }
 
     /// Counts what happened to the reference state.

@@ -42,6 +42,9 @@ struct Item {
 /// The kind of a collection, or the value of a string.
 type NewValue = (Option<u8>, Bytes);
 
+/// By key: the kind of a collection, and its subkeys with their values. A string has no kind, and one empty subkey.
+pub(crate) type Contents = BTreeMap<Bytes, (Option<u8>, Vec<(Bytes, Bytes)>)>;
+
 /// The store after each slot.
 #[derive(Debug, Default)]
 pub(super) struct Expected {
@@ -224,6 +227,15 @@ impl Expected {
     /// Whether the last write has changed the expiry of `key`.
     pub(super) fn has_new_ttl(&self, key: &Bytes) -> bool {
         self.new_ttls.contains(key)
+    }
+
+    /// All keys with their values.
+    pub(super) fn contents(&self) -> Contents {
+        let content = |item: &Item| match &item.collection {
+            Some((kind, elements)) => (Some(*kind), Vec::from_iter(elements.clone())),
+            None => (None, vec![(Bytes::new(), item.value.clone())]),
+        };
+        self.present.iter().map(|(key, item)| (key.clone(), content(item))).collect()
     }
 
     /// Number of keys, and the revision.

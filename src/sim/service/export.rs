@@ -4,6 +4,7 @@
 
 use super::drain::RULE;
 use super::{REPLY_TIMEOUT, Service};
+use crate::checks::Contents;
 use crate::narrate;
 use crate::report::Violation;
 use bytes::Bytes;
@@ -30,8 +31,22 @@ fn violation(text: String) -> Violation {
 }
 
 impl Service<'_> {
-    /// Reads all keys.
+    /// Reads all keys. Each must be as the checker has it before or after that, because it may expire meanwhile.
     pub(super) fn export(&mut self) -> Result<Export, Violation> {
+        let before = self.world.cluster.shared.checks.borrow().contents();
+        let export = self.read_keys()?;
+        let after = self.world.cluster.shared.checks.borrow().contents();
+        let is_as_in = |stored: &Contents, key: &Bytes| match (export.get(key), stored.get(key)) {
+            (Some(content), Some((kind, elements))) => is_same(content, *kind, elements),
+            (content, stored) => content.is_none() && stored.is_none(),
+        };
+        match export.keys().chain(after.keys()).find(|key| !is_as_in(&before, key) && !is_as_in(&after, key)) {
+            Some(key) => Err(violation(format!("the export and the store differ in {}", key.escape_ascii()))),
+            None => Ok(export),
+        }
+    }
+
+    fn read_keys(&mut self) -> Result<Export, Violation> {
         let mut scan = SortedScan::new(Range { content: RangeContent::Tagged, ..Range::default() });
         self.run_task(&mut scan)?;
         let mut export = Export::new();
@@ -45,7 +60,7 @@ impl Service<'_> {
         Ok(export)
     }
 
-    /// `None`: it has expired.
+    /// `None`: it is gone.
     fn read_collection(&mut self, key: &Bytes) -> Result<Option<Content>, Violation> {
         let invalid = |why: String| violation(format!("the export of {} is invalid: {why}", key.escape_ascii()));
         let (mut version, mut elements) = (0, Vec::new());
@@ -111,6 +126,18 @@ impl Service<'_> {
         match self.world.call(self.host + 2, op.clone(), REPLY_TIMEOUT)? {
             End::Done(Served::Done(done)) => Ok(done),
             end => Err(violation(format!("{} is told \"{end}\"", narrate::operation(&op)))),
+        }
+    }
+}
+
+/// Whether an export has this stored value. It does not keep the positions of a list.
+fn is_same(content: &Content, stored_kind: Option<u8>, stored: &[(Bytes, Bytes)]) -> bool {
+    match content {
+        Content::String(value) => stored_kind.is_none() && stored[0].1 == value,
+        Content::Collection(kind, tree) => {
+            let mut pairs = tree.iter().zip(stored);
+            (stored_kind, stored.len()) == (Some(*kind as u8), tree.len())
+                && pairs.all(|((subkey, value), old)| old.1 == value && (*kind == Kind::List || old.0 == subkey))
         }
     }
 }
