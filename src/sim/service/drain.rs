@@ -51,10 +51,13 @@ impl Service<'_> {
         await_health(self.world, PROTOCOL_VERSION_MAX)
     }
 
-    /// Pops all elements of all lists.
+    /// Shows that the quota is full, and pops all elements of all lists.
     pub(super) fn drain(&mut self, export: &Export) -> Result<(), Violation> {
         let (node, text) = (self.any_member(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
         let [client] = self.connect_to([node])?;
+        self.send(client, &["SET", &key("growth"), "refused"]);
+        let reply = self.reply(client, RULE)?;
+        require(reply.code() == Some("OOM"), "data-fits-quota", || format!("at a full quota, SET gets {reply}"))?;
         for (name, content) in export {
             let Content::Collection(Kind::List, jobs) = content else { continue };
             let popped = self.ask(client, &["LPOP", &text(name), &jobs.len().to_string()], RULE)?;
