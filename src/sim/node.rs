@@ -118,6 +118,8 @@ pub(super) struct Process {
     pub turn: Turn<SimDisk>,
     /// Its simulated environment.
     pub env: SimEnvironment,
+    /// When it last sent a piece of a snapshot to a peer.
+    pub sent_snapshot_at: Option<Time>,
 }
 
 impl SimNode {
@@ -292,8 +294,8 @@ impl SimNode {
         shared.checks.borrow().unless_ignored(checked)?;
         let others: Vec<NodeId> = self.settings.nodes.iter().copied().filter(|id| *id != self.id).collect();
         let (clock, disk) = (self.clock, self.disk.clone());
-        let mut process =
-            Process { turn, env: SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone()) };
+        let env = SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone());
+        let mut process = Process { turn, env, sent_snapshot_at: None };
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.heap = self.memory_bytes.map(Heap::of);

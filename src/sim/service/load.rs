@@ -23,8 +23,6 @@ use synod_paxos::time::Time;
 /// What a run counts for its uploads and renewals.
 pub(super) const EVENTS: [&str; 4] =
     ["uploads on slow links", "uploads at a follower", "uploads to slow disks", "renews a large value"];
-/// What a run counts when a node has fetched a snapshot.
-pub(super) const FETCHES: &str = "installs a snapshot";
 /// The slowest links stand for 48 Mbit/s.
 const BYTES_PER_SECOND_MIN: usize = 6_000_000;
 /// The nodes' `--redis-timeout`. It outlasts all large writes that wait together.
@@ -89,12 +87,7 @@ impl Service<'_> {
             replica_lag: Duration::ZERO,
             rng,
         };
-        load.run(&nodes, bytes_per_second as u64, has_slow_disks)?;
-        // A node that has just sent a snapshot puts off its next one.
-        if self.marked(FETCHES) > self.begun.1 && self.world.cluster.now.since(self.begun.0) < SEND_TIMEOUT {
-            self.mark("renews just after a fetch");
-        }
-        Ok(())
+        load.run(&nodes, bytes_per_second as u64, has_slow_disks)
     }
 
     /// All nodes have restarted after the renewals, and have caught up: a log may not show that its last entries are chosen.
@@ -145,7 +138,16 @@ impl Load<'_> {
             true => (Dialect::Redis, resp(&["EXPIRE", &key("large"), "600"])),
             false => (Dialect::Debug, format!("expire {} 600s\n", key("large"))),
         };
-        self.beside_small_writes(dialect, vec![(node, command); RENEWALS])
+        let begun = self.world.cluster.now;
+        self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
+        // A process that has just sent its snapshot puts off its next one.
+        let cluster = &self.world.cluster;
+        let processes = cluster.majority().into_iter().filter_map(|node| cluster.nodes[node].process.as_ref());
+        let mut sent = processes.filter_map(|process| process.sent_snapshot_at);
+        if sent.any(|at| at <= begun && cluster.now.since(at) < SEND_TIMEOUT) {
+            cluster.shared.counts.borrow_mut().mark("renews just after a fetch");
+        }
+        Ok(())
     }
 
     /// A slow disk looks like a lost message, so entries may be sent more often from now on.

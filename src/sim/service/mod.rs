@@ -78,8 +78,6 @@ struct Service<'a> {
     host: usize,
     residents: Vec<Resident>,
     scale: Scale,
-    /// When the phase began, and how many snapshots nodes had fetched by then.
-    begun: (Time, u64),
     rng: Rng,
 }
 
@@ -172,7 +170,6 @@ impl Service<'_> {
     fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
         let mut rng = world.cluster.prng.stream(Stream::LivenessPhase, 0, 2);
         let host = replace_clients(world, &mut rng)?;
-        let begun = (world.cluster.now, world.cluster.shared.counts.borrow().marked(load::FETCHES));
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
         let scale = Scale::of(&world.cluster.nodes[0]);
@@ -192,7 +189,7 @@ impl Service<'_> {
         world.cluster.shared.counts.borrow_mut().marks("serves with one member", u64::from(members.len() == 1));
         let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
         let resident = |(name, dialect)| Resident::new(name, dialect, members[rng.usize(..members.len())]);
-        Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, scale, begun, rng })
+        Ok(Service { residents: ports.enumerate().map(resident).collect(), world, host, scale, rng })
     }
 
     fn run(&mut self) -> Result<(), Violation> {
