@@ -107,7 +107,7 @@ pub const LESSONS: [Lesson; 29] = [
         look: "A node promises a ballot and restarts. Then it accepts an entry of an older leader, below its own \
                promise.",
         shows: "never-accept-below-promise",
-        seed: 397,
+        seed: 88,
         seeds: 1000,
         faults: &[Fault::Duel, Fault::KillInOperation, Fault::CutOneWay, Fault::SlowDisk],
         fault_seconds: 5,
@@ -176,7 +176,7 @@ pub const LESSONS: [Lesson; 29] = [
         look: "A node promises a ballot and loses power before the promise is on its disk. After the restart it votes \
                for an older ballot, while the new leader relies on the promise.",
         shows: "promise-survives-restart",
-        seed: 7,
+        seed: 8,
         seeds: 300,
         faults: &[Fault::PowerCutInOperation, Fault::PowerCut, Fault::SlowDisk],
         fault_seconds: 6,
@@ -451,7 +451,7 @@ pub const LESSONS: [Lesson; 29] = [
         look: "The nodes of a cluster are replaced by a newer build, one after the other. A leader raises the version \
                although another node is down or runs an older build, which could not apply the log any more.",
         shows: "upgrade-with-all",
-        seed: 3,
+        seed: 43,
         seeds: 100,
         faults: &[Fault::OtherBuild],
         fault_seconds: 6,
