@@ -142,7 +142,7 @@ fn the_digest_of_each_version_is_fixed_and_covers_values_and_messages() {
         assert_ne!(of(version, publish(b"a")), of(version, publish(b"b")));
     }
     // With other numbers, nodes of two builds disagree.
-    assert_eq!([4, 5].map(|version| of(version, put(b"a"))), [0, 0]);
+    assert_eq!([4, 5].map(|version| of(version, put(b"a"))), [191_049_995_920_958_059, 11_326_840_818_327_140_120]);
 }
 
 #[test]

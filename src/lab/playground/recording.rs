@@ -34,7 +34,10 @@ pub(super) fn as_changes(values: &[Value]) -> Value {
 fn changes(old: &Value, new: &Value) -> Value {
     let changed: Map<String, Value> = match (old, new) {
         (Value::Object(known), Value::Object(fields)) => {
-            assert!(known.keys().all(|key| fields.contains_key(key)), "a change cannot remove a field: {old} and {new}");
+            assert!(
+                known.keys().all(|key| fields.contains_key(key)),
+                "a change cannot remove a field: {old} and {new}"
+            );
             let differing = fields.iter().filter(|(key, field)| old[key] != **field);
             differing.map(|(key, field)| (key.clone(), changes(&old[key], field))).collect()
         }
