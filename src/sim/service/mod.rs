@@ -67,6 +67,8 @@ const MEMORY_BYTES_MIN: u64 = 32 << 20;
 const STEADY: Duration = Duration::from_millis(2_500);
 /// Longest time until it is.
 const PATIENCE: Duration = Duration::from_secs(40);
+/// It outlasts the phase. A planned handover to a preferred voter would look like a leadership lost to overload.
+const PREFER_AFTER: Duration = Duration::from_secs(3_600);
 /// Longest time for one request. It exceeds the timeout of every port.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longer than a dial, or than a change of the users takes to reach a node.
@@ -179,6 +181,7 @@ impl Service<'_> {
             world.cluster.nodes[node].upgrade();
             world.cluster.nodes[node].set_quota(Quota { bytes, is_explicit });
             world.cluster.nodes[node].memory_bytes = Some(MEMORY_BYTES_MIN << rng.u32(..6));
+            world.cluster.nodes[node].settings.prefer_after = PREFER_AFTER;
             scale.apply(&mut world.cluster.nodes[node]);
             world.cluster.stop_process(node, StopCause::Killed);
         }
