@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn every_message_between_nodes_has_words() {
-        let others = ["HELLO", "PING", "PONG", "PROGRESS", "FREEMEMORY", "ERROR", "REQUEST", "REPLY"]; // not in traces
+        let others = ["HELLO", "PING", "PONG", "PROGRESS", "FREEMEMORY", "SUBSCRIBERS", "ERROR", "REQUEST", "REPLY"]; // not in traces
         for frame_type in FrameType::ALL {
             let name = format!("{frame_type:?}").to_uppercase();
             let is_known = WORDS.iter().any(|words| words.kind.replace('_', "") == name);
