@@ -6,9 +6,8 @@
 use super::browser::Browser;
 use super::keys::{API, rows_are};
 use crate::support::process::Process;
-use crate::support::redis::Redis;
 use crate::support::run::{Run, read_to};
-use crate::support::{PATIENCE, TestCluster, client, now, start_cluster};
+use crate::support::{PATIENCE, TestCluster, client, connect, now, start_cluster};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -264,8 +263,9 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
                 }
                 "HTTP" => output(&mut curl(&cluster, &parts), "", last_word),
                 "Redis" => {
-                    let mut redis = Redis::connect(cluster.redis_address(1));
-                    parts.iter().map(|command| redis.ask(command) + " ").collect()
+                    let mut redis = connect(cluster.redis_address(1));
+                    writeln!(redis, "{}\nECHO end", parts.join("\n")).unwrap();
+                    read_to("$3\r\nend", &mut redis)
                 }
                 "blocking" => call!(blocking, parts[0], name, at),
                 "async" => runtime.block_on(async { call!(asynchronous, parts[0], name, at, .await) }),
