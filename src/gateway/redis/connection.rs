@@ -435,7 +435,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             position: port.position,
             version: port.version,
             spare_reply_bytes: shared.budget.spare_reply_bytes(),
-            free_large_bytes: shared.budget.free_large_bytes(),
+            free_large_bytes: shared.budget.free_large_bytes() + client.counted.answers, // with its own
             users: shared.users.as_ref(),
             others: *others,
         },
