@@ -149,12 +149,14 @@ fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_late
         let holder = redis(&mut cluster, paused, "SET zlock me NX");
         let waiter = redis(&mut cluster, paused, "BLPOP zjobs 0");
         let (caller, reader) = (cluster.connect(paused, Port::Api), cluster.connect(paused, Port::Redis));
-        let flusher = cluster.connect(paused, Port::Redis);
+        let (flusher, popper) = (cluster.connect(paused, Port::Redis), cluster.connect(paused, Port::Redis));
+        assert_eq!(talk(&mut cluster, other, "RPUSH zlist job"), ":1");
         cluster.run_for(SECOND);
         assert_eq!(replies(&mut cluster, holder), "+OK");
 
         cluster.pause(paused, 12 * SECOND);
         send(&mut cluster, flusher, "GET zlock | FLUSHDB");
+        send(&mut cluster, popper, "GET zlock | BLPOP zlist 1");
         send(&mut cluster, holder, "DELIFEQ zlock me | PING | SET zprice old");
         cluster.send(caller, b"PUT /v1/keys/zprice HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nold");
         send(&mut cluster, reader, "GET zprice");
@@ -165,6 +167,7 @@ fn writes_that_were_sent_to_a_paused_node_are_refused_when_it_wakes_up_much_late
         let refusals = replies(&mut cluster, holder);
         assert_eq!(refusals.matches("-TRYAGAIN this node stood still").count(), 2, "{refusals}");
         assert!(replies(&mut cluster, flusher).contains("stood still"), "the last command of a pipeline is old too");
+        assert!(replies(&mut cluster, popper).contains("stood still"));
         assert!(replies(&mut cluster, caller).starts_with("HTTP/1.1 503"));
         assert_eq!(replies(&mut cluster, reader), "$3 new", "a late read does no harm");
         send(&mut cluster, holder, "RPUSH zjobs job | MGET zprice zlock");
