@@ -29,7 +29,7 @@ use synod_proto::wire::Code;
 
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
-/// It prints ACTION<tab>KEY<tab>DETAILS for each key, and then writes. Keys get their original expiry. Locks, and keys
+/// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks, and keys
 /// whose TTL or lease has ended, stay gone. A key that was changed again is skipped, and so is a collection: then the exit
 /// code is 1. After an interruption, repeat the command with the same revisions or date. `synod history` shows the revisions.
 #[derive(Args, Clone, Debug)]
