@@ -168,20 +168,35 @@ fn toolchain() -> String {
     format!("Rust {} on {}", version.split(' ').nth(1).unwrap_or_default(), std::env::consts::ARCH)
 }
 
-/// Counts the instructions of all loads, and fails unless they are as recorded. Or records them.
+/// Counts the instructions of the batched loads, and fails unless they are as recorded. Or records them.
 pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
-    let (path, loads) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED), Vec::from_iter(Load::all()));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDED);
     let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{RECORDED}: {error}"));
     let recorded: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
     let recorded = |name: &str| recorded.get(name).map_or("nothing", |value| value.trim());
-    let (mut record, mut changed) = (format!("{HEADING}toolchain  {}\n", toolchain()), String::new());
-    let counts = count(settings, Tool::Callgrind, ("this", &settings.synodd()), &loads);
-    for (name, count) in loads.iter().zip(counts).map(|(load, counts)| (load.name(), total(&counts).round())) {
-        driver.note(&name, count);
-        record += &format!("{name:10} {count:6}\n");
-        if !recorded(&name).parse().is_ok_and(|recorded: f64| (count / recorded - 1.0).abs() <= CHANGE_MAX) {
-            changed += &format!("  {name}: {count} instead of {}\n", recorded(&name));
+    // A lone request takes whole turns, so its count depends on what else is due in them.
+    let loads = Vec::from_iter(Load::all().filter(|load| load.size().1 > 1));
+    let (mut least, mut changed) = (vec![f64::INFINITY; loads.len()], String::new());
+    // A node's background work can fall into a load, and only ever adds to its count.
+    for _ in 0..TRIES {
+        let counts = count(settings, Tool::Callgrind, ("this", &settings.synodd()), &loads);
+        changed.clear();
+        for ((load, least), counts) in loads.iter().zip(&mut least).zip(counts) {
+            *least = least.min(total(&counts).round());
+            let (name, before) = (load.name(), recorded(&load.name()));
+            if !before.parse().is_ok_and(|before: f64| (*least / before - 1.0).abs() <= CHANGE_MAX) {
+                changed += &format!("  {name}: {least} instead of {before}\n");
+            }
         }
+        if changed.is_empty() {
+            break;
+        }
+        println!("these counts differ from the record:\n{changed}");
+    }
+    let mut record = format!("{HEADING}toolchain  {}\n", toolchain());
+    for (name, count) in loads.iter().map(|load| load.name()).zip(least) {
+        record += &format!("{name:10} {count:6}\n");
+        driver.note(name, count);
     }
     if settings.record {
         return fs::write(path, record).expect("the file can be written");
