@@ -1,4 +1,4 @@
-//! Runs the commands of the backup, recovery and restart procedures in `docs/operations.md`.
+//! Runs the commands of the backup, recovery and restart procedures in the manual.
 
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;

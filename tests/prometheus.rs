@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-use crate::http::{OPERATIONS, block};
+use crate::http::{MONITORING, block};
 use crate::support::process::Process;
 use crate::support::{TLS, now, start_default_cluster};
 use serde_json::Value;
@@ -89,7 +89,7 @@ fn dashboard_queries() -> Vec<String> {
 /// The expression of every documented alert. While all is well, a comparison or `unless` returns nothing, and with
 /// `bool` or `and` a number.
 fn alert_queries() -> Vec<String> {
-    let lines = OPERATIONS.lines();
+    let lines = MONITORING.lines();
     let queries = lines.filter_map(|line| line.trim_start().strip_prefix("expr: "));
     let with_numbers = |query: &str| {
         let words = query.split(' ').map(|word| match word {

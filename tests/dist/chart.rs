@@ -1,5 +1,5 @@
 //! The Helm chart, installed by `helm` into a real control plane, whose controllers create and replace the pods. The
-//! procedures are those of `docs/deployment.md`.
+//! procedures are those of the manual.
 
 mod majority;
 mod release;

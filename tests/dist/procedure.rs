@@ -1,4 +1,4 @@
-//! Runs a block of commands from `docs/deployment.md`. The test plays the programs that need a daemon, such as `systemctl`.
+//! Runs a block of commands from the manual. The test plays the programs that need a daemon, such as `systemctl`.
 
 use crate::process::Process;
 use crate::tools::{poll, write};
@@ -8,7 +8,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-const DOCUMENT: &str = include_str!("../../docs/deployment.md");
+const DOCUMENT: &str = concat!(
+    include_str!("../../docs/deployment.md"),
+    include_str!("../../docs/systemd.md"),
+    include_str!("../../docs/members.md"),
+    include_str!("../../docs/upgrading.md"),
+    include_str!("../../docs/restore.md"),
+);
 
 /// Passes its command line to the test, and runs the shell code that the test replies.
 const STAND_IN: &str = r#"#!/bin/sh

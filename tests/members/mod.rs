@@ -2,7 +2,7 @@
 //! `make test-members`.
 //!
 //! * `operator`: the commands and restarts. `clients`: the load, and what it must observe.
-//! * `procedures`: those of `docs/operations.md`. `mistakes`: wrong flags, ids and ports.
+//! * `procedures`: those of `docs/members.md`. `mistakes`: wrong flags, ids and ports.
 //! * `chains`: large writes at the end of a configuration, without processes.
 
 mod chains;

@@ -1,4 +1,4 @@
-//! Runs the commands of the procedures under "Changing members" in `docs/operations.md`.
+//! Runs the commands of the procedures in `docs/members.md`.
 
 use super::clients::Clients;
 use super::operator::Operator;

@@ -1,7 +1,14 @@
-//! The commands in `docs/operations.md` and `docs/troubleshooting.md`, for tests that run them.
+//! The commands in the operator's manual, for tests that run them.
 
-/// Both pages.
-pub const PAGE: &str = concat!(include_str!("../../docs/operations.md"), include_str!("../../docs/troubleshooting.md"));
+/// The pages with procedures.
+pub const PAGE: &str = concat!(
+    include_str!("../../docs/operations.md"),
+    include_str!("../../docs/members.md"),
+    include_str!("../../docs/backup.md"),
+    include_str!("../../docs/restore.md"),
+    include_str!("../../docs/history.md"),
+    include_str!("../../docs/troubleshooting.md"),
+);
 
 /// The blocks of commands in the section with this heading.
 pub fn blocks<const COUNT: usize>(heading: &str) -> [String; COUNT] {

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 pub(super) const UPGRADE: &str = "helm upgrade synod dist/helm/synod --reuse-values";
 pub(super) const NODES: &str = "app.kubernetes.io/instance=synod,app.kubernetes.io/component=node";
 
-/// The block of commands in `docs/deployment.md` that begins with this comment. As in a terminal, an error does not end
+/// The block of commands in the manual that begins with this comment. As in a terminal, an error does not end
 /// the shell.
 pub(super) fn documented(comment: &str) -> String {
     let commands = procedure::documented(comment);
