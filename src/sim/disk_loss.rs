@@ -96,7 +96,7 @@ pub(super) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
 }
 
 /// Deletes files under a running node: all of them, or the oldest segments and any others. A log that loses its last
-/// segments and `SYNCED` just before a crash looks complete (`docs/guarantees.md`, "Lost files").
+/// segments and `SYNCED` just before a crash looks complete (`docs/reference/guarantees.md`, "Lost files").
 pub(super) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     if !may_lose_disk(cluster, node) {
         return;

@@ -1,4 +1,4 @@
-"""The settings for `rq worker --config` in docs/redis.md."""
+"""The settings for `rq worker --config` in docs/redis-failover.md."""
 
 import os
 

@@ -1,4 +1,4 @@
-// go-redis with the failover settings of docs/redis.md. tests/redis/programs.rs runs it, and describes what it prints and
+// go-redis with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes what it prints and
 // reads.
 package main
 
