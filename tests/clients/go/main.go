@@ -1,5 +1,5 @@
-// go-redis with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes what it prints and
-// reads.
+// go-redis with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes what it
+// prints and reads.
 package main
 
 import (

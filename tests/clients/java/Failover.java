@@ -23,8 +23,8 @@ import redis.clients.jedis.RedisSentinelClient;
 import redis.clients.jedis.params.SetParams;
 
 /**
- * A Java client with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes what it prints
- * and reads.
+ * A Java client with the failover settings of docs/redis-failover.md. tests/redis/programs.rs runs it, and describes
+ * what it prints and reads.
  */
 public final class Failover {
   /** After a timeout or the end of a connection, a command that was on the way may still run for this time. */
