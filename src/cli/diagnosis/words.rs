@@ -376,7 +376,11 @@ impl Copies {
 }
 
 fn see(section: &str) -> String {
-    let page = if matches!(section, "Changing members" | "Restoring") { "operations" } else { "troubleshooting" };
+    let page = match section {
+        "Changing members" => "members",
+        "Restoring" => "restore",
+        _ => "troubleshooting",
+    };
     format!("(docs/{page}.md, \"{section}\")")
 }
 
