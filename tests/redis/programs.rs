@@ -6,7 +6,7 @@
 //! | line | the test | then the script |
 //! |---|---|---|
 //! | `locked` | kills the leader, writes a line | checks that its lock still holds, and releases it |
-//! | `counting` | pauses the leader until the script has moved on, kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
+//! | `counting` | closes the script's connection in the middle of a command, pauses the leader until the script has moved on, kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
 
 use super::{Redis, wait_until_the_leader_is_named};
 use crate::support::process::Process;
@@ -21,6 +21,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use synod_gateway::redis::command::table;
 use synod_node::certs::Holder;
 
@@ -65,9 +66,8 @@ fn wait_for_increments(cluster: &mut TestCluster, id: u16) {
     });
 }
 
-/// Makes the script's node the leader, and pauses it. The script must move to another node, and the increment that it has
-/// given up must not run when the node resumes.
-fn pause_the_leader(cluster: &mut TestCluster) {
+/// Makes the script's node the leader, and returns its id.
+fn lead_at_the_scripts_node(cluster: &mut TestCluster) -> u16 {
     let mut used = None;
     cluster.wait_for("the script's node leads", |cluster| {
         used = cluster.ids().into_iter().find(|id| {
@@ -82,7 +82,26 @@ fn pause_the_leader(cluster: &mut TestCluster) {
         }
         is_leader
     });
-    let paused = used.unwrap();
+    used.unwrap()
+}
+
+/// Closes the script's connection while its increment waits for a majority. The increment then runs, so a client that
+/// resends it counts twice.
+fn cut_off_an_increment(cluster: &mut TestCluster) {
+    let leader = lead_at_the_scripts_node(cluster);
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let mut operator = Redis::connect(cluster.redis_address(leader));
+    assert!(followers.iter().all(|id| cluster.signal(*id, Signal::STOP)));
+    cluster.rest(Duration::from_millis(100));
+    operator.talk(&format!("CLIENT KILL LADDR {}", cluster.redis_address(leader)));
+    assert!(followers.iter().all(|id| cluster.signal(*id, Signal::CONT)));
+    wait_for_increments(cluster, leader);
+}
+
+/// Pauses the script's node. The script must move to another node, and the increment that it has given up must not run
+/// when the node resumes.
+fn pause_the_leader(cluster: &mut TestCluster) {
+    let paused = lead_at_the_scripts_node(cluster);
     assert!(cluster.signal(paused, Signal::STOP));
     wait_for_increments(cluster, paused % 3 + 1);
     assert!(cluster.signal(paused, Signal::CONT));
@@ -95,7 +114,7 @@ fn run_script(command: Command) {
     run_script_with(command, pause_the_leader);
 }
 
-fn run_script_with(mut command: Command, first_fault: fn(&mut TestCluster)) {
+fn run_script_with(mut command: Command, pause: fn(&mut TestCluster)) {
     let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     // A client connects to the first node in its list, so it loses its connection together with the leader.
     let (mut ids, leader) = (cluster.ids(), cluster.wait_for_leader());
@@ -125,7 +144,8 @@ fn run_script_with(mut command: Command, first_fault: fn(&mut TestCluster)) {
     expect("counting");
     cluster.start_node(leader).unwrap();
     cluster.wait_for_quorum(leader);
-    first_fault(&mut cluster);
+    cut_off_an_increment(&mut cluster);
+    pause(&mut cluster);
     Restarts::default().run(&mut cluster);
     wait_for_increments(&mut cluster, 1);
     input.write_all(b"\n").unwrap();

@@ -83,7 +83,7 @@ public final class Failover {
 
   private static Client spring() {
     LettuceClientConfiguration lettuce = LettuceClientConfiguration.builder()
-        .clientOptions(ClientOptions.builder().replayFilter(command -> true).build())
+        .clientOptions(ClientOptions.builder().disconnectedBehavior(ClientOptions.DisconnectedBehavior.REJECT_COMMANDS).build())
         .commandTimeout(Duration.ofSeconds(3))
         .readFrom(ReadFrom.UPSTREAM)
         .build();
