@@ -1,6 +1,6 @@
 //! Data directories that do not belong to their node: in one node, a minority, a majority, and all nodes.
 //!
-//! This tests the table in docs/troubleshooting.md, "Wrong data directories". For each cell, a cluster of five nodes
+//! This tests the table in docs/reference/recovery.md, "Wrong data directories". For each cell, a cluster of five nodes
 //! starts with such directories, and every node is asked for its data.
 
 mod accidents;

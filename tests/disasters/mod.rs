@@ -10,6 +10,8 @@ use site::Site;
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 
+const DIAGNOSES: &str = include_str!("../../docs/reference/diagnosis.md");
+
 /// A disaster.
 struct Row {
     /// Its heading in the document.
@@ -526,7 +528,7 @@ fn every_disaster_and_diagnosis_of_the_document_has_a_row() {
         assert!(PAGE.contains(&format!("### {section}\n")), "{section:?} is no section");
     }
 
-    let (_, table) = PAGE.split_once("### The diagnosis\n").expect("the page has the section");
+    let (_, table) = DIAGNOSES.split_once("## Names\n").expect("the page has the section");
     let table = table.split("\n#").next().unwrap_or_default().lines();
     let documented = BTreeSet::from_iter(table.filter_map(|line| line.strip_prefix("| `")?.split('`').next()));
     // These endanger no data, and last only moments between real nodes on one machine.

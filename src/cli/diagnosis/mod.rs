@@ -34,7 +34,7 @@ use synod_paxos::membership::MEMBERS_MAX;
 /// A node that does not reply within this time counts as silent.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most urgent problem of a cluster. `docs/troubleshooting.md` lists the names.
+/// The most urgent problem of a cluster. `docs/reference/diagnosis.md` lists the names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Diagnosis {
     /// No node gives its status. `refusal`: the reason of one that is running.

@@ -1,7 +1,7 @@
 //! The users file, and the judgement of an operation by it.
 //!
 //! Each line has a user: the name, `sha256:` and the hash of the secret (or no-secret, for a user with a certificate),
-//! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/security.md` describes the file.
+//! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/reference/security.md` has more.
 
 use super::right::{Grant, Right};
 use ring::digest;
