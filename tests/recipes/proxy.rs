@@ -134,6 +134,16 @@ fn check(cluster: &TestCluster, writes: &Mutex<Vec<(String, Kind, Outcome)>>) ->
 }
 
 #[test]
+fn nginx_waits_longer_than_a_lock_request_may_take() {
+    let api: Value = serde_json::from_str(include_str!("../../src/gateway/protocols/api/openapi.json")).unwrap();
+    let mut schemas = api["components"]["schemas"].as_object().unwrap().values();
+    let wait_ms = schemas.find_map(|schema| schema["properties"]["wait_ms"]["maximum"].as_u64()).unwrap();
+    let page = page("http.md");
+    let (seconds, _) = page.split_once("proxy_read_timeout ").unwrap().1.split_once("s;").unwrap();
+    assert!(seconds.parse::<u64>().unwrap() * 1000 > wait_ms);
+}
+
+#[test]
 #[ignore = "needs nginx: make test-recipes"]
 fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
     let mut cluster = start_cluster(3, &["--api-listen", API_ADDRESS, "--http-host", HOST]);
