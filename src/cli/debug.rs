@@ -97,6 +97,9 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
         }
         Err(error) => {
             print_error(&error.to_string());
+            if matches!(error, DebugError::NoEndpoint(_)) {
+                print_error(exit::CHECK_ENDPOINTS);
+            }
             Ok(match error {
                 DebugError::NoSuchNode { .. } => exit::USAGE,
                 DebugError::SeveralClusters(_) => exit::PROTOCOL,
@@ -155,7 +158,7 @@ fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
         if now() >= until {
             let (words, code) = match answers.iter().any(|node| node.answer.is_ok()) {
                 true => ("no node that answers is the leader: see `synod status`", exit::NOT_DONE),
-                false => ("no endpoint answers", exit::UNREACHABLE),
+                false => ("no endpoint answers: check --endpoints or SYNOD_ENDPOINTS", exit::UNREACHABLE),
             };
             return Ok(Err((words, code)));
         }

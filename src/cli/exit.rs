@@ -31,6 +31,9 @@ pub const NOT_FOUND: u8 = 127;
 /// Interrupted; the outcome of operations in flight is unknown.
 pub const INTERRUPTED: u8 = 130;
 
+/// The next step if no endpoint answers.
+pub(super) const CHECK_ENDPOINTS: &str = "are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS";
+
 /// Part of `--help`.
 pub const HELP: &str = "\
 Exit codes:

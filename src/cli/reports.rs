@@ -118,6 +118,9 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Re
     };
     let mut problems: Vec<String> = errors.iter().map(DebugError::to_string).collect();
     problems.extend(survey.silent_endpoints());
+    if errors.is_empty() {
+        problems.push(exit::CHECK_ENDPOINTS.into());
+    }
     Err((format!("no node returned the reports: {}", problems.join("; ")), code))
 }
 

@@ -59,6 +59,9 @@ pub fn run(global: &Global) -> io::Result<u8> {
     for silent in survey.silent_endpoints() {
         print_error(&silent);
     }
+    if survey.members().is_empty() {
+        print_error(exit::CHECK_ENDPOINTS);
+    }
     // All sessions are opened first. That can take seconds, in which a busy cluster would forget the first digests.
     let members = survey.members().into_iter();
     let opened: Vec<_> = members.map(|node| (node.0, survey.open(node))).collect();

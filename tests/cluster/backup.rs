@@ -285,7 +285,7 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
 }
 
 #[test]
-fn a_backup_that_no_node_can_provide_names_salvage() {
+fn a_backup_that_no_node_can_provide_names_salvage_and_the_endpoints() {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
     let file = place.path().join("backup");
     let mut cluster = start_cluster(1, &[]);
@@ -301,6 +301,9 @@ fn a_backup_that_no_node_can_provide_names_salvage() {
 
     assert!(cluster.kill_node(1));
     backup(&cluster, &file, &["--timeout", "100ms"]).reports(5, "`synod salvage FILE");
+    for command in ["backup -", "debug 1 status", "debug leader status", "trace", "verify"] {
+        cluster.synod(["--timeout", "100ms"]).args(command.split(' ')).run().reports(5, "SYNOD_ENDPOINTS");
+    }
 }
 
 #[test]

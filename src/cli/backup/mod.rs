@@ -112,8 +112,13 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             return refuse(format!("a backup contains all keys, so it requires the admin right: {end}"));
         }
         (_, Some(Cause::Protocol)) => return refuse(end.to_string()),
-        _ => match last_copy(&global.statuses(&global.endpoints, global.timeout).unwrap_or_default()) {
+        (_, cause) => match last_copy(&global.statuses(&global.endpoints, global.timeout).unwrap_or_default()) {
             Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
+            None if cause == Some(Cause::NoEndpoint) => {
+                print_error(&end.to_string());
+                print_error(exit::CHECK_ENDPOINTS);
+                return refuse(format!("if the nodes cannot start, {SALVAGE}"));
+            }
             None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
         },
     };

@@ -278,7 +278,7 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
         print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
     }
     match failure.cause {
-        Cause::NoEndpoint => print_error("are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS"),
+        Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
         // The detail of a known cause names the remedy itself.
         Cause::Code(code @ Code::NotSupported) if RefusalCause::of(code, &failure.detail).is_none() => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
