@@ -22,25 +22,38 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
         let owner = fs::metadata(&path).ok()?.uid();
         (owner != user).then_some((path, owner))
     })?;
-    let next_step = match chown_operand(directory) {
-        Some(operand) => format!("as root, run `chown -R {user}:{group} {operand}`"),
-        None => format!(
-            "check --data-dir, which must name a directory for this node alone; if it does, give that directory and its \
-             files to user {user}"
-        ),
-    };
+    let next_step = next_step(directory, user, group);
     let path = path.display();
     Some(format!("{path} belongs to user {owner}, and this node runs as user {user}: {next_step}"))
 }
 
-/// The directory as a word for a shell in any working directory. `None`: it may hold files of other programs.
-fn chown_operand(directory: &Path) -> Option<String> {
-    let mut entries = fs::read_dir(directory).ok()?;
-    if !entries.all(|entry| entry.is_ok_and(|entry| is_expected(&entry))) {
-        return None;
+/// Offers a `chown` only for a directory that holds nothing but a node's files, or lies in one of the node's user.
+fn next_step(directory: &Path, user: u32, group: u32) -> String {
+    const CHECK: &str = "check --data-dir, which must name a directory for this node alone; if it does,";
+    let reference = reference(directory, user);
+    let owner = reference.clone().unwrap_or_else(|| format!("{user}:{group}"));
+    match shell_word(directory) {
+        Some(operand) if has_only_node_files(directory) => format!("as root, run `chown -R {owner} {operand}`"),
+        Some(operand) if reference.is_some() => format!("{CHECK} run `chown -R {owner} {operand}` as root"),
+        _ => format!("{CHECK} give that directory and its files to user {user}"),
     }
-    let directory = directory.canonicalize().ok()?;
-    Some(shlex::try_quote(directory.to_str()?).ok()?.into_owned())
+}
+
+/// The option of GNU's `chown` that copies the owner of the parent directory, if that is `user`. The number itself is
+/// wrong outside an id-mapped mount, as systemd makes for a dynamic user, or outside a container's user namespace.
+fn reference(directory: &Path, user: u32) -> Option<String> {
+    let parent = directory.canonicalize().ok()?.parent()?.to_owned();
+    let is_own = cfg!(target_os = "linux") && parent.metadata().ok()?.uid() == user;
+    shell_word(&parent).filter(|_| is_own).map(|word| format!("--reference={word}"))
+}
+
+/// The path as a word for a shell in any working directory.
+fn shell_word(path: &Path) -> Option<String> {
+    Some(shlex::try_quote(path.canonicalize().ok()?.to_str()?).ok()?.into_owned())
+}
+
+fn has_only_node_files(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|entry| is_expected(&entry))))
 }
 
 fn is_expected(entry: &DirEntry) -> bool {
@@ -61,13 +74,13 @@ mod tests {
             fs::write(directory.path().join(name), "").unwrap();
         }
         fs::create_dir(directory.path().join("lost+found")).unwrap();
-        assert!(chown_operand(directory.path()).is_some());
+        assert!(has_only_node_files(directory.path()));
         for name in ["notes.tmp", "wal-old.log", "monday.snap"] {
             fs::write(directory.path().join(name), "").unwrap();
-            assert_eq!(chown_operand(directory.path()), None, "{name}");
+            assert!(!has_only_node_files(directory.path()), "{name}");
             fs::remove_file(directory.path().join(name)).unwrap();
         }
         fs::create_dir(directory.path().join("wal-0000000003.log")).unwrap();
-        assert_eq!(chown_operand(directory.path()), None);
+        assert!(!has_only_node_files(directory.path()));
     }
 }

@@ -158,4 +158,16 @@ fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
     let followed = Command::new("sh").args(["-c", advice.trim_matches('`')]).status();
     assert!(followed.expect("sh runs").success());
     assert!(start_as_nobody(&of_root).1.contains("4 keys up to slot"));
+
+    // Behind an id-mapped mount, only the parent directory shows which owner is right on the disk.
+    if cfg!(target_os = "linux") {
+        let path = inside.canonicalize().expect("it exists");
+        let advice = format!("chown -R --reference={} {}", path.parent().expect("a parent").display(), path.display());
+        chown(&inside, Some(0), Some(0)).expect("root may");
+        for mode in [0o755, 0o700] {
+            fs::set_permissions(&inside, fs::Permissions::from_mode(mode)).expect("it is ours");
+            let log = advice_for(&inside);
+            assert!(log.contains(&format!("`{advice}`")), "{log}");
+        }
+    }
 }
