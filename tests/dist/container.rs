@@ -122,10 +122,15 @@ impl Container {
         self.exit_code().unwrap()
     }
 
+    /// Sends SIGTERM, and returns the exit code.
+    pub(crate) fn terminate(&mut self) -> i32 {
+        kill_process(self.init().expect("it is running"), Signal::TERM).unwrap();
+        self.wait()
+    }
+
     /// Sends SIGTERM, and expects a clean exit.
     pub(crate) fn stop(&mut self) {
-        kill_process(self.init().expect("it is running"), Signal::TERM).unwrap();
-        assert_eq!(self.wait(), 0);
+        assert_eq!(self.terminate(), 0);
     }
 
     pub(crate) fn log(&self) -> String {

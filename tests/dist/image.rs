@@ -3,7 +3,7 @@
 
 use crate::container::{Container, PATH, Spec, volume};
 use crate::hosts::Network;
-use crate::tools::{REPOSITORY, attempt, make_root, programs, run, strings, text, wait_until, write};
+use crate::tools::{REPOSITORY, attempt, make_root, poll, programs, run, strings, text, wait_until, write};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -161,4 +161,19 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     let mut stranger = Container::start(&host, spec);
     assert_eq!(stranger.wait(), 2);
     assert!(stranger.log().contains("\"db2\" matches no entry"));
+}
+
+#[test]
+fn a_signal_ends_a_scheduled_backup_that_is_process_1() {
+    let Some(network) = Network::create() else { return };
+    let (image, host) = (Image::get(), network.add_host(1));
+    let mut spec = image.spec("backup");
+    spec.command = ["/usr/local/share/synod/scheduled-backup", "/backups", "3"].map(String::from).into();
+    spec.env.insert("SYNOD_TIMEOUT".into(), "1h".into()); // no node runs, so it waits
+    let mut backup = Container::start(&host, spec);
+    poll("the backup has begun", || {
+        let (_, programs) = attempt(&mut backup.exec(&["sh", "-c", "cat /proc/[0-9]*/comm"]));
+        programs.lines().any(|name| name == "synod")
+    });
+    assert_eq!(backup.terminate(), 143);
 }
