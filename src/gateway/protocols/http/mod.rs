@@ -265,14 +265,14 @@ fn index(config: &Config) -> Response {
     ))
 }
 
-/// The address of the web UI of a node, for a reader at the node `own`. A debug port on a loopback address can only be
-/// reached on its own machine.
+/// The address of the web UI of a node, for a reader at the node `own`. A loopback address, or one such as 0.0.0.0,
+/// leads a browser to its own machine.
 fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str> {
     let host = |address: &'a str| split_port(address).map(|(host, _)| host.trim_matches(['[', ']']));
-    let is_loopback = host(&member.debug)?.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let is_local = host(&member.debug)?.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
     let is_here =
         split_port(&own.advertise).map(|(host, _)| host) == split_port(&member.advertise).map(|(host, _)| host);
-    (is_here || !is_loopback).then_some(&member.debug)
+    (is_here || !is_local).then_some(&member.debug)
 }
 
 /// The reply of a node's debug port to a command, as an object.
