@@ -1,22 +1,26 @@
-# Three Synod nodes on one machine. From the root of the repository:
+# Three Synod nodes on one machine. It needs Compose 2 or later. From the root of the repository:
 #
 #   docker build -f dist/Dockerfile -t synod .
 #   docker compose -f dist/compose.yaml up --wait
 #   docker compose -f dist/compose.yaml exec synod-1 synod status
 #
-# There is no TLS, so the ports are published on loopback only.
+# The web UI is then at http://127.0.0.1:7101/. There are no users and no TLS, so the ports are published on loopback only.
 name: synod
 
 x-environment: &environment
   SYNOD_JOIN: synod-1:7001,synod-2:7001,synod-3:7001 # any nodes: a new one need not be listed
   SYNOD_REDIS_LISTEN: 0.0.0.0:7201
+  # A published port cannot reach a container's loopback. Other containers gain nothing: port 7001 takes the same commands.
+  SYNOD_DEBUG_LISTEN: 0.0.0.0:7101
+  SYNOD_DEBUG_ALLOW_REMOTE: "true"
+  SYNOD_API_LISTEN: 127.0.0.1:7501 # turns on the key browser of the web UI
   SYNOD_ENDPOINTS: synod-1:7001,synod-2:7001,synod-3:7001 # for `synod` inside a container
+  TMPDIR: /var/lib/synod # on disk: a copy of a backup in a tmpfs would count towards the memory limit
 
 x-container: &container
   image: ${SYNOD_IMAGE:-synod}
   environment: *environment
   read_only: true
-  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
@@ -28,40 +32,44 @@ x-node: &node
   stop_grace_period: 45s # a node repairs damaged files for up to 30 s before it stops
   mem_limit: 1g # the memory quota follows from this
 
+x-command: &command
+  <<: *container
+  healthcheck: { disable: true }
+  init: true # as process 1, `synod` would ignore Ctrl-C and SIGTERM
+
 services:
   synod-1:
     <<: *node
     hostname: synod-1
     environment: { <<: *environment, SYNOD_ID: 1 }
-    ports: ["127.0.0.1:7001:7001", "127.0.0.1:7201:7201", "127.0.0.1:7401:7401"]
+    ports: ["127.0.0.1:7001:7001", "127.0.0.1:7101:7101", "127.0.0.1:7201:7201", "127.0.0.1:7401:7401"]
     volumes: ["data-1:/var/lib/synod"]
   synod-2:
     <<: *node
     hostname: synod-2
     environment: { <<: *environment, SYNOD_ID: 2 }
-    ports: ["127.0.0.1:7002:7001", "127.0.0.1:7202:7201", "127.0.0.1:7402:7401"]
+    ports: ["127.0.0.1:7002:7001", "127.0.0.1:7102:7101", "127.0.0.1:7202:7201", "127.0.0.1:7402:7401"]
     volumes: ["data-2:/var/lib/synod"]
   synod-3:
     <<: *node
     hostname: synod-3
     environment: { <<: *environment, SYNOD_ID: 3 }
-    ports: ["127.0.0.1:7003:7001", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401"]
+    ports: ["127.0.0.1:7003:7001", "127.0.0.1:7103:7101", "127.0.0.1:7203:7201", "127.0.0.1:7403:7401"]
     volumes: ["data-3:/var/lib/synod"]
 
   # Runs at every `up`, but founds a cluster only once: it records the cluster's id in its own volume.
   init:
-    <<: *container
+    <<: *command
     entrypoint: [synod, init, --record=/var/lib/synod/cluster-id, --timeout=10m, "1=synod-1:7001,2=synod-2:7001,3=synod-3:7001"]
-    healthcheck: { disable: true }
     depends_on: [synod-1, synod-2, synod-3]
     volumes: ["founding:/var/lib/synod"]
 
   # For `run --rm --no-deps client status`. `up` does not start it, but needs it: `up --wait` lets a service exit only if
   # another one waits for that.
   client:
-    <<: *container
+    <<: *command
     entrypoint: [synod]
-    healthcheck: { disable: true }
+    logging: { driver: none } # its output may be a whole backup
     scale: 0
     depends_on:
       init: { condition: service_completed_successfully }

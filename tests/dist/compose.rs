@@ -2,12 +2,15 @@
 
 use crate::container::Container;
 use crate::engine::Engine;
-use crate::hosts::Network;
+use crate::hosts::{Host, Network};
 use crate::image::Image;
 use crate::procedure::{documented, fails, succeeds};
-use crate::tools::{REPOSITORY, items, released_files, run, write};
+use crate::tools::{REPOSITORY, items, released_files, run, wait_until, write};
+use serde_json::Value;
 use std::fs;
+use std::io::{Read, Write};
 use std::path::Path;
+use std::time::Duration;
 
 const COMPOSE: &str = "docker compose -f dist/compose.yaml";
 
@@ -28,10 +31,10 @@ fn lose_all_data(engine: &mut Engine<'_>) {
 }
 
 /// A client outside reaches the published ports, but cannot resolve the names that the nodes advertise.
-fn the_published_ports_serve(engine: &Engine<'_>, network: &Network, image: &Image) {
+fn the_published_ports_serve(engine: &Engine<'_>, machine: &Host, image: &Image) {
     let mut outside = image.spec("outside");
     outside.command = vec!["cat".into()];
-    let outside = Container::start(&network.add_host(99), outside);
+    let outside = Container::start(machine, outside);
     for (name, node) in &engine.running {
         for port in items(&node.service["ports"]) {
             assert_eq!(port["host_ip"], "127.0.0.1");
@@ -45,6 +48,38 @@ fn the_published_ports_serve(engine: &Engine<'_>, network: &Network, image: &Ima
     }
 }
 
+/// Sends a request as Docker forwards it from a published port: to the container's address, with its headers unchanged.
+fn browse(engine: &Engine<'_>, machine: &Host, published: &str, line: &str, headers: &str) -> (u16, String) {
+    let mut mappings =
+        engine.running.iter().flat_map(|(name, node)| items(&node.service["ports"]).map(move |port| (name, port)));
+    let (name, port) = mappings.find(|(_, port)| port["published"] == published).expect("the port is published");
+    let address = format!("{}:{}", engine.hosts[name].ip(), port["target"]).parse().unwrap();
+    let (timeout, mut response) = (Duration::from_secs(60), String::new());
+    let mut stream = machine.connect(address, timeout).unwrap();
+    stream.set_read_timeout(Some(timeout)).unwrap();
+    stream.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\nContent-Length: 0\r\n\r\n").as_bytes()).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.into())
+}
+
+fn the_web_ui_opens_but_not_for_other_sites(engine: &Engine<'_>, machine: &Host) {
+    for port in ["7101", "7102", "7103"] {
+        let send = |line, headers: &str| browse(engine, machine, port, line, headers);
+        let own = format!("Host: 127.0.0.1:{port}\r\nOrigin: http://127.0.0.1:{port}");
+        assert!(send("GET /", &own).1.contains("<script"));
+        assert!(send("GET /v1/keys/color", &own).1.contains("blue"));
+        wait_until("the web UI shows all nodes", || {
+            let trace: Value = serde_json::from_str(&send("GET /trace.json", &own).1).unwrap();
+            let others = Vec::from_iter(items(&trace["nodes"]).filter(|node| node["id"] != trace["viewpoint"]));
+            assert!(others.iter().all(|node| node["page"].is_null()), "a browser cannot follow a link to 0.0.0.0");
+            others.iter().filter(|node| node["status"].is_object()).count() == 2
+        });
+        for foreign in [own.replace("//127.0.0.1", "//site.example"), own.replace("127.0.0.1", "site.example")] {
+            assert_eq!(send("DELETE /v1/keys/color", &foreign).0, 403, "{foreign}");
+        }
+    }
+}
+
 #[test]
 fn the_cluster_is_founded_once_is_restored_and_grows() {
     let Some(network) = Network::create() else { return };
@@ -54,12 +89,18 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
     succeeds(engine.run(start));
     synod(&mut engine, "put color blue");
     succeeds(engine.run(&format!("{COMPOSE} down\n{start}")));
-    the_published_ports_serve(&engine, &network, &image);
+    let machine = network.add_host(99);
+    the_published_ports_serve(&engine, &machine, &image);
+    the_web_ui_opens_but_not_for_other_sites(&engine, &machine);
+
+    // A backup takes none of a node's memory: it runs in another container, and temporary files are on disk.
+    assert!(engine.running.values().all(|node| node.service["tmpfs"].is_null()));
+    succeeds(engine.run(&format!("{COMPOSE} stop synod-1")));
     succeeds(engine.run(&format!("backup=monday.snap\n{}", documented("back up with Compose"))));
 
     let restore = documented("restore with Compose");
     fails(engine.run(&format!("backup=mnday.snap\n{restore}")), "mnday.snap");
-    assert_eq!(engine.running.len(), 3, "the procedure went on after an error");
+    assert_eq!(engine.running.len(), 2, "the procedure went on after an error");
     lose_all_data(&mut engine);
     assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
 

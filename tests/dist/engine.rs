@@ -183,7 +183,10 @@ impl<'a> Engine<'a> {
             let source = volume(self.directory.path().join(text(&mount["source"])), self.image.owner(target));
             spec.mounts.push((source, target.into(), "rw"));
         }
-        for target in strings(&service["tmpfs"]) {
+        // A volume of the image that the service does not name is new in each container, like a tmpfs.
+        let mut unnamed = Vec::from_iter(self.image.config["Volumes"].as_object().unwrap().keys().cloned());
+        unnamed.retain(|path| spec.mounts.iter().all(|(_, target, _)| target != path));
+        for target in [unnamed, strings(&service["tmpfs"])].concat() {
             let source = tempfile::tempdir_in(&self.directory).unwrap().keep();
             spec.mounts.push((volume(source, spec.user), target, "rw"));
         }
