@@ -27,7 +27,7 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
     Some(format!("{path} belongs to user {owner}, and this node runs as user {user}: {next_step}"))
 }
 
-/// Offers a `chown` only for a directory that holds nothing but a node's files, or lies in one of the node's user.
+/// Offers a `chown` only if the directory holds nothing but a node's files, or its parent belongs to the node's user.
 fn next_step(directory: &Path, user: u32, group: u32) -> String {
     const CHECK: &str = "check --data-dir, which must name a directory for this node alone; if it does,";
     let reference = reference(directory, user);
