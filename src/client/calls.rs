@@ -13,7 +13,7 @@ use synod_proto::kv::{
 };
 use synod_proto::wire::{Code, RequestOp, Served};
 
-/// Precedes the token of an unknown write, at the end of a failure's detail.
+/// If a write's outcome is unknown, the failure's detail ends with this label and the token for settling the write.
 const WRITE_LABEL: &str = "write ";
 
 /// A request whose answer is a `T`.

@@ -39,7 +39,7 @@ pub(super) enum Purpose {
 pub(super) enum Wait {
     /// The opening of its session.
     Session,
-    /// A connection or a free number. It is in the queue of operations to send.
+    /// A connection, or a write number if too many writes are outstanding. The operation is in the send queue.
     Queue,
     /// The end of its backoff.
     Backoff(Time),
@@ -67,12 +67,12 @@ pub(super) struct Operation {
     pub(super) op: RequestOp,
     pub(super) deadline: Time,
     pub(super) wait: Wait,
-    /// Of a write: set with the first attempt, and never changed while an attempt may have an effect
-    /// (`operation-keeps-session`).
+    /// The name by which the cluster recognizes a retry of this write. It is set for the first attempt, and never
+    /// changed while an attempt may have had an effect (`operation-keeps-session`).
     pub(super) name: Option<WriteName>,
     /// From this time on, a write whose outcome is in doubt is settled instead of repeated.
     settle_at: Time,
-    /// Number of attempts, of a watch: since the last reply.
+    /// The number of attempts. For a watch, only those since its last reply.
     pub(super) tries: u32,
     /// Those of them that were refused during a handover. They lengthen neither backoffs nor timeouts.
     handover_tries: u32,
@@ -82,11 +82,12 @@ pub(super) struct Operation {
     pub(super) attempts: u64,
     /// How many times a connected endpoint was not asked because it could not serve this operation.
     pub(super) passed_over: usize,
-    /// Of a watch or an old read: the nodes so far have forgotten the changes up to this revision. `None` after any progress.
+    /// For a watch or a read at a past revision: every node asked so far has discarded its history up to this revision.
+    /// `None` if no node has said so, or the watch has advanced since.
     pub(super) compacted: Option<u64>,
-    /// Since when it has waited for a node that serves it. `None`: it is a watch, and one does.
+    /// Since when the operation has been waiting for a node to serve it. `None`: it is a watch that a node is serving.
     pub(super) unserved_since: Option<Time>,
-    /// `None`: it asks for no tagged values.
+    /// The state of the fallback for older nodes. `None`: the operation asks for neither tagged values nor details.
     pub(super) tags: Option<Tags>,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
@@ -147,7 +148,8 @@ impl Operation {
         matches!(self.op, RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Watch { .. })
     }
 
-    /// A watch goes on: takes the changes that it has not reported yet. Its next attempt will begin after them.
+    /// Handles a reply to a watch, and returns the changes that the caller has not seen yet. The watch's next attempt
+    /// will resume after them.
     pub(super) fn take_changes(&mut self, now: Time, mut changes: KeyChanges) -> KeyChanges {
         if let RequestOp::Watch { after, .. } = &mut self.op {
             changes.changes.retain(|change| change.revision > *after);
@@ -157,7 +159,8 @@ impl Operation {
         }
         (self.tries, self.failure, self.unserved_since) = (0, None, None);
         (self.handover_tries, self.handover_until) = (0, None);
-        // A node that is cut off replies without the missing changes, as often as it is asked.
+        // While the watch is looking for a node with enough history, keep the count of nodes tried. A node that is cut
+        // off always replies without the missing changes, and resetting the count would make the search endless.
         if self.compacted.is_none() {
             self.passed_over = 0;
         }
@@ -192,8 +195,8 @@ impl Operation {
         }
     }
 
-    /// The operation as a request names it. A write in doubt is settled when the time is nearly over: that also succeeds
-    /// where the write itself would be refused, and the outcome is certain in any case.
+    /// The operation to put into the request. Near its deadline, a write that is in doubt is replaced by a `settle`.
+    /// That succeeds even where the write itself would be refused, and either answer makes the outcome certain.
     fn request_op(&self, now: Time) -> RequestOp {
         match (&self.op, self.name.and_then(|name| name.valid_until)) {
             (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
@@ -276,8 +279,9 @@ impl Operation {
     pub(super) fn give_up(&self, otherwise: Failure) -> End {
         let in_flight = self.is_write() && self.attempt().is_some();
         let mut failure = match &self.failure {
-            // The reply of a node is the best explanation. But if an attempt is under way, the reason is the time
-            // limit, and a lost connection is explained by the later failures.
+            // Prefer the last failure, which is usually a node's reply. Use `otherwise` if a write is still in flight,
+            // because then the deadline is the cause, or after a lost connection, which the later dial failures explain
+            // better.
             Some(failure) if !in_flight && failure.cause != Cause::ConnectionLost => failure.clone(),
             Some(earlier) if otherwise.detail.is_empty() => {
                 Failure { detail: format!("before that: {}", earlier.cause.name()), ..otherwise }

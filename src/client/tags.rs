@@ -13,7 +13,7 @@ use synod_proto::wire::{RequestOp, Served};
 #[derive(Debug)]
 pub(crate) struct Tags {
     wanted: RangeContent,
-    /// By the current attempt.
+    /// The form of values that the current attempt asks for. At an older node it is simpler than `wanted`.
     asked: RangeContent,
     /// The endpoint at which the last attempt did not get what it asked for.
     lacking: Option<usize>,
@@ -58,7 +58,8 @@ impl Tags {
     pub(crate) fn add(&self, served: &mut Served) {
         match served {
             _ if self.asked == self.wanted => {}
-            // The caller must notice that the tags are missing.
+            // Leave the reply unchanged, so that the caller sees that the tags are missing and retries in a simpler
+            // form.
             _ if self.asked == RangeContent::Tagged && are_missing(served) => {}
             Served::Changes(list) => list.changes.iter_mut().for_each(|it| it.value = self.completed(it.value.take())),
             Served::Done(done) | Served::StaleDone { done, .. } => {

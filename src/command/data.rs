@@ -1,7 +1,7 @@
-//! The commands on the data, with their arguments as words.
+//! The commands that read and write data, with their arguments still unparsed.
 //!
-//! Arguments stay words until [`DataCommand::into_request`] reads them, since in a workload script any of them may be a
-//! variable. Not here: the requests that the commands become ([`super::request`]).
+//! Arguments stay raw byte strings (*words*) until [`DataCommand::into_request`] parses them, since in a workload
+//! script any of them may be a variable. Not here: the requests that the commands become ([`super::request`]).
 
 #![allow(rustdoc::invalid_html_tags, reason = "the comments are also the text of --help")]
 
@@ -12,7 +12,8 @@ use bytes::Bytes;
 use clap::{Arg, ArgAction, ArgGroup, Subcommand};
 use synod_proto::kv::Comparison;
 
-/// The `ttl` of a `put` or `cas` with `--keep-ttl`. That flag has no field, because the variants are released.
+/// The value that `--keep-ttl` puts into the `ttl` field of a `put` or `cas`. The flag has no field of its own, because
+/// adding one to these released enum variants would break the public API.
 pub(super) const KEEP: &str = "keep";
 const KEEP_TTL: &str = "keep-ttl";
 

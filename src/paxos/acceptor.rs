@@ -14,10 +14,12 @@
 use super::{Ballot, Entry, LogTime, Slot};
 use std::collections::BTreeMap;
 
-/// Limit for the bytes of accepted entries that are not known as chosen. It is more than a leader's window and one
-/// entry, so it only binds a node that misses slots. All of it fits one promise (`limits.rs`, bulk for a peer).
+/// The maximum total size of the accepted entries that are not known to be chosen. It exceeds a leader's window plus
+/// one entry, so only a node that is missing slots can reach it. A promise that lists all of these entries fits the
+/// limit on unsent bulk data for a peer (`node/limits.rs`), unless a small `--buffer-bytes` lowers that limit.
 pub(crate) const AHEAD_BYTES_MAX: usize = 20 << 20;
-/// Limit for the number of these entries, several windows. Each watermark walks through all of them.
+/// The maximum number of accepted entries that are not known to be chosen. It allows for several windows of a leader,
+/// and bounds the work of checking the votes against a watermark.
 pub const AHEAD_SLOTS_MAX: usize = 4096;
 
 /// The state that Lamport gives an acceptor, for all slots that this node does not know as chosen.
@@ -165,7 +167,8 @@ impl Acceptor {
         );
     }
 
-    /// Restores a promise from the log. The log may hold a higher used ballot before it, so the maximum counts.
+    /// Restores a promise from the log. It keeps the maximum, because an earlier record may have restored a higher
+    /// ballot.
     pub(crate) fn recover_promised(&mut self, ballot: Ballot) {
         self.promised = self.promised.max(ballot);
     }

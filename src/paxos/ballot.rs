@@ -1,4 +1,4 @@
-//! Identifiers: nodes, slots, ballots.
+//! Ballots, which order the attempts to lead. The ids of nodes and slots are re-exported here.
 
 pub use crate::ids::{NodeId, Slot};
 

@@ -38,7 +38,7 @@ pub struct Member {
     pub role: MemberRole,
     /// The role that the change in progress will give it; `None`: it will be removed.
     pub target: Option<MemberRole>,
-    /// The incarnation of a voter that may vote without a recovery; `None` for a learner.
+    /// The incarnation with which this voter may vote. Any other incarnation must recover first. `None` for a learner.
     pub incarnation: Option<Incarnation>,
     /// The change in progress added it, so cancelling that change removes it.
     pub is_new: bool,
@@ -64,8 +64,8 @@ pub struct Configurations {
     pending: Option<Arc<Configuration>>,
 }
 
-/// What a node tells its peers about its configuration. It never changes who votes, because its sender may be the only
-/// node that knows of the switch, and may die.
+/// A summary of a node's configuration, which it sends to its peers. A receiver never switches its voters because of
+/// it: the sender may be the only node that knows of the switch, and may crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
     /// The number of the configuration.
@@ -153,7 +153,8 @@ impl Configurations {
         takes_effect
     }
 
-    /// Any entry was applied in `slot`. The pending configuration becomes current after the last slot of the old one.
+    /// Called after each applied entry, whatever its kind. If `slot` is the last slot of the current configuration, the
+    /// pending one takes over.
     pub fn advance(&mut self, slot: Slot) {
         if let Some(next) = self.pending.take_if(|next| next.first <= slot.next()) {
             assert!(

@@ -153,7 +153,7 @@ impl Digests {
         let others = membership.voters().iter().filter(|node| **node != own);
         let mut equal: Vec<Slot> = others.map(|node| self.peer(*node).equal).collect();
         equal.sort_unstable_by(|a, b| b.cmp(a));
-        // This node and `quorum - 1` peers are a quorum. A cluster of one agrees with itself.
+        // This node and `quorum - 1` peers are a quorum. A cluster of one has no peer to compare with.
         let last = membership.quorum().checked_sub(2);
         let agreed = last.and_then(|last| equal.get(last).copied()).unwrap_or_default();
         if agreed > self.agreed.0
@@ -167,7 +167,7 @@ impl Digests {
         }
     }
 
-    /// A configuration with other voters begins.
+    /// Discards the comparisons with peers. Called when a new configuration begins, because its voters may differ.
     pub(crate) fn forget_peers(&mut self) {
         self.peers.clear();
         self.waiting.retain(|source, _| *source == Source::Quorum);

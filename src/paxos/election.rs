@@ -25,7 +25,8 @@ pub struct Timing {
     pub backoff_max: Duration,
 }
 
-/// A longer sync of a ballot says nothing about the next one: the disk hung.
+/// The maximum sync time of a ballot that is used to extend a campaign's deadline and backoff. A longer sync means that
+/// the disk hung, which does not predict the next sync.
 const BALLOT_SYNC_MAX: Duration = Duration::from_secs(2);
 
 /// A question to all nodes: would they promise a higher ballot?
@@ -126,7 +127,7 @@ impl Election {
         is_news
     }
 
-    /// If `node` is the leader, the next `length` does not count as its silence.
+    /// If `node` is the leader that this node follows, delays the election timeout by a pause of `length` from `now`.
     pub(crate) fn allow_silence(&mut self, node: NodeId, pauser: Pauser, now: Time, length: Duration) {
         if self.following.is_some_and(|ballot| ballot.node == node) {
             self.heard.allow_silence(pauser, now, length);
@@ -161,7 +162,7 @@ impl Election {
         self.set_deadline(self.deadline.min(now + jitter));
     }
 
-    /// Campaigns after `left`, the rest of a lease: until then no quorum would promise.
+    /// Schedules the campaign for when a read lease expires, which is in `left`. No quorum would promise before that.
     pub(crate) fn campaign_after(&mut self, now: Time, left: Duration) {
         let jitter = self.jitter(self.timing.heartbeat / 2);
         self.set_deadline(now + left + jitter);
@@ -178,7 +179,8 @@ impl Election {
         self.begin_attempt(now);
     }
 
-    /// Phase 1 begins only now. If the other disks are as slow as this one, a promise waits for up to two syncs.
+    /// Restarts the campaign's deadline, because PREPARE can only be sent now. It adds twice the time that the sync
+    /// took: if a peer's disk is as slow as this one, its promise waits for a running sync and then for its own.
     pub(crate) fn on_ballot_synced(&mut self, now: Time) {
         self.ballot_sync = now.since(self.ballot_at).min(BALLOT_SYNC_MAX);
         self.begin_attempt(now + 2 * self.ballot_sync);
@@ -204,7 +206,8 @@ impl Election {
         self.tries += 1;
         let ceiling = self.timing.backoff_base.saturating_mul(1 << self.tries.min(16)).min(self.timing.backoff_max);
         let backoff = if self.rules.backoff {
-            // The ballot of a rival may take as long to sync. A higher one meanwhile would defeat it unheard.
+            // A rival may need as long to sync its ballot as this node did. Without the extra wait, this node could
+            // outbid the rival before hearing from it.
             self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync)
         } else {
             Duration::ZERO
@@ -218,7 +221,8 @@ impl Election {
         self.tries = 0;
     }
 
-    /// Time between two looks at a duel. It differs each time, so that both sides win now and then.
+    /// The time until this node next checks whether to campaign in a duel, the injected fault in which nodes keep
+    /// outbidding each other. It is random, so that each side sometimes wins.
     pub(crate) fn duel_pause(&mut self) -> Duration {
         let least = self.timing.heartbeat / 20;
         least + self.jitter(2 * least)
@@ -240,7 +244,9 @@ impl Election {
 
     fn jitter(&mut self, span: Duration) -> Duration {
         if span.is_zero() {
-            return span; // nothing is drawn: in a world without time, states must not differ by their generators
+            // Leave the random generator untouched. In a simulation without time, states that are otherwise equal must
+            // not differ in the state of their generators.
+            return span;
         }
         Duration::from_nanos(self.rng.u64(0..=span.as_nanos() as u64))
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// and refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
-    /// 1 for a directory made at founding.
+    /// 1 for a new data directory. It rises each time the node loses its state.
     pub generation: u32,
     /// Random, drawn when the state is created.
     pub token: u64,
@@ -39,7 +39,7 @@ pub struct PeerIdentity {
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Voter {
     pub incarnation: Incarnation,
-    /// The newest generation that the voter knows of each voter of its configuration, in node order.
+    /// For each voter of the configuration, the newest generation that the sender knows. Sorted by node id.
     pub generations: Arc<[(NodeId, u32)]>,
 }
 
@@ -56,8 +56,8 @@ impl fmt::Display for Start {
 }
 
 /// The incarnations that this node knows. They decide whose votes count. Invariants:
-/// * `drop-forgotten-votes`: A vote counts only if its voter's incarnation and latest start are durable here, and no
-///   voter names a newer incarnation.
+/// * `drop-forgotten-votes`: A vote counts only if this node has durably stored the sender's incarnation and latest
+///   start, and no voter has reported a newer incarnation of the sender.
 /// * `missing-vote-is-state-loss`: A voter whose promise lacks one of its votes has lost state. No vote of that
 ///   incarnation counts again.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl Incarnations {
     pub fn know(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
         let newer = self.known.insert(node, incarnation).is_some_and(|old| old != incarnation);
         if newer {
-            // The new incarnation need not show what the old one voted.
+            // The new incarnation's promises are not required to list the votes of the old one.
             self.highest_votes.remove(&node);
         }
         self.unproven.remove(&node);
@@ -126,9 +126,9 @@ impl Incarnations {
         newer
     }
 
-    /// A newer incarnation or start of `node` was met and is not durable here yet. Its votes do not count before
-    /// [`Incarnations::know`], and this node's own votes name it at once. True if votes of an older incarnation must be
-    /// dropped.
+    /// Notes that this node has seen a newer incarnation or start of `node`, but has not stored it durably yet. Votes
+    /// of `node` do not count until [`Incarnations::know`] is called, but this node's own votes report the new
+    /// generation at once. Returns true if the votes of an older incarnation must be dropped.
     pub fn expect(&mut self, node: NodeId, generation: u32) -> bool {
         self.unproven.insert(node);
         self.raise(node, generation)

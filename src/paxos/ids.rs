@@ -1,4 +1,4 @@
-//! Numbers that agreement and state machine share, as types that do not mix: a node, a slot, a log time.
+//! Newtypes for node ids, slots and log time, which both consensus and the state machine use.
 
 use std::fmt;
 

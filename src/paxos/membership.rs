@@ -10,7 +10,7 @@ use std::fmt;
 /// Limit for the number of members: a [`VoterSet`] is one machine word.
 pub const MEMBERS_MAX: usize = 64;
 
-/// The members of one configuration, as agreement needs them.
+/// The ids of the voters and learners of one configuration, and the quorums that follow from them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// Number of the configuration, carried by PREPARE and ACCEPT; 1 at founding.
@@ -79,8 +79,9 @@ impl Membership {
         if self.rules.majority { majority } else { (majority - 1).max(1) }
     }
 
-    /// How many peers must answer a node that lost its durable state. Together they share a node with every quorum that
-    /// the lost state was part of, other than the node itself. With an odd number of members this is a quorum.
+    /// The number of peers that must answer a node that has lost its durable state. Any set of this many peers includes
+    /// another member of every quorum that the node was part of. With an odd number of voters, it equals the quorum
+    /// size.
     pub fn witnesses(&self) -> usize {
         self.voters.len() + 1 - self.quorum()
     }
@@ -96,8 +97,8 @@ impl Membership {
         if self.rules.more_than_majority { voters >= self.quorum() } else { voters == self.quorum() }
     }
 
-    /// Whether `votes` intersect every other quorum, unless `majority` is broken on purpose. Assertions use this and not
-    /// [`Membership::quorum`], which they check.
+    /// Whether `votes` are a majority, and so intersect every other quorum. Always true if the `majority` rule is
+    /// broken on purpose. Assertions use it as an independent check of [`Membership::quorum`].
     pub(crate) fn is_majority(&self, votes: VoterSet) -> bool {
         2 * votes.len() > self.voters.len() || !self.rules.majority
     }
@@ -173,8 +174,8 @@ mod tests {
         for members in 1..=9_usize {
             let membership = Membership::founding((1..=members as u16).map(NodeId));
             let (quorum, witnesses) = (membership.quorum(), membership.witnesses());
-            // Of `members - 1` peers, the rest of a quorum and the witnesses share one. Two sets of witnesses share
-            // one, too.
+            // Among the `members - 1` peers, the witnesses overlap the other members of any quorum. Any two sets of
+            // witnesses overlap, too.
             assert!(quorum - 1 + witnesses > members - 1, "{members} members");
             assert!(2 * witnesses > members - 1, "{members} members");
         }

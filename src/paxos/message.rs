@@ -52,7 +52,8 @@ pub enum Message {
     /// Answers a PREVOTE. Sent before the sync.
     PreVoteAnswer {
         attempt: u32,
-        /// False only while a leader other than the asking node is alive.
+        /// False only if the answering node is the leader, still hears a leader other than the asking node, or is bound
+        /// by a read lease.
         granted: bool,
         /// The highest ballot that the node knows.
         highest: Ballot,
@@ -77,7 +78,8 @@ pub enum Message {
         /// The ballot that the sender is about to leave.
         ballot: Ballot,
     },
-    /// A leader has left its ballot and no longer reads by its leases. Sent before the sync.
+    /// A leader has given up its ballot and its read lease, so acceptors need not wait for the lease to expire. Sent
+    /// before the sync.
     Release { ballot: Ballot },
     /// The sender may be silent for up to `ms` from now on; 0: its pause has ended. Sent before the sync.
     Pause { ms: u32 },
@@ -94,8 +96,8 @@ pub enum Message {
         ballot: Ballot,
         /// The leader's watermark. All writes that were acknowledged before the request are in slots up to here.
         chosen_upto: Slot,
-        /// The leader's log clock: the reads must not return a key that is due by then. `None` before version 3 of the
-        /// protocol.
+        /// The leader's log clock. The reads must not return a key that has expired by this time. `None` before
+        /// protocol version 3.
         log_time: Option<LogTime>,
     },
     /// A node that lost its durable state asks what it may have promised and accepted. Sent after the sync of its new
@@ -141,7 +143,8 @@ pub struct Confirmation {
     pub voter: Voter,
 }
 
-/// One part of a promise. All parts describe one moment of one acceptor (`promise-is-one-moment`).
+/// One part of a promise. All parts of a promise are taken from the acceptor's state at the same moment
+/// (`promise-is-one-moment`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Promise {
@@ -209,8 +212,8 @@ pub struct Heartbeat {
     pub agreed: Slot,
     /// The digest at `agreed`.
     pub agreed_digest: u64,
-    /// The leader's log clock, which the machine adds. `None` until the leader has applied its barrier, or if one of the
-    /// two nodes does not support the field.
+    /// The leader's log clock, which the engine's `Machine` fills in. `None` until the leader has applied its barrier,
+    /// or if one of the two nodes does not support the field.
     pub log_time: Option<LogTime>,
 }
 
@@ -222,7 +225,8 @@ pub struct HeartbeatAck {
     pub round: u64,
     /// End of the prefix that the follower has as chosen.
     pub chosen_upto: Slot,
-    /// The follower's clock with suspensions, in milliseconds. The next heartbeat echoes it.
+    /// The follower's clock in milliseconds, including any time for which its host was suspended. The next heartbeat
+    /// echoes it.
     pub clock_ms: u64,
     /// Free bytes on the follower's disk.
     pub free_bytes: u64,
@@ -231,7 +235,8 @@ pub struct HeartbeatAck {
     /// The digest at `applied`.
     pub digest: u64,
     pub voter: Voter,
-    /// The follower's wall clock, which the machine adds. `None` if one of the two nodes does not support the field.
+    /// The follower's wall clock, which the engine's `Machine` fills in. `None` if one of the two nodes does not
+    /// support the field.
     pub unix_ms: Option<u64>,
 }
 
@@ -297,7 +302,7 @@ impl Message {
     pub fn config(&self) -> Option<u64> {
         match self {
             Message::Recover { config, .. } => Some(*config),
-            // Its promise may be from an earlier configuration.
+            // The promised ballot may be from an earlier configuration, so use the highest ballot that the peer knows.
             Message::RecoverAnswer(answer) => Some(answer.highest.config()),
             _ => self.ballot().map(Ballot::config),
         }

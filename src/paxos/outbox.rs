@@ -101,7 +101,7 @@ pub enum Note {
     StepsDown { ballot: Ballot, reason: String },
     /// This node lost an election.
     LostElection {
-        /// The highest known ballot if the pre-vote failed.
+        /// The ballot of the failed phase 1. If the pre-vote failed, the highest ballot that this node has seen.
         ballot: Ballot,
         reason: String,
         /// Time until the next campaign.
@@ -119,7 +119,8 @@ pub enum Note {
     BoundByLease {
         /// The ballot of the PREPARE.
         ballot: Ballot,
-        /// `None`: unknown since the restart of this acceptor.
+        /// The holder of the lease. `None`: the acceptor has restarted, and waits for any lease that it may have
+        /// granted.
         holder: Option<NodeId>,
         /// How long the lease still lasts.
         left: Duration,
@@ -141,7 +142,7 @@ pub enum Note {
     },
     /// A peer did what no correct peer does.
     PeerFault { peer: NodeId, fault: PeerFault },
-    /// This node has applied the last slot of its configuration, and continues in this one.
+    /// This node has applied the last slot of its old configuration, and switches to the given one.
     Switches(Announcement),
     /// This node's state differs from a peer's, and it is unknown which one is wrong. It does not serve until that is
     /// known.
@@ -150,7 +151,8 @@ pub enum Note {
         slot: Slot,
         peer: NodeId,
     },
-    /// A quorum agrees with this node after all differences. It serves again.
+    /// A quorum agrees with this node's digest at `slot`, which is at or after every mismatch. The node serves clients
+    /// again.
     DigestsAgree { slot: Slot },
     /// This node's state differs from a quorum's. It does not serve, vote or lead until it is restarted.
     Diverged {

@@ -1,9 +1,10 @@
 //! Promises of several acceptors, and what they report together.
 //!
-//! Phase 1 collects promises. A node that lost its durable state does, too ([`super::recovery`]): the answers to its
-//! questions have the same form. Invariants:
-//! * `promise-is-one-moment`: A promise describes one moment of one acceptor. It counts when the parts of one attempt
-//!   cover all slots from `from_slot` on, without a gap. Parts of two moments could miss a vote that moved in between.
+//! Phase 1 collects promises. So does a node that has lost its durable state ([`super::recovery`]), because its peers
+//! answer in the form of a promise. Invariants:
+//! * `promise-is-one-moment`: A promise describes an acceptor's state at a single moment. It counts when the parts of
+//!   one attempt cover all slots from `from_slot` on, without a gap. A mix of parts from two attempts could miss a vote
+//!   that changed in between.
 //! * `highest-ballot-wins`: A slot takes the entry of the highest ballot. An entry that a node knows as chosen wins
 //!   over all.
 
@@ -40,8 +41,8 @@ impl Promises {
         Promises { from_slot, parts: BTreeMap::new(), whole: VoterSet::EMPTY }
     }
 
-    /// Takes one part. False if it is useless: from a node that is no member, after a part that was lost, or of a
-    /// promise that is complete.
+    /// Adds one part of a promise. Returns false and ignores the part if the sender is not a voter, an earlier part was
+    /// lost, or the sender's promise is already complete.
     pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         if !members.contains(from) || members.has(self.whole, from) {
             return false;

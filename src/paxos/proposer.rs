@@ -30,7 +30,7 @@ pub(crate) struct Phase1 {
     pub attempt: u32,
     /// The first slot that this node did not know as chosen when it began.
     pub from_slot: Slot,
-    /// Whether the ballot is durable as used. PREPARE waits for that.
+    /// Whether the record that marks the ballot as used has been synced. PREPARE is not sent before that.
     pub is_durable: bool,
     /// When to send PREPARE again to nodes whose promise is incomplete.
     pub resend_at: Time,
@@ -112,7 +112,7 @@ pub(crate) struct Open {
     pub sent_at: Time,
     /// The last round that had begun when ACCEPT was first sent.
     round: u64,
-    /// The same for the last copy to each peer that was sent another one.
+    /// For each peer to which ACCEPT was resent, the last round that had begun at the latest resend.
     resent: BTreeMap<NodeId, u64>,
 }
 
@@ -162,8 +162,9 @@ impl Phase2 {
         self.next_slot = self.next_slot.max(slot.next());
     }
 
-    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`. The parts of a chain are all
-    /// proposed at once, so each waits until the open slots before it have less than `window_bytes`.
+    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`. A batch that is too large for
+    /// one entry is proposed as many parts at once. To pace them, a part waits until the open slots already sent hold
+    /// less than `window_bytes`.
     pub(crate) fn next_to_send(&mut self, limit: Slot, window_bytes: usize, now: Time) -> Option<(Slot, Entry)> {
         if *self.open.last_key_value()?.0 <= self.sent_upto {
             return None; // most calls end here, without a search
@@ -247,9 +248,9 @@ impl Phase2 {
         self.voted = (self.voted.0.max(last), now);
     }
 
-    /// Since when no sign of progress came for an open slot. Links keep their order. So a slot above the highest vote
-    /// may still be on its way while votes arrive, however slow the disks are. A slot below it was skipped: its message
-    /// is lost.
+    /// The time from which an open slot's resend timeout counts. Connections preserve order, so a slot above the
+    /// highest vote may still be on its way, and each arriving vote restarts its timeout. A slot at or below that vote
+    /// was probably lost, so its timeout counts from when it was sent.
     fn silent_since(voted: (Slot, Time), slot: Slot, sent_at: Time) -> Time {
         if slot > voted.0 { sent_at.max(voted.1) } else { sent_at }
     }

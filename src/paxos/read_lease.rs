@@ -3,22 +3,23 @@
 //!
 //! After Gray and Cheriton, "Leases" (SOSP 1989), and for Paxos Chandra et al., "Paxos Made Live" (2007), section 5.2.
 //! With each answer to a heartbeat an acceptor grants the leader a lease. Its length was fixed when the cluster was
-//! founded. Until it ends, the acceptor answers no PREPARE of another node, nor of its own. So a leader that was
-//! confirmed by a quorum is the only node that can choose anything for that length, counted from before its heartbeats
-//! were sent. Invariants:
+//! founded. Until it ends, the acceptor answers no PREPARE except from the holder, not even one from its own node. So a
+//! leader that was confirmed by a quorum is the only node that can choose anything for that length, counted from before
+//! its heartbeats were sent. Invariants:
 //! * `lease-binds-quorum`: While a leader holds a lease, a quorum of its voters is bound until the lease ends. So every
-//!   answer that confirms a round grants a lease, also a vote. The next three invariants keep it that way.
+//!   answer that confirms a round grants a lease, even if that answer is a vote. The next three invariants keep it that
+//!   way.
 //! * `lease-binds-acceptor`: A grant ends when its length has passed on the acceptor's clock, which also counts
 //!   suspension, or when its holder has left the ballot and released it.
 //! * `wait-for-leases`: An acceptor that restarted, or recovered its state, does not know what it granted. It answers
-//!   no PREPARE for one length. The same holds after the machine was suspended: the clock may be off by more than ρ
-//!   then.
-//! * `lease-from-sending`: The holder counts from before anything of its round is sent, and for less than the length.
-//!   Each of two clocks counts a second in 1 − ρ to 1 + ρ seconds, so the term is length × (1 − 2ρ), which is below
-//!   length × (1 − ρ) / (1 + ρ).
+//!   no PREPARE for one lease length. The same holds after the machine was suspended: the clock may be off by more than
+//!   ρ then, the assumed bound on clock drift.
+//! * `lease-from-sending`: The holder starts counting before it sends any message of the round, and relies on the lease
+//!   for less than its length. Its clock and the acceptor's each run at a rate between 1 − ρ and 1 + ρ, so it uses
+//!   length × (1 − 2ρ), which is below length × (1 − ρ) / (1 + ρ).
 //!
-//! Time is an input, [`Grants::tick`]: one reading for each turn, after all input was read. That is after the arrival
-//! of the reads that a lease answers, and before anything of the turn is sent.
+//! The caller passes the time to [`Grants::tick`] once per iteration of the event loop, after reading all input. So the
+//! clock is read after the arrival of the reads that a lease answers, and before that iteration sends anything.
 //!
 //! Not here: rounds and their answers (`rounds`), which reads use a lease (`machine`), where the length is stored
 //! (`machine`).
@@ -37,11 +38,12 @@ const MILLION: u32 = 1_000_000;
 pub struct Grants {
     /// Zero: the cluster has no leases, and nothing here blocks a PREPARE.
     length: Duration,
-    /// The last reading. `None`: no reading since the start, and PREPARE is blocked.
+    /// The time of the last [`Grants::tick`]. `None`: there has been none since startup, and PREPARE is blocked.
     clock: Option<Boottime>,
     /// At most one grant for each node.
     to: BTreeMap<NodeId, Grant>,
-    /// The end of the wait after a restart (`wait-for-leases`). `None`: the wait began before the first reading.
+    /// When the wait after a restart ends (`wait-for-leases`). `None`: the clock has not been read yet, so the wait
+    /// starts at the first tick.
     bound_until: Option<Boottime>,
     rules: Rules,
 }
@@ -55,7 +57,7 @@ struct Grant {
 /// The lease for which an acceptor does not answer a PREPARE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockingReadLease {
-    /// `None`: unknown since the restart.
+    /// The holder of the lease. `None`: the acceptor has restarted, and waits for any lease that it may have granted.
     pub holder: Option<NodeId>,
     /// How long it still lasts.
     pub left: Duration,
@@ -94,7 +96,7 @@ impl Grants {
         self.clock
     }
 
-    /// Forgets all grants, and waits for them.
+    /// Forgets all grants, and blocks every PREPARE for one lease length, by when they have all expired.
     pub fn restart(&mut self) {
         let wait = if self.rules.wait_for_leases { self.length } else { Duration::ZERO };
         self.to.clear();
@@ -104,7 +106,8 @@ impl Grants {
     /// Grants the leader of `ballot` a lease from now on. True for the first lease at this ballot.
     pub fn grant(&mut self, ballot: Ballot) -> bool {
         let Some(clock) = self.clock.filter(|_| !self.length.is_zero()) else {
-            return false; // before the first reading it is bound to everybody
+            // Either leases are off, or the clock has not been read yet and every PREPARE is blocked anyway.
+            return false;
         };
         let until = clock + self.length;
         let before = self.to.insert(ballot.node, Grant { ballot, until });

@@ -1,8 +1,8 @@
 //! Recovery of a node that lost its durable state: it asks its peers what it may have promised and accepted.
 //!
-//! The node has a new incarnation, which each peer stores before it answers. An answer has the form of a promise. A
-//! number of [`Membership::witnesses`] peers shares a node with every quorum that the lost state can have been part of.
-//! So each lost vote either is among the answers, or no longer counts. `docs/internals/safety.md` has the proof.
+//! The node has a new incarnation, which each peer stores before it answers. An answer has the form of a promise. The
+//! node waits for [`Membership::witnesses`] peers, enough to overlap every quorum that it may have been part of. So
+//! each lost vote either is among the answers, or no longer counts. `docs/internals/safety.md` has the proof.
 //! Invariants:
 //! * `recovery-counts-fresh-answers`: Only complete answers to this recovery's nonce count, and only from incarnations
 //!   that no other answer calls outdated.

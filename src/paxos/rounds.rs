@@ -21,11 +21,11 @@ pub(crate) struct Rounds {
     confirmed: u64,
     confirmed_begun: Option<Begun>,
     begun: VecDeque<(u64, Begun)>,
-    /// A slot, and the last round that had begun when it was first proposed. The round is the same for all slots up to
-    /// the next pair.
+    /// Which round a vote confirms. Each pair holds a slot and the last round that had begun when that slot was first
+    /// proposed. It also applies to the following slots, up to the next pair.
     carried: VecDeque<(Slot, u64)>,
     answered: BTreeMap<NodeId, u64>,
-    /// The members whose answers confirmed `confirmed`, without those that answered later.
+    /// The voters that formed the quorum for the round `confirmed`. Voters that answered it later are not added.
     confirmed_by: VoterSet,
 }
 
@@ -54,7 +54,7 @@ impl Rounds {
         }
     }
 
-    /// `from` voted for `slot` at this ballot, which answers the rounds that the ACCEPT carried.
+    /// Counts the vote of `from` for `slot` as an answer to every round that began before the slot was first proposed.
     pub(crate) fn voted(&mut self, members: &Membership, from: NodeId, slot: Slot) {
         let carried = self.carried.iter().rev().find(|(first, _)| *first <= slot);
         if let Some(round) = carried.map(|(_, round)| *round)
@@ -94,7 +94,8 @@ impl Rounds {
         self.confirmed_begun.and_then(|begun| begun.clock)
     }
 
-    /// `from` answered `round`. A node with a failed acceptor does not answer, nor does this node for itself then.
+    /// Records that `from` answered `round`. A node whose acceptor has failed gives no answers, and that includes the
+    /// leader itself.
     pub(crate) fn answer(&mut self, members: &Membership, from: NodeId, round: u64) {
         let highest = self.answered.entry(from).or_insert(0);
         *highest = (*highest).max(round.min(self.last));
@@ -142,7 +143,7 @@ impl Rounds {
 /// Whose pause excuses a peer's silence.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pauser {
-    /// This node, which reads nothing meanwhile.
+    /// This node pauses, and reads no messages meanwhile.
     Own,
     Peer,
 }
@@ -151,7 +152,8 @@ pub(crate) enum Pauser {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Heard {
     at: Time,
-    /// By [`Pauser`]. The two pauses may overlap, and the end of one does not end the other.
+    /// The end of this node's pause and of the peer's, indexed by [`Pauser`]. They are kept apart because they may
+    /// overlap, and the end of one must not end the other.
     paused_until: [Time; 2],
 }
 
@@ -230,7 +232,8 @@ impl LastHeard {
 /// The highest value that a quorum has reached, where `of` gives the value of each voter. It is needed in every turn,
 /// so it allocates nothing.
 fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(NodeId) -> T) -> T {
-    // Every turn asks several times, and clearing the large array would cost more than all the rest.
+    // Small clusters get a small array. This runs several times per iteration of the event loop, and clearing the large
+    // array would cost more than the rest of the function.
     let reached = match members.voters().len() {
         count @ ..=7 => &mut [T::default(); 7][..count],
         count => &mut [T::default(); MEMBERS_MAX][..count],
@@ -254,8 +257,9 @@ pub(crate) struct Freshness {
 }
 
 impl Freshness {
-    /// Takes a heartbeat. It was sent after `sent_after` on this node's clock, by a leader that a quorum had confirmed
-    /// at most `confirmed` before.
+    /// Records a heartbeat that was sent after `sent_after` on this node's clock. A quorum had confirmed the leader at
+    /// most `confirmed` before it was sent. So once `chosen_upto` is applied, the state is current as of
+    /// `sent_after - confirmed`.
     pub(crate) fn heartbeat(&mut self, sent_after: Time, confirmed: Duration, chosen_upto: Slot, applied: Slot) {
         let at = sent_after - confirmed;
         // Keep an older pending slot until it is applied. A slow follower would otherwise wait for newer slots for

@@ -62,11 +62,12 @@ pub struct Rules {
     /// A repeated write is answered with its first reply. Otherwise a client that lost a reply and asks again has its
     /// write done twice.
     pub run_writes_once: bool,
-    /// The record of a client stays for a while after its last write could run. Otherwise a late copy of a write that ran
-    /// is answered with "too late", and the client does it again.
+    /// A client's deduplication record is kept for a while after the time limit of its last write. Otherwise a late
+    /// copy of a write that has run is answered with "too late", and the client repeats the write.
     pub keep_client_records: bool,
-    /// The effects of a program apply only to the state that its leader expected. Otherwise a pop that a new leader recovers
-    /// after another entry removes an element that nobody received.
+    /// The effects of a program (a sequence of Redis commands) are applied only to the state from which the leader
+    /// computed them. Otherwise a new leader may put a recovered pop after a different entry, where it removes an
+    /// element that no client has received.
     pub effects_need_their_base: bool,
     /// The version of the protocol in force rises only while every member knows the new one. Otherwise a node of an older
     /// build cannot apply the log any more.
@@ -77,8 +78,8 @@ pub struct Rules {
     /// A watch that goes on at another node begins there after the last revision that its client knows. Otherwise it
     /// misses what changed in between.
     pub watch_without_gaps: bool,
-    /// A watch ends when the users file no longer lets its user read the keys. Otherwise whoever loses a right keeps seeing
-    /// every change.
+    /// A watch ends when the users file no longer lets its user read the keys. Otherwise a user who loses a right keeps
+    /// seeing every change.
     pub permit_by_present_file: bool,
     /// The holder of a lock counts its time to live from before it sent the request. Otherwise it still works when the key
     /// has expired, and another holder begins.
@@ -92,8 +93,8 @@ pub struct Rules {
     /// Only a peer that has its own state answers a node that recovers. Otherwise two nodes that both lost their state
     /// assure each other that there was nothing.
     pub recover_from_the_whole: bool,
-    /// A node joins a founded cluster only with data from the log of that cluster, or with none. Otherwise it serves
-    /// the data of a restored backup, and sends it to others.
+    /// A node joins an existing cluster only if its data came from that cluster's log, or if it has no data. Otherwise
+    /// a node that was restored from a backup serves that data, and sends it to others.
     pub match_data_to_cluster: bool,
     /// Votes of an old incarnation do not count once any voter names a newer one. Otherwise a late promise of the old
     /// incarnation hides what the new one has helped to choose.

@@ -100,7 +100,7 @@ impl SuspendDetector {
             return false;
         };
         let (awake, passed) = (now.since(earlier), clock.since(earlier_clock));
-        // Simulated clocks run at different rates.
+        // Allow a quarter more, because the simulator runs the two clocks at different rates.
         if passed <= awake + awake / 4 + SUSPEND_MIN {
             return false;
         }

@@ -1,4 +1,4 @@
-//! The calls of Linux.
+//! The Linux implementation of the platform-specific calls.
 
 use super::{MemoryUse, Process};
 use mio::unix::SourceFd;
@@ -80,7 +80,7 @@ pub(super) fn system_memory() -> Option<u64> {
     memory_below(Path::new("/"))
 }
 
-/// The same, by the system's files below `root`.
+/// Like `system_memory`, but reads `proc` and `sys` below `root`, so that tests can supply their own files.
 fn memory_below(root: &Path) -> Option<u64> {
     let machine = rustix::system::sysinfo();
     let ram = u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).ok();

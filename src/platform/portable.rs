@@ -1,4 +1,4 @@
-//! Substitutes for the calls of Linux, which `linux.rs` describes.
+//! Fallbacks for systems other than Linux. `linux.rs` documents what each call is for.
 
 use super::{MemoryUse, Process};
 use mio::{Registry, Token};
@@ -43,7 +43,7 @@ pub fn drop_cached_pages(_: &fs::File, _offset: u64, _length: u64) -> io::Result
     unsupported()
 }
 
-/// Unknown: nothing warns of a data directory in memory.
+/// Unknown, so a node cannot warn that its data directory is on an in-memory file system.
 pub fn file_system_magic(_: &Path) -> Option<u32> {
     None
 }

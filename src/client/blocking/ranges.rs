@@ -23,7 +23,7 @@ pub struct Entries<'a> {
     page: vec::IntoIter<Entry>,
 }
 
-/// The steps of a scan that keeps nothing: [`Client::updates`].
+/// The iterator of [`Client::updates`]: a consistent scan that yields each step instead of collecting the entries.
 #[derive(Debug)]
 pub struct Updates<'a> {
     client: &'a mut Client,
@@ -43,16 +43,17 @@ impl Client {
     /// needs memory for one page only.
     ///
     /// # Errors
-    /// [`Error::NotDone`]; reads are never unknown.
+    /// Only [`Error::NotDone`], because a read has no effect that could be in doubt.
     pub fn scan(&mut self, range: Range) -> Result<Snapshot, Error> {
         let mut scan = SortedScan::new(range);
         self.run_task(&mut scan)?;
         Ok(scan.into_snapshot().expect("a task without a next operation is complete"))
     }
 
-    /// The same scan as a stream, for a caller that can correct what it has received, such as one that fills a table. After
-    /// the last step, the caller has all entries as of [`Updates::revision`]. A limit bounds the entries that are read, and
-    /// corrections may remove some of these.
+    /// Like [`Client::scan`], but yields the entries step by step. Later steps may correct entries that changed during
+    /// the scan, so the caller must be able to update what it has received, as when it fills a table. After the last
+    /// step, the caller has all entries as of [`Updates::revision`]. If the range has a limit, it applies to the
+    /// entries read, and corrections may then remove some of them.
     pub fn updates(&mut self, range: Range) -> Updates<'_> {
         Updates { client: self, scan: Scan::new(range), has_failed: false }
     }
@@ -93,7 +94,7 @@ impl Client {
     /// The number of keys in a range, exact at one moment.
     ///
     /// # Errors
-    /// [`Error::NotDone`]; reads are never unknown.
+    /// Only [`Error::NotDone`], because a read has no effect that could be in doubt.
     pub fn count(&mut self, range: Range) -> Result<u64, Error> {
         let mut count = Count::new(range);
         self.run_task(&mut count)?;

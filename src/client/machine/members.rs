@@ -19,15 +19,17 @@ impl ClientMachine {
         self.links.learn(other.links.members().clone());
     }
 
-    /// A client that requests the list with each of its rare operations. The holder of a lock is idle between renewals, so
-    /// a removed node may be stopped before it has refused one.
+    /// Makes the client refresh the member list with nearly every operation. This is for clients that are mostly idle,
+    /// such as a lock holder between renewals: a removed node may be stopped before such a client gets a refusal from
+    /// it, which would otherwise prompt the refresh.
     #[must_use]
     pub(crate) fn eager_for_members(mut self) -> ClientMachine {
         self.discovery.is_eager = true;
         self
     }
 
-    /// Whether this client asks `endpoint` for members. Those of older builds never change.
+    /// Whether this client may ask `endpoint` for the member list. Older builds are not asked, because their members
+    /// never change.
     fn can_ask(&self, endpoint: usize) -> bool {
         let is_wanted = self.options.follow_leader && self.closing.is_none();
         is_wanted && self.links.is_up(endpoint) && Capability::Members.is_in(self.links.version_of(endpoint))

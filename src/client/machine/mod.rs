@@ -4,13 +4,16 @@
 //! once. At [`ClientMachine::deadline`] it passes [`Input::Deadline`]. After [`Effect::Close`] of an endpoint, it must
 //! not pass any event of that connection.
 //!
-//! In a cluster of version 2, each write names the log time until which it may run, and needs nothing else. In one of
-//! version 1, the first write opens a session through the log; the OPEN is repeated with one id until it is answered.
+//! Each write has a *name* (a client or session id, and a number), by which the cluster recognizes a retry. With
+//! protocol version 2, a write also carries the log time until which it may run, and needs no session. With version 1,
+//! the first write opens a session through the log; the OPEN is repeated with the same id until it is answered. Each
+//! write request also carries the *low mark*: the cluster may drop its cached replies to writes with lower numbers.
+//!
 //! Invariants:
 //! * `operation-keeps-session`: An operation keeps the session and number of its first attempt, unless the cluster said
 //!   that it has not run and never will.
-//! * `operation-ends-once`: It ends once, and as not done only if every attempt was answered or never sent
-//!   (`operation`).
+//! * `operation-ends-once`: An operation ends exactly once. It ends as "not done" only if every attempt was answered or
+//!   never sent (`operation`).
 //! * `low-mark-below-open-operations`: The low mark of a request is never above the number of an open operation.
 //! * `write-stays-in-cluster`: A write whose outcome is in doubt is never sent to another cluster.
 //! * `watch-stays-in-cluster`: A watch never resumes in another cluster, whose revisions name other changes.
@@ -81,8 +84,8 @@ impl ClientMachine {
         }
     }
 
-    /// The write of an operation that ended as unknown, if it can be decided with [`Input::Settle`]. Only the last ones
-    /// are kept.
+    /// The id of the write that the operation `token` left with an unknown outcome, to pass to [`Input::Settle`].
+    /// `None` if it cannot be settled, or is too old: only the most recent ids are kept.
     pub fn unknown_write(&self, token: u64) -> Option<WriteId> {
         self.writes.unknown(token)
     }
@@ -189,7 +192,7 @@ impl ClientMachine {
         Some(Failure::new(Cause::Code(Code::BadRequest), own))
     }
 
-    /// Why any operation is refused at present.
+    /// Why the client currently refuses all new operations: it is closing, or has too many open ones.
     fn refusal_now(&self) -> Option<Failure> {
         if self.closing.is_some() {
             return Some(Failure::new(Cause::Closed, ""));
@@ -306,12 +309,13 @@ impl ClientMachine {
                 continue;
             };
             if operation.attempt() != Some(&attempt) {
-                continue; // lost with its connection just now
+                // An earlier iteration closed this attempt's connection, which already ended the attempt.
+                continue;
             }
             let waited = now.since(attempt.sent);
             let detail = format!("no answer for {} ms", waited.as_millis());
             let heard = self.links.get(attempt.endpoint).heard;
-            // The time of a watch begins with its last reply.
+            // For a watch, `sent` is the time of its last reply, so an equal time also means silence.
             let is_silent = heard < attempt.sent || operation.is_watch() && heard == attempt.sent;
             if is_silent && waited >= self.options.attempt_timeout {
                 self.drop_link(now, attempt.endpoint, Trouble::passing(detail), effects);
@@ -351,7 +355,8 @@ impl ClientMachine {
         self.finish(serial, end, effects);
     }
 
-    /// Why an operation without any failure of its own was not done.
+    /// The failure to report for an operation that is given up without a failure of its own. It comes from the
+    /// session's OPEN, the connections, or the deadline.
     fn reason(&self, serial: u64) -> Failure {
         let waits_for_session = self.operations.get(serial).is_some_and(|operation| operation.wait == Wait::Session);
         if waits_for_session

@@ -43,7 +43,8 @@ impl ClientMachine {
                 return;
             }
         }
-        // The leader remembers no more than others, and following it would keep them from being asked.
+        // Ignore the leader hint of a `Compacted` reply. The leader need not have more history than the others, and
+        // following the hint would keep the client from asking them.
         let is_compacted = matches!(reply.outcome, Outcome::Done(Served::Compacted { .. }));
         let other_way = match reply.leader.as_ref().filter(|_| !is_compacted) {
             Some((node, address)) => {
@@ -62,7 +63,8 @@ impl ClientMachine {
         let needs_history = is_watch || operation.op.is_old_read();
         if let Some(tags) = &mut operation.tags {
             let are_missing = match &mut reply.outcome {
-                _ if !is_awaited => return, // that attempt may have asked for another form of values
+                // Ignore a reply to an earlier attempt, which may have asked for values in a different form.
+                _ if !is_awaited => return,
                 Outcome::Done(served) => {
                     tags.add(served);
                     tags::are_missing(served)
@@ -90,7 +92,8 @@ impl ClientMachine {
                 effects.push(Effect::Finished { token, end });
             }
             Outcome::Done(Served::Compacted { after }) if needs_history => {
-                // Each node remembers other changes: those since its own start.
+                // Each node's history begins at its own start, so another node may go back further. Try them all, and
+                // remember the oldest revision that any of them offers.
                 let after = operation.compacted.map_or(after, |lowest| lowest.min(after));
                 operation.passed_over += 1;
                 if operation.passed_over >= self.links.all().count() {
@@ -103,7 +106,8 @@ impl ClientMachine {
                 self.links.cannot_serve(endpoint);
                 self.retry(now, serial, Duration::ZERO);
             }
-            // The next request may find the leader at another node.
+            // This node knows no leader. Return its answer, but send the next request to another node, which may know
+            // one.
             Outcome::Done(Served::Members(view)) if view.leader.is_none() => {
                 self.links.cannot_serve(endpoint);
                 self.on_done(now, serial, Served::Members(view), effects);
@@ -117,7 +121,9 @@ impl ClientMachine {
             Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
             Outcome::NotDone { code, retry_after_ms, detail } => {
                 self.links.answered(endpoint);
-                // The cluster keeps every reply from the low mark on, so an unknown write would block all later ones.
+                // The cluster caches every reply from the low mark on, and this client has reached its limit. A write
+                // with an unknown outcome holds the low mark back, and would block all later writes unless it is
+                // released.
                 if RefusalCause::of(code, &detail) == Some(RefusalCause::OwnReplies) {
                     self.writes.release_unknown();
                 }
@@ -134,9 +140,10 @@ impl ClientMachine {
         }
     }
 
-    /// Whether an answer may be used only if it comes from this client's cluster, and makes it that if there is none yet.
-    /// That is every answer that shows the caller data. A node that only reports on itself, or is cut off and has nothing to
-    /// show, may hold a misplaced directory.
+    /// Whether this answer ties the client to a cluster. Such an answer is used only if it comes from the client's
+    /// cluster, and the first one decides which cluster that is. This applies to every answer that shows data to the
+    /// caller. It does not apply if a node only reports on itself, or is cut off and has no data to show, because that
+    /// node may have been started on another cluster's data directory.
     fn binds(&self, endpoint: usize, outcome: &Outcome) -> bool {
         let is_founded = self.links.cluster_of(endpoint) != 0;
         match outcome {
@@ -152,7 +159,8 @@ impl ClientMachine {
         let Some(operation) = self.operations.get(serial) else {
             return;
         };
-        // A write may be settled in place of another attempt.
+        // The last attempt of a write may have been a `settle`. The answer `Never` then means that the write was not
+        // done.
         let is_never = matches!(&served, Served::Done(done) if done.answer == Answer::Never);
         let end = match is_never && !operation.is_settle() {
             true => operation.never(),
@@ -181,7 +189,8 @@ impl ClientMachine {
                 self.writes.on_session_expired(name.session);
             }
         }
-        // A code of a later version says only that this node did nothing.
+        // These refusals mean that another node should be tried. `Other` is a code from a newer version, which says
+        // only that this node did nothing.
         let elsewhere = matches!(
             code,
             Code::NotLeader
@@ -201,7 +210,8 @@ impl ClientMachine {
         }
         let mut operation = self.operations.get_mut(serial);
         if let Some(watch) = operation.as_mut().filter(|operation| operation.compacted.is_some()) {
-            // A node that is no member will not supply the changes that the members have forgotten.
+            // The client is looking for a node with enough history. A node that has not joined yet or is leaving will
+            // not supply it, so count that node as tried.
             watch.passed_over += usize::from(matches!(code, Code::NotFounded | Code::ShuttingDown));
         }
         let is_handover = operation.is_some_and(|operation| operation.meets_handover(now, code));
@@ -212,14 +222,16 @@ impl ClientMachine {
         } else if is_handover {
             self.retry(now, serial, self.options.backoff_base / 2);
         } else if code == Code::NotFounded && (tries as usize) < self.links.all().count() {
-            // It may only be waiting to be added. Its delay does not apply to the other endpoints.
+            // The node may just be waiting to be added to the cluster. Try the other endpoints without the delay that
+            // it asks for.
             self.retry(now, serial, Duration::ZERO);
         } else {
             self.retry(now, serial, refusal.retry_after);
         }
     }
 
-    /// The cluster refused the name of a write of version 2.
+    /// Handles the refusal of a write's name in protocol version 2: its number was used before, or its time limit has
+    /// passed or is too far from the leader's clock.
     fn on_refused_name(
         &mut self,
         now: Time,
@@ -239,7 +251,8 @@ impl ClientMachine {
                 self.give_up(serial, effects);
             }
             Code::TooLate if operation.is_settle() => self.finish(serial, never(), effects),
-            // The node's reading of log time may catch up before the deadline.
+            // The write may have run, so it must keep its name. Retry it: the node's log clock may catch up before the
+            // deadline.
             Code::TooEarly if operation.is_settle() || operation.is_in_doubt() => {
                 self.retry(now, serial, refusal.retry_after);
             }
@@ -257,7 +270,7 @@ impl ClientMachine {
     }
 }
 
-/// The answer of a `settle` that came too late to have one, which proves that the write never ran and never will.
+/// The result of a `settle` that was refused as too late. That refusal proves that the write never ran and never will.
 fn never() -> End {
     End::Done(Served::Done(Done { slot: Slot::ZERO, revision: 0, answer: Answer::Never }))
 }

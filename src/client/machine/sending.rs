@@ -1,4 +1,5 @@
-//! Attempts: to which endpoint an operation goes, and under which name.
+//! Sending attempts: choosing the endpoint for an operation, and giving a write its name, which identifies it across
+//! retries.
 
 use super::{ClientMachine, Effect, TRY_BITS};
 use crate::links::Links;
@@ -58,7 +59,8 @@ impl ClientMachine {
         };
         operation.refuse_attempt(failure);
         operation.passed_over += 1;
-        // The node may run a newer build by now. A connection that carries nothing shows no end of its process.
+        // Close the idle connection, so that the next HELLO shows whether the node has been upgraded. An idle
+        // connection may not reveal that the node has restarted.
         self.links.close_idle(endpoint, now, effects);
         if operation.passed_over >= self.links.all().count() && !operation.is_in_doubt() {
             return match operation.compacted {
@@ -108,8 +110,8 @@ pub(super) fn begin_attempt(
     (attempt, operation.request(now, low))
 }
 
-/// Checks whether an operation can go to this endpoint. A write gets its name now and not earlier, because a number that
-/// was never sent would hold back the low mark.
+/// Checks whether an operation can be sent to this endpoint. A write gets its name only now, because a number that is
+/// assigned but never sent would keep the cluster from dropping the cached replies to later writes.
 pub(super) fn prepare(
     now: Time,
     operation: &mut Operation,
@@ -131,7 +133,8 @@ pub(super) fn prepare(
         return Readiness::Ready;
     }
     let (is_bound, clock) = (operation.is_in_doubt() || operation.is_settle(), links.clock());
-    // A node that could not serve the write may have given a wrong reading, such as one that waits to be added.
+    // The write's time limit may come from a node with a wrong log clock, such as one that is waiting to be added. If
+    // the limit is outdated and the write cannot have run, give it a new name.
     if let Some(name) = operation.name.filter(|_| !is_bound)
         && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
     {

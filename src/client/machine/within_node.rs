@@ -1,4 +1,4 @@
-//! A client inside the node that answers it, for the debug port and the Redis port.
+//! A client that runs inside a node and sends requests only to that node. It serves the debug, Redis and HTTP ports.
 
 use super::sending::{Readiness, begin_attempt, prepare};
 use super::{ClientMachine, Effect};
@@ -40,10 +40,11 @@ impl ClientMachine {
         self.links.clock().set(version, log_time, now);
     }
 
-    /// Begins an operation with the same request as [`Input::Submit`](super::Input::Submit) would send.
+    /// Begins an operation on the fast path, which bypasses the client's queues and timers. Returns the same request
+    /// that [`Input::Submit`](super::Input::Submit) would send.
     ///
     /// # Errors
-    /// The operation, if it cannot be sent at once or has more than one reply. It must be submitted then.
+    /// Returns the operation if it cannot be sent at once, or is a watch. The caller must then submit it normally.
     pub fn begin_first(
         &mut self,
         now: Time,
@@ -100,7 +101,8 @@ impl ClientMachine {
         self.operations.get(serial)?.settles_at()
     }
 
-    /// No unknown write will be settled, so the next write lets the cluster drop their replies.
+    /// Declares that the caller will not settle any write whose outcome is unknown. The next write then lets the
+    /// cluster drop the cached replies to those writes.
     pub fn release_unknown_writes(&mut self) {
         self.writes.release_unknown();
     }

@@ -304,7 +304,8 @@ fn a_leader_is_known_by_the_id_in_its_hello_before_its_address() {
     script.up("b", 2);
     script.did();
     script.answer_with_hint("b", done(9, Answer::NotFound), Some((1, "10.0.0.1:7001")));
-    // `a` has sent the id 1. So it is dialled, and not the address that node 1 has inside the cluster's network.
+    // `a` has reported node id 1 in its HELLO. So the client dials `a`, and not the address in the hint, which belongs
+    // to the cluster's internal network.
     script.wait(20);
     script.submit(3, get());
     script.answer_with_hint("b", done(9, Answer::NotFound), Some((1, "10.0.0.1:7001")));
@@ -424,7 +425,8 @@ fn nodes_that_cannot_be_understood_end_operations_at_once() {
     assert!(script.did().ends_with("close b; 1: not_done protocol"));
 }
 
-/// As all nodes do when the certificate of the client's connections is no longer accepted.
+/// Every node closes a connection in this way once it no longer accepts the certificate with which the client
+/// connected.
 #[test]
 fn a_node_that_has_served_and_allows_no_more_is_dialled_again() {
     let mut script = Script::new(&["a"]);

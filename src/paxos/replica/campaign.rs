@@ -13,12 +13,14 @@ impl Replica {
     /// partition deposes no leader.
     pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
         if !self.may_lead() || self.is_stalled(now) {
-            // It is no voter, is not founded, has lost its state, has a wrong state, or could not sync a ballot.
+            // This node cannot campaign: it is not a voter, its cluster is not founded yet, its state is lost or has
+            // diverged, or its disk is too slow to sync a ballot.
             self.lose_silent_leader(out);
             return self.election.wait_for_leader(now);
         }
         if self.is_installing() {
-            // Other nodes can serve sooner. If there are none, this node cannot serve either.
+            // This node is still fetching a snapshot, so another node could serve sooner as leader. If no other node
+            // can lead, this one could not serve either.
             return self.election.wait_for_leader(now);
         }
         let reason = match self.lose_silent_leader(out) {
@@ -51,7 +53,7 @@ impl Replica {
         leader.is_some()
     }
 
-    /// Asks all nodes for a pre-vote.
+    /// Asks the other voters for a pre-vote.
     pub(super) fn send_pre_vote(&mut self, _now: Time, out: &mut Outbox) -> PreVote {
         let own = self.votes().then_some(self.config.node);
         let ask = self.election.begin_pre_vote(&self.config.membership, own);
@@ -62,8 +64,8 @@ impl Replica {
         ask
     }
 
-    /// Answers a pre-vote: would this node promise a higher ballot? It refuses only while it hears a leader other than
-    /// `from`. Its state does not change.
+    /// Answers a pre-vote: would this node promise a higher ballot? It refuses only if it leads, hears a leader other
+    /// than `from`, or is bound by a read lease. It promises nothing.
     pub(super) fn on_pre_vote(&mut self, now: Time, from: NodeId, attempt: u32, highest: Ballot, out: &mut Outbox) {
         self.observe(highest);
         if !self.votes() {
@@ -118,7 +120,8 @@ impl Replica {
         }
     }
 
-    /// Begins or ends a duel. From then on this node waits like any other: its lost elections do not count.
+    /// Begins or ends a duel, an injected fault in which this node keeps campaigning. The count of lost elections is
+    /// reset, so that losses during the duel do not lengthen the backoff afterwards.
     pub fn set_duel(&mut self, now: Time, is_on: bool, out: &mut Outbox) {
         if is_on != self.duel_at.is_some() {
             self.duel_at = is_on.then_some(now);
@@ -127,8 +130,8 @@ impl Replica {
         }
     }
 
-    /// In a duel, this node campaigns whenever it neither leads nor campaigns, whoever leads, and without asking first.
-    /// No rule of safety depends on pre-votes.
+    /// In a duel, this node starts phase 1 whenever it is neither leader nor candidate. It skips the pre-vote, and
+    /// ignores a healthy leader. That is safe, because no safety rule depends on pre-votes.
     pub(super) fn tick_duel(&mut self, now: Time, out: &mut Outbox) {
         if self.duel_at.is_none_or(|at| at > now) {
             return;
@@ -136,7 +139,7 @@ impl Replica {
         self.duel_at = Some(now + self.election.duel_pause());
         let keeps_clients = match &self.proposer {
             Proposer::Follower | Proposer::PreCandidate(_) => false,
-            // The other one has a higher ballot already.
+            // A peer has refused this leader, so the rival already has a higher ballot.
             Proposer::Leader(leader) if leader.challenge.is_some() => true,
             Proposer::Leader(_) | Proposer::Candidate { .. } => return,
         };
@@ -178,7 +181,8 @@ impl Replica {
         Ballot { round: highest.round + 1, node: self.config.node }
     }
 
-    /// The ballot is durable as used. PREPARE can be sent, and this node's own promise counts.
+    /// Called once the record that marks `ballot` as used is synced. Now PREPARE can be sent, and this node's own
+    /// promise counts.
     pub(super) fn on_ballot_used(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return;
@@ -309,7 +313,7 @@ impl Replica {
             phase1.next_attempt();
             let ballot = phase1.ballot;
             self.send_prepare(now, out);
-            // This node's own acceptor may have restarted.
+            // Retry this node's own promise, too: its acceptor may have been down, and have restarted since.
             if let Proposer::Candidate { phase1, .. } = &self.proposer
                 && phase1.missing(&self.config.membership).any(|node| node == self.config.node)
             {

@@ -130,8 +130,9 @@ impl Replica {
         self.after_learning(now, out);
     }
 
-    /// Learns the votes that continue the chosen prefix, and those behind a gap that no earlier watermark has covered.
-    /// Thousands may wait behind a gap, so looking at all of them for each message would stall the node.
+    /// Learns the accepted entries that the watermark proves to be chosen: first those that extend the chosen prefix,
+    /// then those after a gap, from the highest down to the first one already known. It stops there because thousands
+    /// of votes may wait after a gap, and scanning them all for each message would stall the node.
     fn learn_proven_votes(&mut self, ballot: Ballot, upto: Slot) {
         let (AcceptorState::Up(acceptor), learner) = (&self.acceptor, &mut self.learner) else {
             return;
@@ -192,7 +193,7 @@ impl Replica {
         if self.catch_up.is_installing {
             return;
         }
-        // As a leader, this node has the slots above that limit open, and learns them from votes.
+        // A leader fetches nothing above `fetch_limit`. It has proposed those slots itself, and learns them from votes.
         let want = self.learner.observed_upto().min(self.fetch_limit());
         let have = self.learner.chosen_upto();
         if have >= want {
@@ -304,7 +305,8 @@ impl Replica {
             return;
         }
         if self.named.is_none() && first > self.learner.chosen_upto().next() {
-            // A learner that is behind would otherwise hold everything that the leader sends meanwhile in memory.
+            // This node is a non-voting member that is behind. It drops entries after a gap and fetches them later.
+            // Otherwise it would hold in memory everything that the leader sends while it catches up.
             self.learner.observe(chosen_upto);
             self.catch_up.prefer(from);
             return self.tick_catch_up(now, out);

@@ -26,7 +26,7 @@ pub(super) struct Claims {
 }
 
 impl Claim {
-    /// Its memory. The bodies of entries are shared with the acceptor.
+    /// The memory that this claim uses. Entry bodies are not counted, because they are shared with the acceptor.
     fn bytes(&self) -> usize {
         let listed = match self {
             Claim::Send {
@@ -38,8 +38,9 @@ impl Claim {
         size_of::<(u64, Claim)>() + listed * size_of::<AcceptedEntry>()
     }
 
-    /// Extends this ACCEPTED by `next`, if that is one for the following slots. A vote names the newest incarnations that
-    /// its node knows, so votes from before and after a change are not joined.
+    /// Merges `next` into this claim if both are ACCEPTED messages for consecutive slots, with the same receiver and
+    /// ballot. Each message also reports the incarnations that this node knew, so they are not merged if those have
+    /// changed.
     fn join(&mut self, next: &Claim) -> bool {
         let (Claim::Send { to, message }, Claim::Send { to: next_to, message: next }) = (self, next) else {
             return false;
@@ -63,8 +64,9 @@ impl Claims {
         self.queue.push_back((record, claim));
     }
 
-    /// The next claim whose records are among the first `synced`. Votes are joined only here: one that joined a waiting
-    /// vote would postpone it to the next sync, and under load for ever.
+    /// Removes the next claim whose records are among the first `synced`. ACCEPTED messages are merged here and not
+    /// when they are queued: merging a new vote into a waiting one would delay that one until the next sync, and under
+    /// load for ever.
     pub(super) fn pop_durable(&mut self, synced: u64) -> Option<Claim> {
         let mut claim = self.pop_if(synced, |_| true)?;
         while self.pop_if(synced, |next| claim.join(next)).is_some() {}

@@ -36,8 +36,9 @@ impl DiskSpace {
         entries.map(record_bytes).sum::<u64>() <= self.left_bytes
     }
 
-    /// Reserves disk space for an entry. False if it does not fit. Some entries may use the reserve for promises: no read is
-    /// served without a barrier, and a full disk can only be replaced by a change of version and members.
+    /// Reserves disk space for an entry, and returns false if it does not fit. Unstamped no-ops, configurations and
+    /// version changes are always allowed, and may use the reserve for promises. A new leader serves no reads without
+    /// its no-op barrier, and replacing a node with a full disk may need a change of version and of members.
     pub(super) fn take(&mut self, entry: &Entry) -> bool {
         if self.left_bytes == u64::MAX {
             return true; // no disk was measured

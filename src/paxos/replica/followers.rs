@@ -8,7 +8,8 @@ use crate::{NodeId, Slot};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-/// A follower that is further behind than this many rounds counts as if it had answered the oldest of them.
+/// The maximum number of marks kept. A follower that lags by more rounds is treated as if it had answered the oldest
+/// marked round.
 const MARKS_MAX: usize = 1024;
 
 /// The reports that a leader has received at its ballot.
@@ -29,11 +30,12 @@ pub struct PeerProgress {
     pub free_bytes: u64,
     /// When its last answer arrived.
     pub heard_at: Time,
-    /// How many bytes of entries it can take at this ballot, those proposed so far included.
+    /// The total bytes of entries that the follower has space for at this ballot, including those already proposed.
     capacity_bytes: u64,
-    /// The round of the [`Mark`] from which that follows.
+    /// The round of the [`Mark`] from which `capacity_bytes` was computed.
     marked_round: u64,
-    /// It would not campaign (`stalled-node-does-not-campaign`).
+    /// Whether the follower has reported a stalled sync. If so, it would not campaign after a hand-over
+    /// (`stalled-node-does-not-campaign`).
     is_stalled: bool,
 }
 
@@ -47,8 +49,8 @@ struct Proposed {
     marks: VecDeque<Mark>,
 }
 
-/// What was proposed when a round for all peers began. Connections keep their order, so each answer to that round or a later
-/// one includes it.
+/// The bytes that had been proposed when a round to all peers began. Connections preserve order, so the free space in
+/// an answer to that round, or to a later one, already accounts for these bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Mark {
     round: u64,
@@ -63,7 +65,7 @@ impl Proposed {
         self.marks.push_back(Mark { round, bytes: self.bytes });
     }
 
-    /// The last mark that an answer to `round` includes.
+    /// The newest mark that was made at or before `round`.
     fn mark_of(&self, round: u64) -> Mark {
         match self.marks.partition_point(|mark| mark.round <= round) {
             0 if self.marks.len() < MARKS_MAX => Mark::default(),
@@ -85,8 +87,8 @@ impl Followers {
 
     pub(super) fn on_ack(&mut self, now: Time, from: NodeId, ack: &HeartbeatAck) {
         let (peer, mark) = (self.peers.entry(from).or_default(), self.proposed.mark_of(ack.round));
-        // Further heartbeats follow between large entries. Their answers include entries that the mark does not, so they can
-        // only show that there is more space.
+        // Extra heartbeats between large entries repeat the round's number. Their answers account for entries that the
+        // mark does not, and so underestimate the capacity. Until the next mark, the estimate may therefore only rise.
         let known_bytes = if mark.round > peer.marked_round { 0 } else { peer.capacity_bytes };
         *peer = PeerProgress {
             chosen_upto: peer.chosen_upto.max(ack.chosen_upto),

@@ -108,7 +108,8 @@ impl Replica {
     /// The leader's ballot, if this node could answer its heartbeat now. A follower sends this with its request for a read
     /// index, which can save the leader a round.
     pub fn confirmation(&self) -> Option<Confirmation> {
-        // After a switch, a node follows the last leader until it hears its new ballot.
+        // After a change of configuration, a node still follows the leader's old ballot until it hears the new one. It
+        // must not confirm the old ballot.
         let is_current =
             |ballot: &Ballot| ballot.config() == self.config.membership.number && *ballot >= self.promised();
         let ballot = self.leader().filter(|ballot| self.votes() && is_current(ballot))?;

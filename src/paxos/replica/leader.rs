@@ -27,7 +27,8 @@ use std::time::Duration;
 pub(super) struct Leader {
     pub(super) phase2: Phase2,
     pub(super) rounds: Rounds,
-    /// A peer refused this leader, so it asks whether a quorum would follow it to a higher ballot; with the deadline.
+    /// Set after a peer has refused this leader: the pre-vote that asks whether a quorum would follow it to a higher
+    /// ballot, and the deadline of that pre-vote.
     pub(super) challenge: Option<(PreVote, Time)>,
     /// The read lease of this ballot.
     pub(super) held: HeldReadLease,
@@ -272,7 +273,8 @@ impl Replica {
         for (slot, entry) in chosen {
             // If this node's own acceptor is down, the entry is not on its disk yet.
             if !self.learn_from_peer(slot, &entry, out) {
-                // This node could not send the entry to others. Another leader will find it at the quorum.
+                // Without the entry on disk, this node could not send it to others. The next leader will find it in
+                // phase 1, because a quorum has accepted it.
                 return self.step_down(now, "its disk has no room for what is chosen".into(), out);
             }
         }
@@ -350,7 +352,8 @@ impl Replica {
         for (slot, open) in leader.phase2.overdue(now - after, now) {
             bytes += open.entry.body.len();
             if bytes > RESEND_BYTES.max(open.entry.body.len()) {
-                break; // the rest is sent after the same time
+                // The remaining slots are resent when they are overdue again.
+                break;
             }
             for node in self.others() {
                 if let Proposer::Leader(leader) = &self.proposer
@@ -361,7 +364,7 @@ impl Replica {
                 }
             }
             let voted = self.config.membership.has(open.votes, self.config.node);
-            // This node's own acceptor may have restarted, or have disk space again.
+            // Retry this node's own vote, too: its acceptor may have restarted, or may have disk space again.
             if !voted && !self.is_backlogged() {
                 self.accept_own(ballot, slot, &open.entry, out);
             }
@@ -424,7 +427,7 @@ impl Replica {
         Some(voted.copied().collect())
     }
 
-    /// A leader's first free slot; otherwise the first slot that this node does not know as chosen.
+    /// For a leader, the first free slot. For any other node, the slot after the highest one that it knows as chosen.
     pub fn first_open(&self) -> Slot {
         match &self.proposer {
             Proposer::Leader(leader) => leader.phase2.next_slot,
@@ -432,10 +435,10 @@ impl Replica {
         }
     }
 
-    /// Whether a chosen entry shows that this leader's ballot has lost: another entry than the one that it proposed for
-    /// the slot, or an entry for a slot where it has proposed nothing. Phase 1 reported everything that lower ballots
-    /// chose, so a higher ballot chose this one. If the leader learned the entry and continued, its watermark would
-    /// cover a slot for which it then proposes another entry.
+    /// Whether a chosen entry proves that a higher ballot has replaced this leader. It does if the leader proposed a
+    /// different entry for the slot, or has not reached the slot yet: phase 1 reported everything that lower ballots
+    /// chose. The leader must then step down. If it learned the entry and continued, its watermark would cover a slot
+    /// for which it proposes a different entry.
     pub(super) fn was_chosen_by_higher_ballot(&self, slot: Slot, entry: &Entry) -> bool {
         let Proposer::Leader(leader) = &self.proposer else {
             return false;

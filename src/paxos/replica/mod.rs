@@ -62,9 +62,9 @@ use leader::Leader;
 use slow_disk::Backlog;
 use std::time::Duration;
 
-/// A node accepts and learns nothing more than this number of slots above its chosen prefix. It catches up first.
-/// Correct peers are not affected, because an acceptor at its limit of [`AHEAD_SLOTS_MAX`] accepts no further slot
-/// anyway. Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
+/// How far above its chosen prefix a node accepts or learns entries, in slots. For anything further ahead, it must
+/// catch up first. This does not affect correct peers, because an acceptor stops at [`AHEAD_SLOTS_MAX`] votes anyway.
+/// Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
 pub(crate) const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
 /// Limit for the bytes of entries that one retry sends to one peer. The next retry sends the rest.
 pub(crate) const RESEND_BYTES: usize = 4 << 20;
@@ -106,7 +106,8 @@ pub enum Role {
 }
 
 impl Role {
-    /// Whether clients of this node's own ballot may wait here.
+    /// Whether client requests may keep waiting at this node: it leads, or has just led and is moving to a higher
+    /// ballot.
     pub fn keeps_clients(self) -> bool {
         matches!(self, Role::Leader(_) | Role::Candidate { keeps_clients: true })
     }
@@ -121,7 +122,7 @@ enum AcceptorState {
     Rereading(Acceptor),
 }
 
-/// The part of one node in agreement.
+/// One node's part in Multi-Paxos: its proposer, acceptor and learner.
 #[derive(Clone, Debug)]
 pub struct Replica {
     config: Config,
@@ -147,7 +148,7 @@ pub struct Replica {
     may_vote: bool,
     /// The incarnation of this node that the configuration names; `None`: this node is no voter.
     named: Option<Incarnation>,
-    /// The configuration in which the present incarnation has recovered what earlier ones may have promised.
+    /// The configuration in which the current incarnation finished its recovery. `None`: it has not finished one.
     recovered_in: Option<u64>,
     /// The last slot of this configuration, once the next one is chosen and applied.
     last_slot: Option<Slot>,
@@ -162,7 +163,7 @@ pub struct Replica {
     health: Health,
     /// The next campaign of a duel, which is an injected fault.
     duel_at: Option<Time>,
-    /// The end of this node's last announced pause. Its disk is not to blame for the time before.
+    /// When this node's last announced pause ends. Delays before that time do not count as a slow disk.
     paused_until: Time,
 }
 
@@ -214,7 +215,7 @@ impl Replica {
         self.basics = basics;
     }
 
-    /// Sets whether this node may vote: it is founded and has its durable state.
+    /// Sets whether this node may vote, which requires that its cluster is founded and its durable state is intact.
     pub fn set_may_vote(&mut self, may_vote: bool) {
         self.may_vote = may_vote;
     }
@@ -235,8 +236,8 @@ impl Replica {
         slot.0 <= self.learner.chosen_upto().0.saturating_add(REACH_SLOTS)
     }
 
-    /// A peer did something that no fault explains. The fault is logged and reported to the peer, and its links are
-    /// closed.
+    /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
+    /// and its links are closed.
     fn refuse(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
         out.note(Note::PeerFault { peer, fault });
         out.push(Output::Refuse { peer, fault });
@@ -299,11 +300,12 @@ impl Replica {
             Message::Release { .. } => {}
             Message::Pause { ms } => self.allow_silence(now, from, Pauser::Peer, Duration::from_millis(ms.into())),
             Message::RecoverAnswer(answer) => self.on_recover_answer(now, from, answer, out),
-            // The machine answers the reads that wait for the position. Here the watermark is like that of a heartbeat.
+            // The engine's `Machine` answers the reads that wait for this position. The replica only uses the
+            // watermark, as it would that of a heartbeat.
             Message::ReadPositionAnswer { ballot, chosen_upto, .. } => {
                 self.on_position(now, from, ballot, chosen_upto, out)
             }
-            // The machine handles these: they concern identities or clients.
+            // The engine's `Machine` handles these, because they concern identities or clients.
             Message::Recover { .. } | Message::Forgotten { .. } | Message::ReadPosition { .. } => {}
         }
     }
@@ -535,7 +537,8 @@ impl Replica {
         self.may_lead() && self.acceptor().is_some()
     }
 
-    /// As [`Replica::votes`], except that the proposer works without its own acceptor.
+    /// Whether this node may campaign and lead. Unlike [`Replica::votes`], this holds while its acceptor is down,
+    /// because a proposer can work with a quorum of other nodes.
     fn may_lead(&self) -> bool {
         self.may_vote && self.recovery.is_none() && self.is_entitled() && !self.digests.is_diverged()
     }

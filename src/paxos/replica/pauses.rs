@@ -26,7 +26,8 @@ impl Replica {
         }
     }
 
-    /// `node` counts as heard during the next `length`, if it does now. This replaces the last pause of `pauser`.
+    /// Does not count the next `length` as silence of `node`, unless this node has already given up on it. This
+    /// replaces the previous pause of `pauser`.
     pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, pauser: Pauser, length: Duration) {
         let length = length.min(PAUSE_MAX);
         match &mut self.proposer {

@@ -53,8 +53,8 @@ impl Replica {
         &self.grants
     }
 
-    /// How long this leader can read by its lease. At the last reading of the clock, no other node had chosen anything
-    /// that this leader does not know.
+    /// The time left on this leader's read lease. `Some` means that, when the clock was last read, no other leader
+    /// could have had an entry chosen that this one does not know of.
     pub fn lease_left(&self) -> Option<Duration> {
         self.config.read_lease_ppm?;
         let Proposer::Leader(leader) = &self.proposer else {
@@ -66,7 +66,8 @@ impl Replica {
         Some(held.until.since(clock))
     }
 
-    /// A round may have been confirmed. Each answer granted a lease after the round began (`lease-from-sending`).
+    /// Extends the read lease if a new round has been confirmed. The lease counts from the start of that round, because
+    /// every acceptor granted it later than that (`lease-from-sending`).
     pub(super) fn renew_lease(&mut self) {
         let (Some(ppm), Proposer::Leader(leader)) = (self.config.read_lease_ppm, &mut self.proposer) else {
             return;
@@ -107,7 +108,8 @@ impl Replica {
         true
     }
 
-    /// How long this node's acceptor cannot promise a ballot of this node itself.
+    /// How long a read lease still prevents this node's acceptor from promising a ballot of its own node. `None`: no
+    /// lease does.
     pub(super) fn own_lease_left(&self) -> Option<Duration> {
         self.grants.blocking(self.config.node).map(|bound| bound.left)
     }

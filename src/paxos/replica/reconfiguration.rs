@@ -2,10 +2,10 @@
 //! Invariants:
 //! * `alpha-window`: A leader sends ACCEPT for a slot, and votes there, only if the slot is at most α above the last
 //!   applied one, and not above the last slot of its configuration. It then knows the voters of the slot.
-//! * `ballot-has-one-configuration`: A node drops messages of other configurations. If its own ballots are ahead of its
-//!   configuration, it only catches up.
+//! * `ballot-has-one-configuration`: A node drops messages of other configurations. If it has stored a ballot of a
+//!   later configuration than the one that it has applied, it does not vote until it has caught up.
 //! * `no-reads-after-last-slot`: A leader confirms no read once it may have opened the last slot of its configuration.
-//!   The old voters could go on confirming it while the new ones write.
+//!   Otherwise the old voters could keep confirming it while the new ones already accept writes.
 //! * `vote-if-named-or-recovered`: A voter votes only if the configuration names its incarnation, or it has recovered in
 //!   this configuration.
 //! * `learner-never-counts`: A learner counts in no quorum, grants no lease, is no witness and never leads.
@@ -17,8 +17,8 @@ use crate::time::Time;
 use crate::{Ballot, Membership, Message, NodeId, Slot};
 
 impl Replica {
-    /// Sets the voters of configuration 1. They differ from those in [`Config`](super::Config) at a node that was not
-    /// started with the founders' list. Called before this node may vote.
+    /// Sets the voters of configuration 1. They differ from those in [`Config`](super::Config) if this node was started
+    /// with a member list other than the one with which the cluster was founded. Call it before this node may vote.
     pub fn set_founders(&mut self, founders: Vec<NodeId>) {
         if self.config.membership.number == 1 {
             self.config.membership = Membership::founding(founders).under(self.config.rules);
@@ -43,7 +43,8 @@ impl Replica {
     /// Drops everything that belongs to the old voters. A leader that remains a voter runs phase 1 at once, and its
     /// followers keep forwarding to it. Otherwise the voters campaign as if it had died.
     fn switch(&mut self, now: Time, next: &Configuration, out: &mut Outbox) {
-        // Any vote in the next configuration then implies a durable log up to here.
+        // Write the watermark first. Any durable vote in the next configuration then implies that this node's log is
+        // durable up to the switch.
         self.record_chosen_upto(out);
         // Without this last watermark, the followers would have to fetch entries that they have accepted.
         for node in self.other_members() {
@@ -79,14 +80,16 @@ impl Replica {
     pub fn on_announcement(&mut self, now: Time, from: NodeId, peer: &Announcement, is_new: bool, out: &mut Outbox) {
         let own = self.config.membership.number;
         if peer.number == own && is_new {
-            // It has dropped what it was sent before its switch.
+            // The peer has just switched to this configuration. Until then it dropped this node's messages, so resend
+            // them.
             self.resend_to(now, from, out);
         }
         let last = peer.first.prev();
         if peer.number <= own || self.learner.chosen_upto() >= last {
             return;
         }
-        // A leader fetches nothing that it has proposed itself.
+        // The peer is ahead, and this node must fetch the missing entries. A leader would not fetch slots that it has
+        // proposed itself, so it steps down first.
         self.step_down(now, format!("{from} is in configuration {}", peer.number), out);
         self.learner.observe(last);
         self.catch_up.add_source(from, peer.number);
@@ -107,8 +110,9 @@ impl Replica {
         self.named.is_some_and(|named| named != self.incarnations.own()) && !has_recovered
     }
 
-    /// `vote-if-named-or-recovered`, `ballot-has-one-configuration`. A node's ballots are ahead if it had to start from
-    /// an older snapshot.
+    /// Whether the current configuration lets this node vote (`vote-if-named-or-recovered`,
+    /// `ballot-has-one-configuration`). A node that had to start from an older snapshot may have stored ballots of a
+    /// later configuration, and must catch up first.
     pub(super) fn is_entitled(&self) -> bool {
         let is_ahead = self.highest_seen.max(self.promised()).config() > self.config.membership.number;
         self.named.is_some() && !self.lacks_recovery() && !is_ahead
@@ -134,17 +138,19 @@ impl Replica {
         Slot(self.first_open().0 + self.config.alpha + 1)
     }
 
-    /// `no-reads-after-last-slot`. A last slot that is not known yet lies beyond the window.
+    /// Whether this leader may confirm reads, which it may until it opens the last slot of its configuration
+    /// (`no-reads-after-last-slot`). If that slot is not known yet, it lies beyond the α window.
     pub(super) fn may_confirm_reads(&self) -> bool {
         let opened = self.first_open().prev();
         opened <= self.window_end() && Some(opened) != self.last_slot
     }
 
-    /// A leader fills the rest of a configuration that ends with no-ops, and sends the open slots that the window has
-    /// reached.
+    /// Sends the open slots that are now within the α window. If the configuration is about to end, the leader also
+    /// fills its remaining slots with no-ops.
     pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
         let limit = self.window_end();
-        // Half of a backlog, so that no follower has to drop a part.
+        // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
+        // drop one.
         let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
         while let Proposer::Leader(leader) = &mut self.proposer {
             if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {

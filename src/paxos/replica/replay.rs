@@ -27,7 +27,8 @@ impl Replica {
                 self.recovering_acceptor().recover_promised(ballot);
             }
             Write::Promised(_) => {}
-            // The snapshot covers this slot, so only the promise matters that accepting it implied.
+            // This slot is already chosen, so the vote is not needed. Accepting it also promised its ballot, and that
+            // must be restored.
             Write::Accepted { slot, ballot, .. } if slot <= self.learner.chosen_upto() => {
                 self.recovering_acceptor().recover_promised(ballot);
             }
@@ -66,8 +67,8 @@ impl Replica {
         self.forget_chosen();
     }
 
-    /// What a checkpoint must repeat before the start of the log is removed, besides entries after the snapshot. `None`
-    /// while the acceptor is down, because its promise is unknown then.
+    /// The state that a checkpoint must write again before old log segments are removed, in addition to the entries
+    /// after the snapshot. `None` while the acceptor is down, because its promise is unknown then.
     pub fn hard_state(&self) -> Option<HardState> {
         let acceptor = self.acceptor()?;
         Some(HardState { promised: acceptor.promised(), used: self.used, chosen_upto: self.learner.chosen_upto() })

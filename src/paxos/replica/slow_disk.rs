@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A leader is slow once its votes have trailed for this time in all, without a prompt one in between.
+/// A leader counts as slow once the delays of its own votes add up to this time. A vote that is on time resets the sum.
 const TRAILING_MAX: Duration = Duration::from_secs(1);
 
 /// The records and claims that wait for the disk, as of the last step.
@@ -56,8 +56,8 @@ impl VoteLag {
         self.accepted = self.accepted.max(slot);
     }
 
-    /// A vote of another voter. It is evidence even if it does not count yet: the record of its sender's start may wait
-    /// for the same disk.
+    /// Records a vote of another voter. It shows that the peer's disk is faster even if it does not count towards a
+    /// quorum yet, which happens while this node's slow disk has not stored the peer's latest start.
     pub(super) fn on_vote(&mut self, now: Time, members: &Membership, from: NodeId, slot: Slot) {
         let highest = self.votes.entry(from).or_insert((slot, now));
         if slot > highest.0 {
@@ -66,7 +66,8 @@ impl VoteLag {
         self.begin_probe(now, members);
     }
 
-    /// The own votes up to `slot` are durable. A lag up to `tolerance` is prompt.
+    /// Records that the leader's own votes up to `slot` are durable. A vote that trails by at most `tolerance` is on
+    /// time.
     pub(super) fn on_own_vote(&mut self, now: Time, members: &Membership, slot: Slot, tolerance: Duration) {
         self.synced = self.synced.max(slot);
         match self.probe {

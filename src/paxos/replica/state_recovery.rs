@@ -25,12 +25,12 @@ impl Replica {
         self.begin_incarnation(incarnation);
     }
 
-    /// Whether the present incarnation must recover, and has not begun to.
+    /// Whether the current incarnation must recover, and has not begun to.
     pub fn must_recover(&self) -> bool {
         self.lacks_recovery() && self.recovery.is_none()
     }
 
-    /// The configuration in which the present incarnation has recovered. The record may not be durable yet.
+    /// The configuration in which the current incarnation has recovered. The record may not be durable yet.
     pub fn recovered_in(&self) -> Option<u64> {
         let closing = self.recovery.as_ref().filter(|recovery| recovery.stage == Stage::Closing);
         closing.map(|_| self.config.membership.number).or(self.recovered_in)
@@ -53,7 +53,8 @@ impl Replica {
         }
     }
 
-    /// Asks all peers under the present incarnation, which is durable. `nonce` must be new.
+    /// Starts a recovery: asks all other voters what this node may have promised and accepted. The current incarnation
+    /// must be durable, and `nonce` must be new.
     pub fn begin_recovery(&mut self, now: Time, nonce: u64, out: &mut Outbox) {
         self.on_state_lost(now, out);
         let resend_at = now + self.config.timing.election_timeout;
@@ -87,7 +88,8 @@ impl Replica {
         (recovery.stage == Stage::Asking).then_some(recovery.resend_at)
     }
 
-    /// Asks the peers again that have not answered. A reason to wait, such as a full disk, may also have ended.
+    /// Repeats the request to the peers that have not answered. It also retries storing the answers, which may have had
+    /// to wait for disk space or for the acceptor.
     pub(super) fn tick_recovery(&mut self, now: Time, out: &mut Outbox) {
         if self.recovery_deadline().is_none_or(|due| now < due) {
             return;

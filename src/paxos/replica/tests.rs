@@ -47,7 +47,7 @@ fn sync(replica: &mut Replica, now: Time, out: &mut Outbox) {
     replica.release(now, out);
 }
 
-/// n1 leads at 1.1 from 1 s on, by the promise of n2, which lists one slot accepted at 0.2.
+/// Makes n1 the leader at ballot 1.1, at time 1 s. The promise of n2 reports one slot that was accepted at ballot 0.2.
 fn leader(out: &mut Outbox) -> Replica {
     let mut n1 = replica(1);
     n1.on_deadline(MS(1000), out);
@@ -117,7 +117,8 @@ fn votes_behind_a_gap_are_learned_once_each_and_a_late_vote_closes_the_gap() {
     assert_eq!(n2.learner.chosen_upto(), Slot(7));
 }
 
-/// Otherwise a change in that slot would be unknown to the proposer, which could run past the configuration's last slot.
+/// If choosing were enough, the proposer could miss a change of members in that slot, and propose past the last slot of
+/// its configuration.
 #[test]
 fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
     let mut out = Outbox::default();
@@ -140,8 +141,8 @@ fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
     assert_eq!(last_sent(&mut n1, &mut out), Some(Slot(2)));
 }
 
-/// A slow sync or a suspended process keeps a leader from its heartbeats. That nobody answered them says nothing about
-/// the others.
+/// A slow sync or a suspended process keeps a leader from sending heartbeats. The lack of answers then does not mean
+/// that its peers are down.
 #[test]
 fn a_leader_that_was_blocked_itself_does_not_take_the_others_for_silent() {
     for (until, leads) in [(MS(1550), true), (MS(1650), false)] {
@@ -435,7 +436,8 @@ fn without_room_nothing_is_accepted_or_learned_and_nothing_that_is_chosen_is_pro
     n2.set_free_bytes(1000);
     n2.on_message(MS(102), NodeId(1), accept(2), &mut out);
     assert_eq!(n2.acceptor().map(Acceptor::len), Some(2), "room came back");
-    // A candidate does not lead if it cannot write a chosen entry of a promise. It would take the slot for free.
+    // A candidate does not become leader if it cannot store a chosen entry that a promise reports. It would treat that
+    // slot as free.
     let mut n1 = replica(1);
     n1.set_free_bytes(50);
     n1.on_deadline(MS(1000), &mut out);

@@ -167,7 +167,8 @@ impl Replica {
         vote.is_some_and(|vote| vote.ballot == ballot && vote.entry != *entry)
     }
 
-    /// Without ballots, nothing tells an acceptor which of two entries is the newer one.
+    /// Whether the acceptor refuses `entry` because it has voted for another one. This happens only in the playground
+    /// with ballots turned off, where an acceptor cannot know which of two entries is newer.
     fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
         !self.basics.ballots
             && self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry != *entry)
@@ -262,7 +263,8 @@ impl Replica {
                 Write::Accepted { slot, ballot, entry } if slot > chosen_upto => {
                     acceptor.recover_accepted(slot, ballot, entry);
                 }
-                // The slot is chosen, so only the promise matters that accepting it implied.
+                // This slot is already chosen, so the vote is not needed. Accepting it also promised its ballot, and
+                // that must be restored.
                 Write::Accepted { ballot, .. } => acceptor.recover_promised(ballot),
                 Write::Copied { slot, ballot, entry } if slot > chosen_upto => {
                     acceptor.copy(slot, ballot, &entry);
