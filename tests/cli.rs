@@ -249,7 +249,7 @@ fn a_write_that_never_ran_is_settled_as_never() {
         synod(&node.endpoint, &["settle", &token]).reports(3, "has not run, and never will");
     }
     let elsewhere = format!("{:016x}{}", 5, &token[16..]);
-    synod(&node.endpoint, &["--timeout", "2s", "settle", &elsewhere]).shows(4, ""); // another cluster cannot say
+    synod(&node.endpoint, &["--timeout", "2s", "settle", &elsewhere]).shows(4, ""); // a token of another cluster
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
-/// More than one transaction takes.
+/// More keys than fit into one transaction.
 const KEYS: usize = 1_200;
 
 fn command(cluster: &TestCluster, words: &[&str]) -> Command {
@@ -178,7 +178,7 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
     let folder = tempfile::tempdir().expect("a directory");
     let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/redis-7.0.rdb");
     assert_eq!(synod(&old, &["import", dump]), (Some(0), "imported 16 keys\n".into(), String::new()));
-    // More than one write, one page and one line take.
+    // The list is too long for one write, for one page and for one line of an export.
     let items: Vec<String> = (0..12_000).map(|number| format!("\"{number}\"")).collect();
     let queue = format!(r#"{{"key":"queue","type":"list","elements":[{}]}}"#, items.join(","));
     assert_eq!(synod_with(&old, &["import", "-"], &queue).0, Some(0));

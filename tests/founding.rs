@@ -184,7 +184,7 @@ fn a_request_waits_for_a_new_look_up_of_a_name() {
     let own = synod::client::probe::hello(&address, support::PATIENCE).expect("it answers");
     let founder = RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base };
     let trial = RequestOp::Init(Box::new(InitRequest { is_trial: true, founders: vec![(founder, address.clone())] }));
-    // Each request finds the last result too old, as those of a slow command do.
+    // The requests are so far apart that the last survey has always expired, as with a slow `synod init`.
     cluster.wait_for("the node would accept", |_| {
         std::thread::sleep(Duration::from_millis(2_100));
         let reply = RawClient::connect(&address).request(SessionRef::default(), 0, trial.clone());

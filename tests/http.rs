@@ -1,4 +1,4 @@
-//! HTTP for machines at real nodes, and the configuration of Prometheus in `docs/monitoring.md`.
+//! The HTTP endpoints for monitoring at real nodes, and the Prometheus configuration in `docs/monitoring.md`.
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 

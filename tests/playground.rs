@@ -191,7 +191,7 @@ fn each_rule_of_the_story_mends_the_run_before_it() {
     assert_eq!(adoption[2]["servers"][2]["proposer"], json!(["Ann at 1.3", "1 vote"]));
     assert_eq!(adoption[3]["customers"][1]["state"], "refused");
 
-    // The argument for rule 5 meets a rival vote, and keeps the majority that it is about in view.
+    // The chapter that argues for rule 5 includes a rival vote, and every picture shows the majority that chose Ann.
     let why = &chapters[10];
     let rivals = "This majority promised 2.3. Server 2 reported Ann at 2.1. Server 3 reported Bob at 1.3";
     assert_eq!(why[1]["majorities"][1]["text"], rivals);

@@ -86,8 +86,8 @@ fn dashboard_queries() -> Vec<String> {
     targets.map(filled).collect()
 }
 
-/// The expression of every documented alert. While all is well, a comparison or `unless` returns nothing, and with
-/// `bool` or `and` a number.
+/// The expression of every documented alert, rewritten so that it always returns a number. In a healthy cluster, a
+/// comparison or `unless` returns nothing, so comparisons get `bool`, and `unless` becomes `and`.
 fn alert_queries() -> Vec<String> {
     let lines = MONITORING.lines();
     let queries = lines.filter_map(|line| line.trim_start().strip_prefix("expr: "));

@@ -110,7 +110,7 @@ fn clients_are_listed_unblocked_and_killed_at_other_nodes() {
     let worker = cluster.connect(one, Port::Redis);
     let id = talk(&mut cluster, worker, "CLIENT SETNAME worker | CLIENT ID").unwrap().replace("+OK :", "");
     assert!(id.len() == 12 && id.starts_with(&one.0.to_string()), "client-ids-are-unique: {id}");
-    // Their lines take more than one answer.
+    // These names make the leader's client list too long for one answer between nodes.
     for _ in 0..20 {
         ask(&mut cluster, leader, &format!("CLIENT SETNAME {}", "x".repeat(60_000)));
     }

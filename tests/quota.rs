@@ -22,7 +22,7 @@ const QUOTA_BYTES: u64 = 18 << 20;
 /// Writes groups of keys, each in one transaction.
 struct Filler {
     patient: Client,
-    /// A client repeats a write that is refused as `no_space` until its timeout.
+    /// A client with a short timeout, because a write that is refused as `no_space` is retried until the timeout.
     hasty: Client,
     keys_per_group: usize,
     value_bytes: usize,

@@ -1,6 +1,6 @@
-//! The ports for clients of Redis at real nodes, through plain sockets, and their page in the documentation.
+//! The Redis ports of real nodes, tested through plain sockets, and their page in the documentation.
 //!
-//! [`programs`] has the tests with clients in other languages, and `tests/external` those with the client for Rust.
+//! [`programs`] has the tests with clients in other languages, and `tests/external` those with the Rust client.
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
@@ -60,7 +60,7 @@ impl Redis {
         replies
     }
 
-    /// The next bytes, as many as these.
+    /// Reads exactly `length` bytes.
     fn read(&mut self, length: usize) -> String {
         let mut bytes = vec![0; length];
         self.0.read_exact(&mut bytes).unwrap();
@@ -92,7 +92,7 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     assert_eq!(at_leader.talk("WATCH l"), "+OK");
     assert_eq!(client.talk("SET l x"), "+OK");
     assert_eq!(at_leader.talk("MULTI | SET l y | EXEC | GET l"), "+OK +QUEUED *-1 $1 x");
-    // A command that is refused for its size does not stop those behind it.
+    // A command that is refused for its size does not stop those after it.
     let replies =
         client.talk(&format!("SETRANGE a 1048575 x | MULTI {}| EXEC | DEL a b | GET l", "| BITOP NOT b a ".repeat(4)));
     assert!(
@@ -167,7 +167,7 @@ fn all_sentinel_ports_name_the_leader_and_announce_its_successor() {
             client.read("*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n".len());
             BufReader::new(client.0)
         };
-        // A node that shuts down also tells its own subscribers.
+        // A leader that shuts down cleanly also notifies its own subscribers of the switch.
         let ids = cluster.ids().into_iter();
         let subscribers: Vec<_> = ids.filter(|id| *id != leader || signal == Signal::TERM).map(subscribe).collect();
         let from = format!("synod 127.0.0.1 {} 127.0.0.1 ", cluster.redis_address(leader).port());

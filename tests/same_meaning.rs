@@ -122,7 +122,8 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
         assert!(matches!(answer(client, 2, once(op)), Ok(Answer::CasFailed { current: Some(_) })));
     }
-    // An older node proposes a retry as the cas that it is.
+    // This build turned the cas of version 0 into a put, but an older node would propose a retry as a cas. A cas of
+    // version 1 stands in for that retry, which must be refused rather than get the put's answer.
     assert_eq!(answer(client, 2, once(cas("g", 1))), Err(Code::NumberReused));
 
     let Ok(Answer::Opened { opened }) = answer(client, 0, RequestOp::Write(Op::Open)) else {

@@ -1,4 +1,4 @@
-//! A fixed handful of simulated clusters under all faults, and a few that nobody ran before. `make sim` runs more.
+//! Simulated clusters under all faults, with a few fixed seeds and a few new ones in each run. `make sim` runs more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -30,14 +30,15 @@ const TOO_LARGE: ActionAnswer = ActionAnswer::Failed(ActionError::TooLarge);
 /// Sizes on both sides of each limit, and the version that each needs.
 type Sizes = &'static [(usize, u16)];
 const VALUE: Sizes = &[(MIB, 1), (MIB + 1, 4), (16 * MIB, 4), (16 * MIB + 1, NEVER)];
-/// For a kind that differs from another only before its value is stored. 5 MiB exceed an entry and a frame.
+/// Fewer sizes, for a kind of request that stores its value by the same code as another kind. 5 MiB is more than an
+/// entry or a frame holds.
 const LOWER_VALUE: Sizes = &[(MIB, 1), (MIB + 1, 4), (5 * MIB, 4), (16 * MIB + 1, NEVER)];
 const KEY: Sizes = &[(1024, 1), (1025, NEVER)];
 const COUNT: Sizes = KEY;
 const TXN: Sizes = &[(2 * MIB - 100, 1), (2 * MIB, 4), (32 * MIB, NEVER)];
 const LOWER_TXN: Sizes = TXN.split_at(2).0;
 const ELEMENTS: Sizes = &[(2 * MIB + 128, 1), (2 * MIB + 129, 4), (5 * MIB, 4), (32 * MIB + 129, NEVER)];
-/// What a Redis request changes, and then the request itself.
+/// Sizes around the limit on what a Redis request changes, and then around the limit on the request itself.
 const CHANGES: Sizes = &[(2 * MIB - 1000, 1), (5 * MIB / 2, 4), (7 * MIB / 2 - 1000, 4), (7 * MIB / 2, 4)];
 
 /// Its name, the version that it needs at any size, its sizes, and how it is sent. An error is the text of a refusal.
@@ -142,7 +143,7 @@ fn txn_json(bytes: usize) -> String {
     format!(r#"{{"then":[{{"op":"put","key":"k","value":"{value}"}},{{"op":"put","key":"l","value":"{value}"}}]}}"#)
 }
 
-/// The ports of one node. The binary and the Redis connection last, so each refusal must leave them usable.
+/// The ports of one node. The binary and the Redis connection are reused, so each refusal must leave them usable.
 struct Node {
     binary: RawClient,
     redis: Redis,

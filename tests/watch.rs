@@ -56,7 +56,7 @@ fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
     let removal = next();
     assert!(removal.starts_with(r#"{"revision":3,"change":"del","key":"color","time":"2"#), "{removal}");
     assert!(removal.ends_with(r#"Z","user":null,"cause":"write"}"#), "{removal}");
-    drop(lines); // as `head -2` does, and no further change shows it to the watch
+    drop(lines); // as `head -2` does; the watch must notice without another change
     assert!(spawned.0.wait().expect("it ends").success());
 
     cluster.synod(["watch", "color", "--from", "999"]).run().reports(2, "the revision of the store is 3");
@@ -114,7 +114,7 @@ fn the_death_of_its_node_costs_no_change_and_repeats_none(cluster: &mut TestClus
     assert_eq!(next(&lines), format!("{first}\tput\tn/0\t0"));
     let serves = |cluster: &TestCluster, id: u16| cluster.status(id).is_some_and(|status| status["watches"] == 1);
 
-    // Nobody else writes, so each write has the next revision.
+    // This is the only writer, so each write has the next revision.
     let writer = thread::spawn(move || {
         for number in 1..=WRITES {
             let key = format!("n/{}", number % 7);

@@ -82,7 +82,8 @@ impl Counter {
         files.map(read).collect()
     }
 
-    /// The counts of the leader and of each follower since the last call, each with its longest output.
+    /// The counts of the leader and of each follower since the last call, each with the longest text that the tool
+    /// wrote about that process.
     fn take(&mut self, cluster: &mut Lockstep) -> Vec<(Counts, String)> {
         if self.tool == Tool::Callgrind {
             cluster.knock();

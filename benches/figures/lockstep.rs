@@ -66,7 +66,7 @@ impl Lockstep {
         };
         let began = now();
         cluster.leader = loop {
-            // With the clocks of clock.c, a timer fires only while the node is left alone.
+            // With the fake clocks of clock.c, work takes no time, so a timer fires only while the node is idle.
             cluster.idle(began.elapsed() + Duration::from_millis(200));
             if let Some(leader) = cluster.nodes.leader() {
                 break leader;
@@ -100,7 +100,8 @@ impl Lockstep {
     /// Runs a batch `rounds` times. The messages between the nodes are held back for `delay` in each.
     pub(crate) fn repeat(&mut self, batch: &mut dyn Batch, rounds: usize, delay: Duration) {
         for _ in 0..rounds {
-            // A stopped leader finds all requests in one turn. Stopping also interrupts its poll, so a lone client avoids it.
+            // The leader is suspended while the clients send, so that it finds all requests in one turn. A single
+            // request does not need that, and the signal would interrupt the leader's poll.
             if batch.is_single() {
                 batch.send();
             } else {

@@ -24,8 +24,8 @@ const TESTS: [&str; 7] = ["SET", "GET", "INCR", "LPUSH", "SADD", "HSET", "ZADD"]
 const NOT_SLOWER: &[Target] = &[("older", AtLeast(0.85))];
 /// Random numbers from this range hardly repeat. Adding a member again is no write for Redis, which then does not sync.
 const DISTINCT: usize = 1_000_000_000;
-/// A command, and its target as a multiple of SET's share of Redis. `VALUE` stands for a value, and LPOP empties the
-/// list that LPUSH has filled.
+/// Each command with its target. Its throughput relative to Redis must be at least this multiple of the same ratio for
+/// SET. `VALUE` stands for a value, and LPOP empties the list that LPUSH has filled.
 const COMMANDS: [(&[&str], f64); 8] = [
     (&["SET", "key:__rand_int__", "VALUE"], 1.0),
     (&["LPUSH", "list", "VALUE"], 0.85),
@@ -235,7 +235,7 @@ pub(crate) fn fill(
     }
 }
 
-/// The growth for a second collection. The first one fills the buffers and caches, whose size is fixed.
+/// Measures how much memory a second collection adds. The first one fills the buffers and caches, whose size is fixed.
 pub(crate) fn memory(settings: &Settings, driver: &mut Driver) {
     let elements = settings.keys_or(1_000_000);
     for (name, command, pattern, per_command) in TYPES {

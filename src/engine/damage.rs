@@ -4,10 +4,11 @@
 
 use crate::machine::DamageFinding;
 
-/// Most findings that are kept. Further damage is counted and logged, but not shown and not counted as repaired.
+/// Maximum number of findings that are kept. Further damage is counted and logged, but not shown and not counted as
+/// repaired.
 const FINDINGS_MAX: usize = 64;
 
-/// The kind of the finding by which a stranded node reports its directory (`exit-keeps-data`).
+/// The kind of finding with which a stranded node reports that it cannot write to its directory (`exit-keeps-data`).
 pub const UNWRITABLE: &str = "unwritable";
 
 /// Findings of damage, with counts since the start.

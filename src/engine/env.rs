@@ -17,7 +17,7 @@ use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Record, Reply, Transfer};
 
-/// The state of a node's files, beside the log's content.
+/// The state of a node's snapshots, scrub and damaged files.
 #[derive(Clone, Debug, Default)]
 pub struct StorageStatus {
     /// Snapshots of this node's state.
@@ -72,8 +72,8 @@ pub trait Environment<File> {
     /// Queues the reply to a client's request. If the connection is closed, the reply is dropped.
     fn reply(&mut self, id: RequestId, reply: Reply);
 
-    /// Whether the connection of a client takes further changes that it watches. If not, the next turn begins once it
-    /// does.
+    /// Whether a client's connection has buffer space for more watch replies. If not, the environment begins another
+    /// turn as soon as it has.
     fn has_room(&mut self, connection: u64) -> bool;
 
     /// Queues one of the replies to a watch. If the connection is closed, the reply is dropped.

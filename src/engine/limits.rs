@@ -24,8 +24,8 @@ pub const LINK_SETTLED: Duration = Duration::from_secs(1);
 pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two measurements of the real memory.
 pub const MEMORY_EVERY: Duration = Duration::from_millis(25);
-/// Maximum bytes of a snapshot written in one turn for the growth of the log. The amount equals what the turn appended, but is
-/// at least one block.
+/// While a snapshot is written, each turn writes as many bytes of it as were appended to the log: at least one block,
+/// and at most this many.
 pub const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;
 /// A snapshot is synced after this many bytes. Most of them are on the disk by then, because writeback starts after
 /// each block.
@@ -35,8 +35,7 @@ pub const SNAPSHOT_SYNC_BYTES: u64 = 32 << 20;
 pub const FILE_CUT_BYTES: u64 = 2 << 20;
 /// Pause before a snapshot that failed for lack of space is tried again.
 pub const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Time between two checks whether a part of the log can be removed that is kept for a peer or during an acceptor
-/// failure.
+/// How often log truncation is tried again while a peer still needs the old segments, or while the acceptor is down.
 pub const PEER_LOG_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// After a peer's last request for a part of a snapshot, it is assumed to be fetching or loading it for this time.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,7 +57,8 @@ pub const OVERLAY_BYTES: usize = 4 << 20;
 pub const REPAIR_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Bytes of votes that a repair writes again in one turn.
 pub const REPAIR_TURN_BYTES: usize = 1 << 20;
-/// Time between the first two surveys of a node with `--join`. It doubles while the node needs more.
+/// Time between the first two surveys, in which a node probes its `--join` addresses. It doubles while the node needs
+/// further surveys.
 pub const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Longest time between two surveys.
 pub const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);

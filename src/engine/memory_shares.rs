@@ -1,9 +1,10 @@
-//! How a node divides its memory among everything that it holds beside the data.
+//! How a node divides its memory among everything that it holds besides the data.
 //!
 //! `shares-fit-memory`: Each cache and queue is bounded by a fraction of the node's memory. All of them together leave a
 //! quarter of it to the data and to the request that is running.
 //!
-//! Not here: the quota that the rest allows (`node::memory`), and what one request may take (`machine::admission`).
+//! Not here: the quota, which follows from the remaining memory (`node::memory`), and what one request may take
+//! (`machine::admission`).
 
 const MIB: u64 = 1 << 20;
 
@@ -33,7 +34,7 @@ pub enum Share {
 }
 
 impl Share {
-    /// The bound at a node with this much memory; `None`: it is not known. Bytes.
+    /// The limit in bytes at a node with `memory_bytes` of memory. `None` means that the node's memory size is unknown.
     pub const fn bytes(self, memory_bytes: Option<u64>) -> usize {
         let (fraction, least, most) = match self {
             Share::Buffers => (8, 8 * MIB, 256 * MIB),

@@ -68,7 +68,7 @@ pub fn recover_with_history<F: Files>(
     }
     match storage::set_log_aside(&files, options) {
         Ok(()) => {}
-        Err(OpenError::Missing { .. }) => return Err(RecoverError::Directory(error)), // its owner is unknown
+        Err(OpenError::Missing { .. }) => return Err(RecoverError::Directory(error)), // no file names the owner
         Err(other) => return Err(RecoverError::Directory(other)),
     }
     log::error!("{}", error.finding());
@@ -80,8 +80,8 @@ pub fn recover_with_history<F: Files>(
     recover_once(files, options, settings, history_bytes, &findings(error), &mut watch)
 }
 
-/// Whether no peer could replace the log. The `--cluster` of a voter with peers lists some of them
-/// (`list-has-majority`). With `--join` there is no list, and only the directory can tell.
+/// Whether this node has no peer from which it could recover a lost log. If a voter has peers, its `--cluster` lists
+/// some of them (`list-has-majority`). With `--join` there is no list, so the answer is read from the directory.
 fn is_alone<F: Files>(files: &F, settings: &Settings) -> Result<bool, OpenError> {
     match settings.nodes.len() {
         0 => is_only_voter(files, settings.node),
@@ -125,7 +125,8 @@ fn recover_once<F: Files>(
     }
     applied.map_err(RecoverError::CannotApply)?;
     machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
-    // Before the founding, only a restore writes a snapshot. Without it, the node would count as empty.
+    // Before the founding, a snapshot can only come from a restore. If it is damaged, the start must fail, because the
+    // node would otherwise count as empty.
     let is_unfounded = machine.cluster_id() == 0 && !machine.has_lost_memory();
     if is_unfounded && let Some((slot, damage)) = restart.damaged.first() {
         let reader = SnapshotReader::open(storage.files(), &snapshot_name(*slot));

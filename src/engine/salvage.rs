@@ -95,7 +95,7 @@ pub struct Source {
 pub struct Coverage {
     /// The number of the configuration.
     pub config: u64,
-    /// Its voters, ascending. Empty if damage has taken their names.
+    /// Its voters, ascending. Empty if the record that listed them is damaged.
     pub voters: Vec<NodeId>,
     /// Those of them that were not read.
     pub missing: Vec<NodeId>,
@@ -108,7 +108,8 @@ pub struct Salvaged {
     pub state: State,
     /// The directories, in the given order.
     pub sources: Vec<Source>,
-    /// The voters of the last configuration. If an earlier one has undecided slots and too few voters, that one.
+    /// The coverage of the last configuration, or of the first one in which too few voters were read and a slot is not
+    /// known to be chosen.
     pub coverage: Coverage,
     /// The slots that no directory has, although one has a later slot.
     pub gaps: Vec<RangeInclusive<Slot>>,
@@ -118,7 +119,7 @@ pub struct Salvaged {
     pub harmless_damage: Vec<Damage>,
     /// The directories in which a damaged log was read.
     pub damaged_logs: Vec<String>,
-    /// 0: damage has taken it.
+    /// 0 if the id was lost to damage.
     cluster_id: u64,
     /// The last configuration.
     last: Voters,
@@ -170,7 +171,7 @@ pub fn salvage_with<Fs: Files>(
     let before = directories.iter().map(fingerprint);
     let before = before.collect::<Result<Vec<u32>, Failure>>().map_err(OpenError::from)?;
     let salvaged = read_and_apply(directories, options, on_damage, on_applied);
-    // Also after an error: a log that is being written can look damaged.
+    // Check for changes even if the salvage failed, because a log that is being written can look damaged.
     for (files, before) in directories.iter().zip(before) {
         match fingerprint(files).map_err(OpenError::from) {
             Ok(after) if after == before => {}
@@ -199,7 +200,8 @@ fn read_and_apply<Fs: Files>(
 
     let mut voters = Voters::of(&base.state).unwrap_or_else(|| founders(&directories, &base));
     let Base { mut state, damaged, .. } = base;
-    // The number of the configuration after each switch, and the first one that has too few voters for an undecided slot.
+    // `configs` has the number of the configuration after each switch. `short` is the first configuration in which too
+    // few voters were read and a slot is undecided.
     let (mut configs, mut short) = (BTreeMap::from([(covered, voters.config)]), None);
     for slot in (covered.0 + 1..=last.0).map(Slot) {
         let pick = picks.get(&slot);
@@ -365,7 +367,8 @@ fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageErro
     let batch = completed_batch(slot, entry, state).map_err(cannot_decode)?;
     let entry = batch.as_ref().unwrap_or(entry);
     let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
-    // The entry that raised the version may be missing or skipped, and an older snapshot format cannot hold the new data.
+    // Each entry implies a protocol version. The entry that raised the version may be missing or skipped, and the
+    // snapshot format of an older version could not hold the new data.
     let needs = match content {
         EntryContent::Authored { .. } => Capability::Authors,
         EntryContent::Part(_) => Capability::Chains,

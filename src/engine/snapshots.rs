@@ -1,11 +1,12 @@
-//! Snapshots of the state: written in bounded parts between turns, kept two at a time, while the log is truncated
-//! before the older of them.
+//! Snapshots of the state. Each is written in bounded steps over many turns. Two are kept, and the log is truncated up
+//! to the older one.
 //!
 //! `Snapshots::step` runs between two syncs of the log. It does one thing that takes bounded time: writes some blocks,
 //! syncs, renames, cuts a retired file, or removes a segment. While there is work, the loop does not wait
 //! (`Snapshots::is_busy`). Invariants:
-//! * `named-snapshot-is-whole`: A snapshot gets its name only when all of it is synced, and the log records that no
-//!   start may use less (`snapshot-covers-prefix` of `machine::snapshot`). That record must be synced, too.
+//! * `named-snapshot-is-whole`: A snapshot gets its name only when all of it is synced, and the log records that a
+//!   restart must not use an older state (`snapshot-covers-prefix` of `machine::snapshot`). That record must be synced,
+//!   too.
 //! * `log-reaches-older-snapshot`: The log reaches back to the older of two snapshots. So a start can use the older one
 //!   if the newer is damaged.
 //! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare file is removed, then the
@@ -19,15 +20,16 @@
 //! the log grows by the larger of `--snapshot-bytes` and a quarter of a snapshot. While one is written, it grows by no
 //! more than that again before the older snapshot is removed. For a peer (`snapshot-in-transfer-stays`) it grows by no
 //! more than a snapshot and three times `--snapshot-bytes` in all. With data D and snapshot bytes S, this is below
-//! `4·D + 6·S`. No snapshot lies inside a chain, so each of the three intervals may hold one more.
-//! A node that is behind needs more: the log of the votes above what it has applied, and everything after
-//! them until it has caught up, because no snapshot can replace these votes.
+//! `4·D + 6·S`. No snapshot lies inside a chain, so each of the three intervals may be longer by one chain.
+//!
+//! A node that is behind needs more: the log of the votes above what it has applied, and everything after them until it
+//! has caught up, because no snapshot can replace these votes.
 //!
 //! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs
 //!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
 //!   more. `repair`: damage in files is repaired from memory. `from_memory`: a backup while that is impossible.
 //!
-//! `exchange` and `repair` extend `Snapshots` and import it: both take, retire and name snapshots as its own steps do.
+//! `exchange` and `repair` add methods to `Snapshots`, because they also take, retire and name snapshots.
 //!
 //! Not here: the content of a snapshot (`kv::snapshot`), its file (`storage::snapshot`), records (`machine::snapshot`).
 
@@ -104,7 +106,8 @@ pub(super) struct Snapshots<Fs: Files> {
     has_removed: bool,
     /// Bytes appended to the log for which the snapshot that is being written has not advanced yet.
     owed_bytes: u64,
-    /// What the machine had copied, as bytes of the log: when the newest was begun, and as far as it has advanced for them.
+    /// The bytes that the machine had copied when the newest snapshot was begun, counted as log bytes. The next field
+    /// is the count up to which snapshot writing has caught up with the copying.
     copied_at_begin: u64,
     copied_and_paid: u64,
 }
@@ -124,7 +127,7 @@ impl<Fs: Files> TurnContext<'_, Fs> {
         self.directives.push(Directive::Note(note));
     }
 
-    /// Begins a snapshot of the present state, and returns its header.
+    /// Begins a snapshot of the current state, and returns its header.
     fn begin_snapshot(&mut self) -> Header {
         let summary = self.machine.begin_snapshot(self.directives);
         let membership = self.machine.replica().membership();
@@ -229,7 +232,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.serve_pieces(context)?;
         self.clear_damage_of_lost_log(context);
         self.continue_repair(context);
-        // To free much space takes as long as to write much, so the two alternate.
+        // Freeing a lot of space takes as long as writing it, so removal steps alternate with writing steps.
         self.has_removed = !self.has_removed && self.has_to_remove(context.storage);
         if self.has_removed {
             self.remove_next(context)?;
@@ -248,7 +251,7 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// The log waits for room. Unneeded files are removed. Everything else waits as well, since
+    /// Removes unneeded files while the log waits for disk space. All other work waits too, because
     /// `named-snapshot-is-whole` needs a synced log.
     fn make_room_for_log(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         self.set_room(false);
@@ -259,7 +262,7 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// Sets whether the disk has room for spare files. They are removed before anything is refused for want of room
+    /// Sets whether the disk has space for spare files. They are removed before anything is refused for lack of space
     /// (`full-disk-never-ends-node`).
     pub(super) fn set_room(&mut self, has_room: bool) {
         self.retired.set_room(has_room);
@@ -301,7 +304,7 @@ impl<Fs: Files> Snapshots<Fs> {
         context.now >= self.not_before && (self.is_requested || has_grown)
     }
 
-    /// `snapshot-in-transfer-stays`: whether the next snapshot waits because a present one is being sent to a peer.
+    /// `snapshot-in-transfer-stays`: whether the next snapshot waits because an existing one is being sent to a peer.
     fn waits_for_peer(&self, context: &TurnContext<'_, Fs>) -> bool {
         let sent_at = self.transfer.sent_at();
         let is_sent = sent_at.is_some_and(|at| context.now.since(at) < SEND_TIMEOUT);
@@ -340,7 +343,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.newest_bytes().max(state.bytes() + overhead)
     }
 
-    /// Whether the disk has room for a snapshot beside the reserve. The spare file counts as room.
+    /// Whether the disk has space for a snapshot in addition to the reserve. The spare file counts as free space.
     fn has_room_for(&self, bytes: u64, context: &TurnContext<'_, Fs>) -> Result<bool, Fatal> {
         let files = context.storage.files();
         let free = files.free_bytes();
@@ -375,7 +378,8 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.publish(&write, context);
         }
         let before = write.written_bytes();
-        // A slice of the usual size would fall behind a turn that only copies.
+        // A turn that copies large values appends little to the log, so a slice sized by the log alone would not keep
+        // up.
         let for_copies = (context.copied() - self.copied_and_paid).min(TURN_COPIED_BYTES / COPIED_PER_LOG_BYTE);
         self.copied_and_paid += for_copies;
         let written = write.step(self.owed_bytes.min(SNAPSHOT_SLICE_MAX_BYTES).max(for_copies), context.machine);
@@ -389,7 +393,8 @@ impl<Fs: Files> Snapshots<Fs> {
             }
             Err(WriteError::State(mismatch)) => return Err(broken_state(mismatch)),
         }
-        // `log-reaches-older-snapshot` may cost a log of one interval, and of one more while a snapshot is written.
+        // Keeping the older snapshot (`log-reaches-older-snapshot`) may cost one interval of log, and one more while a
+        // snapshot is written. Beyond that, it is given up.
         if self.kept.len() > 1 && context.storage.wal().bytes_from(write.since()) > self.interval() {
             self.retire_oldest(context);
         }
@@ -502,7 +507,7 @@ fn has_log_files<Fs: Files>(storage: &Storage<Fs>) -> bool {
     storage.wal().can_remove() || storage.wal().has_spares_to_drop()
 }
 
-/// No answer is better than a wrong one.
+/// Halts the node: with corrupt memory, it is better to give no answer than a wrong one.
 fn broken_state(mismatch: Mismatch) -> Fatal {
     Fatal::Halt(format!("the state in memory is broken: {mismatch}"))
 }

@@ -1,4 +1,4 @@
-//! One turn of the event loop: gather inputs, decide, send, sync, answer, free unused memory.
+//! A *turn* is one iteration of the event loop: gather inputs, decide, send, sync, answer, free unused memory.
 //!
 //! This file connects the pure machine to everything outside it. The node and the simulator run the same code: sockets
 //! and clocks are an [`Environment`], files are the storage's `Files`. Invariants:
@@ -7,12 +7,13 @@
 //!   ([`Fatal::NeedsRestart`]).
 //! * `deadlines-after-inputs`: A deadline counts only after everything was read that had arrived before it. So a node
 //!   that was blocked, by its disk or by the scheduler, first reads the heartbeats that wait in its sockets.
-//! * `apply-in-same-turn`: Chosen entries are applied in the same turn, up to its bound of work. Clients that wait for them are answered before
-//!   the batch is proposed, so their next requests can join it. Clients that send without waiting may be answered
-//!   after the batch, before the sync. If no client waits, the node first syncs and votes.
+//! * `apply-in-same-turn`: Chosen entries are applied in the same turn, up to the turn's work limit. Clients that wait
+//!   for them are answered before the batch is proposed, so their next requests can join it. Clients that send without
+//!   waiting may be answered after the batch, before the sync. If no client waits, the node first syncs and votes.
 //!
 //! Modules:
-//! * `sync`: the way of records to the disk. `unsynced`: those that wait. `file_work`: all other work on files.
+//! * `sync`: writes and syncs records. `unsynced`: the records that wait for that. `file_work`: all other work on
+//!   files.
 //! * `arrivals`: the size and the kind of what arrived. `finish`: the clean end. `stranded`: files that fail.
 //!
 //! Not here: the reaction to an input (the machine), frames and handshakes (the environment).
@@ -44,7 +45,7 @@ use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Frame, Transfer};
 use unsynced::{Unit, UnsyncedRecords};
 
-/// Interval between two reports of the state of the files, which nobody may look at.
+/// Interval between two reports of [`StorageStatus`]. It is not built in every turn, because it is rarely read.
 const STORAGE_REPORT_EVERY: Duration = Duration::from_millis(10);
 
 /// Times that a turn polls again after it has answered clients. Each poll brings their next requests into the batch,
@@ -69,7 +70,7 @@ pub struct Turn<F: Files> {
     /// Whether a fast disk syncs in the background, too.
     never_blocks: bool,
     reads: Reads,
-    /// Most bytes that the machine proposes in one turn.
+    /// Maximum number of bytes that the machine proposes in one turn.
     proposal_bytes: u64,
     /// When the free space is measured next.
     free_space_at: Time,
@@ -161,12 +162,12 @@ impl<F: Files> Turn<F> {
         self
     }
 
-    /// Has a turn poll again after this many answers, at least one: for environments with few clients.
+    /// Sets the number of answers, at least one, after which a turn polls again. For environments with few clients.
     pub fn gather_again_after(&mut self, answers: usize) {
         self.gather_again_min = answers.max(1);
     }
 
-    /// Has every sync run in the background, however fast the disk is: for simulations.
+    /// Makes every sync run in the background, however fast the disk is. For simulations.
     pub fn never_block(&mut self) {
         self.never_blocks = true;
     }
@@ -264,7 +265,8 @@ impl<F: Files> Turn<F> {
         Ok(if self.finished { Flow::Finished } else { Flow::Go })
     }
 
-    /// The clock ends this, because the cost of a step depends on the allocator, and varies a hundredfold.
+    /// Frees unused memory for [`FREE_TIME`]. The limit is a time and not a number of steps, because the cost of a step
+    /// depends on the allocator, and varies a hundredfold.
     fn free_garbage(&mut self, env: &mut impl Environment<F::File>) {
         let until = self.ended + FREE_TIME;
         let mut step = || self.machine.free_garbage() | self.snapshots.free_replaced();
@@ -363,7 +365,7 @@ impl<F: Files> Turn<F> {
     /// be done now. Work on files cannot during a sync, whose end wakes the poll.
     pub fn wait(&self, now: Time) -> Option<Duration> {
         let has_work = self.machine.has_writes_to_propose() || self.machine.is_pausing();
-        let is_stuck = self.records.retry_at().is_some(); // then the work waits for room on the disk
+        let is_stuck = self.records.retry_at().is_some(); // then the work waits for disk space
         if !self.inputs.is_empty() || has_work && !is_stuck {
             return Some(Duration::ZERO);
         }

@@ -44,7 +44,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     assert_eq!(api.get("/v1/members").ok()["members"], members["members"]);
     let absolute = http_get(cluster.debug_address(1), "http://localhost/v1/keys/color?raw", "localhost");
     assert_eq!(absolute, (200, "red".into()));
-    // The web UI finds it at its own origin, and load balancers find a health check.
+    // The debug port also serves the API, for the web UI. The API port also has a health check, for load balancers.
     assert_eq!(http_get(cluster.debug_address(1), "/v1/keys/color?raw", "localhost").1, "red");
     assert_eq!(http_get(cluster.api_address(1), "/readyz", "localhost").0, 200);
     api.send("DELETE /v1/keys?all", &[], "").ok();
@@ -329,7 +329,8 @@ fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
     watch.send("GET /v1/watch?key=n", &[&format!("Last-Event-ID: {}", first["revision"])], "");
     assert_eq!(watch.changes(1)[0].1[0]["value"], "2");
 
-    // A leader that has proposed a write cannot deny it. Once it has stepped down, it proposes nothing.
+    // Without a quorum, a write that the leader has proposed has an unknown outcome. After the leader has stepped down,
+    // it refuses writes without proposing them.
     cluster.kill_node(follower);
     let outcomes = ["c", "d"].map(|key| {
         let response = add(&mut at_leader, key);

@@ -1,4 +1,5 @@
-//! Holds requests and responses to the OpenAPI file. It knows the part of OpenAPI that the file uses, and fails on any other.
+//! Validates requests and responses against the OpenAPI file. It supports only the part of OpenAPI that the file uses,
+//! and fails on anything else.
 
 use super::client::Response;
 use serde_json::{Value, json};
@@ -20,7 +21,8 @@ impl Document {
         Document { root: serde_json::from_str(OPENAPI).unwrap(), seen: RefCell::default() }
     }
 
-    /// The response must be a documented one. Unless it calls the request bad, that must be documented too.
+    /// Checks that the response is documented. The request must be documented too, unless the response rejects it as
+    /// bad.
     pub(super) fn check(&self, (line, headers, body): (&str, &[&str], &[u8]), response: &Response) {
         let (method, target) = line.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));

@@ -198,7 +198,8 @@ fn the_only_node_writes_a_deleted_directory_again_but_leaves_another_one_alone_a
     cluster.start_node(1).expect("it starts");
     client(&cluster.addresses(), PATIENCE).put("size", "large").expect("it serves again");
 
-    // The first directory is an old copy by now. Without its lock file, it is as if it had replaced the second.
+    // The first directory is an old copy by now. Copying its `IDENTITY` and removing `LOCK` makes it look as if it had
+    // replaced the directory in use.
     let identity = std::fs::read(directory.with_extension("first").join("IDENTITY")).expect("it was moved");
     let (lock, own) = (directory.join("LOCK"), directory.join("IDENTITY"));
     std::fs::write(&own, &identity).expect("it can be written");

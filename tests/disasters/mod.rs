@@ -39,7 +39,7 @@ table! {
         cause: |site| site.lose(&[3]),
         steps: &[
             ("node_down", "start with an empty one", |site, _| {
-                site.run("synod debug 1 fault drop 3 5m"); // holds the recovery
+                site.run("synod debug 1 fault drop 3 5m"); // delays the recovery
                 site.start(&[3]);
             }),
             ("recovering", "recovers by itself", |site, _| drop(site.run("synod debug 1 fault clear"))),
@@ -272,7 +272,7 @@ table! {
         section: "Damage",
         cluster: (1, Cluster),
         cause: |site| {
-            site.run("synod debug 1 fault acceptor down 5m"); // holds the repair
+            site.run("synod debug 1 fault acceptor down 5m"); // delays the repair
             flip_bit(site, 1);
             site.run("synod debug 1 scrub now");
         },
@@ -285,7 +285,7 @@ table! {
         section: "Damage",
         cluster: (3, Join),
         cause: |site| {
-            site.run("synod debug 2 fault acceptor down 5m"); // holds the repair
+            site.run("synod debug 2 fault acceptor down 5m"); // delays the repair
             flip_bit(site, 2);
             site.run("synod debug 2 scrub now");
         },

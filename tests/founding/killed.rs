@@ -35,7 +35,7 @@ impl Step {
     }
 }
 
-/// Passes everything on, except that a client gets no further from `held` on, while `is_holding`.
+/// Forwards all traffic. While `is_holding` is set, it holds back a client's requests from step `held` on.
 #[derive(Clone)]
 struct Proxy {
     held: Step,

@@ -201,7 +201,8 @@ impl Node {
         self.durable().filter_map(roster).collect()
     }
 
-    /// What it tells its peers, whom it dials, which confirmations it lacks, and what it has written.
+    /// A summary of the node's state: its HELLOs, the peers that it dials, the confirmations that it lacks, and its
+    /// records.
     pub(super) fn fingerprint(&self) -> String {
         let hellos = [1, 2, 3].map(|peer| self.machine.hello_to(Some(NodeId(peer))));
         let (dialled, status) = (self.machine.identity().dial_list().keys(), self.machine.status(NOW));

@@ -134,7 +134,7 @@ fn fuzzed_bodies_of_writes_and_replies_in_parts_are_decoded_or_refused() {
         let bytes = Bytes::copy_from_slice(input);
         let named = WriteBody { valid_until: LogTime(1), is_program: false, length: 0, crc: 0 };
         let write = named.decode(&bytes);
-        // Only a session opens and closes.
+        // Open and Close are skipped, because they exist only in sessions.
         if let Some(write) = write.as_ref().ok().filter(|write| !matches!(write.write(), Some(Op::Open | Op::Close))) {
             let (body, again) = WriteBody::of(write).expect("it is a write");
             assert_eq!(body.decode(&again).as_ref(), Ok(write));

@@ -64,7 +64,8 @@ fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
 fn every_node_is_replaced_twice_under_load_without_a_restart() {
     let mut operator = Operator::init(9, &[]);
     let clients = Clients::start(&operator.cluster, false);
-    // One at a time with the first addresses, although ever fewer of them answer. Then all at once.
+    // Three nodes are replaced one at a time, while the command keeps using the original addresses, of which ever fewer
+    // answer. Then three are replaced at once.
     for (command, listed, voters) in [
         ("replace 1 4=db4:7001", [1, 2, 3], [2, 3, 4]),
         ("replace 2 5=db5:7001", [1, 2, 3], [3, 4, 5]),
@@ -182,7 +183,8 @@ fn a_rolling_restart_that_waits_for_readyz_keeps_the_majority_although_a_node_is
     let load = operator::load(&operator.cluster, directory.path());
     operator.stop(1);
     std::fs::remove_dir_all(operator.cluster.data_dir(1)).expect("the directory can be removed");
-    // If node 1 were ready before it votes, stopping node 2 would leave it without witnesses.
+    // Node 1 must not report ready before it votes again. Otherwise stopping node 2 would leave it too few peers to
+    // recover from.
     operator.restart(&[1], &[1, 2, 3]);
     operator.stop(2);
     client.put("while", "node 2 is down").expect("nodes 1 and 3 are a majority");

@@ -188,13 +188,13 @@ impl Side for Crowd<'_> {
     fn ask(&mut self, requests: &[&str]) -> Vec<(Value, Vec<String>)> {
         let nodes = &mut *self.cluster.nodes.borrow_mut();
         let leader = nodes.leader().unwrap();
-        nodes.lift_reply_limit(leader); // a repeat would run behind later commands
+        nodes.lift_reply_limit(leader); // a retry would run after later commands
         let sockets = &self.sockets[..requests.len()];
         for (request, socket) in requests.iter().zip(sockets) {
             if *request == "HELLO 3" {
                 self.hello = "HELLO 3";
             }
-            // With the DEL, a read also runs in the log, behind the open slots.
+            // The DEL makes the transaction a write, so even a read runs in the log, after the open slots.
             nodes.send(*socket, &pipeline(&[self.hello, "MULTI", request, "DEL absent", "EXEC"]));
             nodes.run_for(Duration::from_millis(2));
             let (open_slots, _) = nodes.machine(leader).unwrap().replica().open_size();

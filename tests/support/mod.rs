@@ -65,8 +65,8 @@ pub struct TestCluster {
 
 /// Starts `nodes` nodes with `flags` (`{id}` is replaced by a node's id), and waits until they have settled.
 ///
-/// [`TLS`] among the flags makes certificates for the nodes and the user `admin`, whom [`LocalCluster::security`] and
-/// [`TestCluster::variables`] speak for.
+/// [`TLS`] among the flags makes certificates for the nodes and the user `admin`, whose credentials
+/// [`LocalCluster::security`] and [`TestCluster::variables`] use.
 pub fn start_cluster(nodes: u16, flags: &[&str]) -> TestCluster {
     start_cluster_within(nodes, nodes, flags)
 }

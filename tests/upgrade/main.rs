@@ -66,7 +66,7 @@ fn a_client_of_0aa015b_gets_an_error_for_a_large_value() {
     refuses(&["export"], "too large for this client");
     refuses(&["watch", "large", "--initial"], "too large for this client");
     refuses(&["watch", "large", "--from", "1"], "resume the watch after revision 2");
-    // Beside a collection, its export asks for the types of the values.
+    // If the store has a collection, the release's export also asks for the types of the values.
     assert_eq!(redis.ask("RPUSH a-list element"), ":1");
     refuses(&["export"], "too large for this client");
     assert_eq!(succeed(&release.synod(&endpoints, &["list"])), "a-list\nearly\nlarge\n");
@@ -206,7 +206,8 @@ impl<'a> Counter<'a> {
     }
 }
 
-/// Node 3 runs the release, so the version stays. If it leads and knows the request, it reports its own as the newest.
+/// Checks that the version cannot rise while node 3 runs the release. If node 3 leads and supports `finish-upgrade`,
+/// the command succeeds, because node 3 takes its own version for the newest.
 fn assert_no_change_with_release(cluster: &TestCluster, from: Release, present: &Build) {
     let output = present.synod(&cluster.endpoints(), &["finish-upgrade"]);
     if from.protocol == 1 || !output.status.success() {

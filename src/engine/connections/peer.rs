@@ -102,10 +102,11 @@ impl Peer {
         self.was_refused && self.incoming.is_none()
     }
 
-    /// The connection for a frame to the peer, if there is one. A short answer leaves on the connection of its
-    /// question, so that one packet carries both the answer and the TCP acknowledgement. This requires that the peer
-    /// can be dialled, too: a leader that its followers cannot reach on their own connections can serve no client
-    /// through them, and must lose them.
+    /// The connection for a frame to the peer, if there is one.
+    ///
+    /// A short answer leaves on the connection of its question, so that one packet carries both the answer and the TCP
+    /// acknowledgement. But nothing is sent unless this node's own connection to the peer is up. Otherwise a follower
+    /// would keep supporting a leader to which it cannot forward requests.
     pub fn link_for(&self, frame: &Frame) -> Option<ConnectionId> {
         let own = self.outgoing.filter(|_| self.is_up())?;
         let is_answer = self.takes_answers && FrameType::of(frame).is_short_answer();
@@ -153,7 +154,7 @@ impl Peer {
         failure == DialFailure::Refused && std::mem::take(&mut self.has_closed)
     }
 
-    /// A reason to wait for the next dial no longer applies.
+    /// Makes a scheduled dial due now, because the reason for the backoff no longer applies.
     pub(super) fn hurry(&mut self, now: Time) {
         if self.dial_at.is_some() {
             self.dial_at = Some(now);

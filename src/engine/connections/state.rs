@@ -31,8 +31,8 @@ pub enum Role {
     Greeting(NodeId),
     /// Dialled to a peer, after the handshake: this node sends its frames here and receives short answers to them.
     To(NodeId),
-    /// A probe whose HELLO was answered; the addresses follow. Until then it has the roles of a dial to
-    /// [`ANYONE`](super::ANYONE).
+    /// Dialled as a probe. The HELLO was answered, and a reply with addresses is expected. Before that, a probe has the
+    /// roles of a dial to [`ANYONE`](super::ANYONE).
     Probed,
 }
 
@@ -105,7 +105,7 @@ impl Role {
         match self {
             Role::Fresh => frame == FrameType::Hello,
             Role::Client => always || matches!(frame, FrameType::Request | FrameType::SnapshotAsk | FrameType::Debug),
-            // The dialler asks, the acceptor answers; the HELLO was first.
+            // HELLO comes only once. DEBUG_REPLY travels the other way, to the node that dialled.
             Role::From(_) => frame.allowed_from_node() && !matches!(frame, FrameType::Hello | FrameType::DebugReply),
             Role::Greeting(_) => matches!(frame, FrameType::Hello | FrameType::Error),
             Role::To(_) => always || frame.is_short_answer() || frame == FrameType::DebugReply,

@@ -3,7 +3,7 @@
 //! Each record has its own checksum, so a vote that can be read was cast, whatever is missing around it. A watermark is
 //! different: the record that it declares chosen may be lost, and an older vote for that slot may be left. Invariant:
 //! * `damage-proves-nothing-chosen`: A vote in a damaged log counts as chosen only if no damage lies between it and the
-//!   watermark. The log never counts as a voter's.
+//!   watermark. A damaged log never counts towards the voters that were read.
 //!
 //! Entries after the snapshot are kept in memory, since a damaged log has no index.
 
@@ -20,7 +20,7 @@ use synod_proto::wire::Record;
 /// What is left of the logs of one directory.
 #[derive(Debug, Default)]
 pub(super) struct DamagedLog {
-    /// All records but entries. Its watermark proves nothing about them.
+    /// The result of replaying all records except entries. The watermark in it does not prove that any vote is chosen.
     pub(super) records: Records,
     /// The strongest claim for each slot after the snapshot.
     entries: BTreeMap<Slot, (Rank, Entry)>,
@@ -31,7 +31,8 @@ pub(super) struct DamagedLog {
 struct Stretch {
     entries: BTreeMap<Slot, (Rank, Entry)>,
     watermark: Slot,
-    /// The watermark of the last unit. The walk reports the damage of a unit after its records.
+    /// The watermark of the current unit. It counts only once the next unit begins or the segment ends, because the
+    /// walk reports damage in a unit after the unit's records.
     unproven: Slot,
 }
 
@@ -143,7 +144,8 @@ fn log_id<Fs: Files>(files: &Fs, name: &str) -> Result<Option<u64>, Failure> {
     Ok(found)
 }
 
-/// Passes the parts that `read` finds in a file to `take`. An outage of the disk is a failure, and no damage.
+/// Passes the parts that `read` finds in a file to `take`. A disk outage is returned as a failure, and not reported as
+/// damage.
 fn walk<Fs: Files>(
     files: &Fs,
     name: &str,

@@ -35,7 +35,7 @@ pub(super) enum Rank {
 /// A directory whose log was read.
 pub(super) struct Directory<Fs: Files> {
     pub(super) name: String,
-    /// 0: only the damaged part of its log has said it.
+    /// 0 if the id is unknown, because it was recorded only in the damaged part of the log.
     pub(super) cluster_id: u64,
     /// The founders. Empty if the record that named them is lost.
     pub(super) roster: Vec<RosterEntry>,
@@ -45,7 +45,7 @@ pub(super) struct Directory<Fs: Files> {
     /// The header of its own newest snapshot.
     snapshot: Option<Header>,
     torn_tail: Option<Damage>,
-    /// Those of `log`.
+    /// The result of replaying `log`.
     records: Records,
     /// `None`: the log in use is damaged.
     log: Option<ReadOnlyLog<Fs>>,
@@ -136,7 +136,7 @@ impl<Fs: Files> Directory<Fs> {
             }
             Err(error) => return Err(error.into()),
         };
-        // A node that has recovered has got back all that its old log could add.
+        // Once a node has recovered from its peers, its new log has everything that the old one could add.
         let damaged = match records.recovered_in {
             Some(_) => None,
             None => DamagedLog::read(files, &identity, log.is_none(), covered).map_err(OpenError::from)?,
@@ -164,7 +164,8 @@ impl<Fs: Files> Directory<Fs> {
         self.cluster_id == 0 && self.claims_after(Slot::ZERO).next().is_none()
     }
 
-    /// Whether both are shown to be of one cluster: by its id or, where damage has taken that, by a node that both know.
+    /// Whether both directories provably belong to one cluster. They must have the same cluster id or, if damage has
+    /// destroyed an id, the same cluster name and an incarnation in common.
     pub(super) fn belongs_with(&self, other: &Directory<Fs>) -> bool {
         if self.cluster_id != 0 && other.cluster_id != 0 {
             return self.cluster_id == other.cluster_id;

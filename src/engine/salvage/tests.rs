@@ -50,7 +50,7 @@ fn directory(node: u16, records: &[Record]) -> SimDisk {
 fn batch(slot: u64, op: Op) -> Entry {
     let command =
         Command { writer: Writer::Client { id: 7, valid_until: LogTime(1_000) }, number: slot, low: slot, op };
-    // Of version 2, as if the entry that raised the version were lost.
+    // The batch has version 2, as if the entry that raised the version had been lost.
     let mut batch = body::Batch::new(LogTime(slot), Some(0), 0);
     batch.push(&command);
     batch.seal()

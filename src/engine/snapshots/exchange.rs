@@ -1,7 +1,7 @@
-//! Transfers and this node's own snapshots: the snapshots are offered and sent to others, and a fetched one replaces
-//! them.
+//! Connects transfers with this node's own snapshots: offers and sends them to others, and replaces them with a fetched
+//! one.
 //!
-//! This file extends [`Snapshots`], because a fetch needs the room, the spare file and the names of its snapshots.
+//! This file extends [`Snapshots`], because a fetch uses its disk space, its spare file and its file names.
 //!
 //! Not here: the state of a transfer ([`transfer`](super::transfer)).
 
@@ -100,8 +100,9 @@ impl<Fs: Files> Snapshots<Fs> {
         self.transfer.take_unreadable()
     }
 
-    /// Makes the file for an accepted snapshot. A snapshot that is being written is abandoned, since it would be older,
-    /// and the spare file is removed. Nothing is fetched if the disk has no room for it beside the reserve.
+    /// Creates the file for an accepted snapshot. A snapshot that is being written is abandoned, since it would be
+    /// older, and the spare file is removed. Nothing is fetched if the disk has no space for it in addition to the
+    /// reserve.
     pub(crate) fn begin_fetch(
         &mut self,
         from: NodeId,
@@ -130,8 +131,8 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// `full-disk-never-ends-node`: if the disk is full, the older snapshot is removed, and the fetch is tried again
-    /// later. So it is if its file is gone.
+    /// Gives up a fetch whose file cannot be written because the disk is full or the file is gone. It is tried again
+    /// later. On a full disk, the older snapshot is removed first (`full-disk-never-ends-node`).
     fn refuse_fetch(
         &mut self,
         from: NodeId,
@@ -151,7 +152,7 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// Does the next part of loading a fetched snapshot. Once it is complete and proven, its file gets its name, and
+    /// Does the next part of loading a fetched snapshot. Once it is complete and verified, its file gets its name, and
     /// its state replaces the machine's.
     pub(super) fn load_fetched(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let bytes = self.transfer.view().map_or(0, |fetch| fetch.bytes);

@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! * `repair-copies-before-removal`: Nothing that a start needs is removed before it is stored, synced, elsewhere. So
-//!   after a crash at any moment the directory is complete, or the start finds the damage too (`node::recover`).
+//!   after a crash at any moment the directory is complete, or the start finds the damage too (`crate::recover`).
 //! * `repair-only-from-sound-state`: Only complete memory repairs files: not while the acceptor is down, nor in a node
 //!   whose state differs from others'.
 //!
@@ -38,7 +38,8 @@ use synod_paxos::time::Time;
 pub(super) struct Repair {
     /// Segments up to this one are to be removed.
     segment: Option<u32>,
-    /// No entry above this slot is stored in them alone: a snapshot of this slot or of a later one can replace them.
+    /// A snapshot of this slot or a later one can replace those segments, because every later entry is also stored
+    /// elsewhere. `None` while votes are still being rewritten.
     slot: Option<Slot>,
     /// The checkpoint that allows their removal is written.
     has_checkpoint: bool,
@@ -142,7 +143,8 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Whether a repair waits for free space, or for the end of a backup that began meanwhile.
     pub(crate) fn is_repair_blocked(&self, now: Time, storage: &Storage<Fs>) -> bool {
-        // The next attempt at a snapshot is due at `not_before`, and moves it if it fails too.
+        // A postponed snapshot is tried again at `not_before`. If that attempt fails too, it moves `not_before`
+        // forward.
         let is_put_off = self.not_before != Time::ZERO && now < self.not_before + SNAPSHOT_RETRY_AFTER;
         let lacks_room = self.write.is_none() && (is_put_off || storage.wal().is_refused());
         self.repair.is_under_way() && lacks_room || self.from_memory.ends_at().is_some()
@@ -249,7 +251,7 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
-    /// Writes the votes again that are stored in damaged segments alone and that no snapshot will contain.
+    /// Appends another copy of the votes that are stored only in damaged segments, and that no snapshot will cover.
     fn rewrite_votes(&mut self, segment: u32, context: &mut TurnContext<'_, Fs>) {
         let applied = context.machine.state().applied();
         let mut slots = context.storage.wal().slots_up_to_segment(segment, applied);

@@ -15,7 +15,7 @@ pub(super) struct RetiredFiles<F> {
     queue: VecDeque<RetiredFile<F>>,
     /// The next snapshot is written over this file.
     spare: Option<RetiredFile<F>>,
-    /// Whether the disk has room for a spare file.
+    /// Whether the disk has space for a spare file.
     has_room: bool,
 }
 
@@ -56,7 +56,7 @@ impl<F: File> RetiredFiles<F> {
         self.queue.retain(|file| file.slot != slot);
     }
 
-    /// Sets whether the disk has room for a spare file. Without room, the spare file is removed.
+    /// Sets whether the disk has space for a spare file. If not, the spare file is removed.
     pub(super) fn set_room(&mut self, has_room: bool) {
         self.has_room = has_room;
         if !has_room {
@@ -64,7 +64,7 @@ impl<F: File> RetiredFiles<F> {
         }
     }
 
-    /// Whether the disk has room for a spare file.
+    /// Whether the disk has space for a spare file.
     pub(super) fn has_room(&self) -> bool {
         self.has_room
     }
@@ -92,8 +92,8 @@ impl<F: File> RetiredFiles<F> {
         self.queue.is_empty()
     }
 
-    /// Does the next step of removing the first file: takes its name, cuts it shorter, or removes it. After a failure,
-    /// the file is forgotten.
+    /// Does the next step of removing the first file: gives it a temporary name, truncates it, or removes it. After a
+    /// failure, the file is forgotten.
     pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Failure> {
         let Some(mut file) = self.queue.pop_front() else {
             return Ok(());

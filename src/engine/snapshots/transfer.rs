@@ -1,7 +1,7 @@
 //! Transfers of snapshot files: to peers that are too far behind, to clients that make a backup, and from a peer.
 //!
 //! A node may need entries that no log contains any more. The peer that it asked offers its newest snapshot instead.
-//! The node requests the file in pieces, proves it, loads it and continues from its state. It votes meanwhile. The
+//! The node requests the file in pieces, verifies it, loads it and continues from its state. It votes meanwhile. The
 //! sender remembers nothing about a transfer: it answers requests for pieces. Two snapshots of one slot are the same
 //! file, so a fetch that one node began to serve can continue with another.
 //!
@@ -9,12 +9,12 @@
 //! * `snapshot-pieces-are-checked`: Few pieces are requested at once, and each is checked. A piece that is damaged or
 //!   does not arrive is requested again. So a lost connection costs no more than these pieces.
 //! * `install-only-whole-snapshot`: A fetched file keeps its temporary name, and its state is not used, until all of it
-//!   is synced and proven. So a file that a start finds under a snapshot's name is complete, however it came
-//!   there.
+//!   is synced and verified. So a file that a start finds under a snapshot's name is complete, however it came there.
 //! * `no-leader-while-installing`: A node that fetches a snapshot neither leads nor campaigns: other nodes can serve
 //!   sooner.
 //!
-//! Not here: room for the file, and its final name (`snapshots`); the request for entries (`paxos::replica::catch_up`).
+//! Not here: disk space for the file, and its final name (`snapshots`); the request for entries
+//! (`paxos::replica::catch_up`).
 
 use super::fetched_file::{Defect, FetchedFile, Proven};
 use super::info::{Offer, SnapshotInfo};
@@ -74,7 +74,7 @@ pub struct TransferContext<'a, Fs: Files> {
     pub files: &'a Fs,
     /// The machine that is behind, or offers its state.
     pub machine: &'a mut Machine,
-    /// Takes notes for the log.
+    /// Collects directives, such as events to log.
     pub effects: &'a mut Vec<Directive>,
     /// Takes messages, to be sent in order.
     pub outgoing: &'a mut Vec<(Remote, Transfer)>,
@@ -182,8 +182,8 @@ impl<F: File> SnapshotTransfer<F> {
     }
 
     /// Answers requests for pieces, about [`SERVE_TURN_BYTES`] in one call. `kept` are the snapshots that exist, the
-    /// newest first; where the requested one is gone, the newest is offered. Returns the slots from which on a client
-    /// wants a snapshot and none exists.
+    /// newest first; if the requested one is gone, the newest is offered. Returns the slots that clients asked for and
+    /// that no snapshot covers yet.
     ///
     /// # Errors
     /// [`Fatal`]: a file cannot be opened or read, except for a missing file or an unreadable block.
@@ -321,7 +321,7 @@ impl<F: File> SnapshotTransfer<F> {
     /// Takes a piece of the file.
     ///
     /// # Errors
-    /// It cannot be written. For want of room, [`SnapshotTransfer::refuse`] follows.
+    /// The piece cannot be written. If the disk is full, the caller then calls [`SnapshotTransfer::refuse`].
     pub fn on_piece<Fs: Files<File = F>>(
         &mut self,
         from: NodeId,
@@ -352,10 +352,11 @@ impl<F: File> SnapshotTransfer<F> {
     }
 
     /// Does the next bounded part of syncing and loading. Returns its slot and state when all of it is loaded and
-    /// proven. The file has its temporary name then, and is complete and durable.
+    /// verified. The file has its temporary name then, and is complete and durable.
     ///
     /// # Errors
-    /// [`Fatal`]: this node's disk failed, or the file was only checked, and has got its name for the next start.
+    /// [`Fatal`]: this node's disk failed, or the snapshot does not fit into memory, and was only verified and named
+    /// for the next start.
     pub fn load<Fs: Files<File = F>>(
         &mut self,
         context: &mut TransferContext<'_, Fs>,
@@ -610,7 +611,7 @@ mod tests {
             outgoing: &mut outgoing,
         };
         transfer.begin(source, offer, file, &mut context);
-        // As often as a request is repeated at all, and once more.
+        // Longer than all timeouts of a request together, even with one more retry than is allowed.
         let patience = timeout * (PATIENCE << (SILENCES_MAX + 1));
         let until = now + patience;
         while context.now < until {

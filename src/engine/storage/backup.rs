@@ -1,16 +1,16 @@
-//! Backups: the file of a snapshot outside of any data directory, verified to its last byte, and the start of a new
-//! cluster from it.
+//! Verifies backups, and starts new clusters from them. A backup is a snapshot file outside of any data directory.
 //!
 //! A restored directory contains one snapshot and nothing else. The snapshot belongs to no cluster yet (its cluster id
 //! is 0). The first start of a node creates identity, incarnation and log, and records slot and digest of the snapshot
 //! as its base in the roster. So the new cluster gets another id than the old one. Invariants:
 //! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
-//!   times to live. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
-//! * `restore-raises-revision`: Nothing that the old cluster numbered looks newer than a change in the new one. From version
-//!   3 of the protocol on, the first leader raises the revision by the date (`kv::timeline`). Older backups get a fixed gap
-//!   here. The operator can set a higher minimum.
-//! * `restore-drops-sessions`: It contains no configuration, no session and no record of a client. A late request from a
-//!   client of the old cluster is refused, because it names another cluster or a session that does not exist, and never runs.
+//!   TTLs. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
+//! * `restore-raises-revision`: Every change in the new cluster has a higher revision than any in the old one. From
+//!   version 3 of the protocol on, the first leader raises the revision to a value derived from the date
+//!   (`kv::timeline`). Older backups get a fixed gap here. The operator can set a higher minimum.
+//! * `restore-drops-sessions`: A restored snapshot contains no configuration, no session and no record of a client. A
+//!   late request from a client of the old cluster is refused, because it names another cluster or a session that does
+//!   not exist, and never runs.
 //!
 //! Not here: how a backup is fetched from a running node (`cli::backup`), a restore that fails (`restore`), and when
 //! nodes agree on a base (`machine::identity`).
@@ -82,8 +82,9 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
     }
 }
 
-/// The position of the new cluster in the log (`restore-raises-revision`). `None`: the revision would be too high. The
-/// digest depends on the revision, so that nodes that were restored to different revisions found no cluster.
+/// The summary with which the new cluster begins (`restore-raises-revision`). `None`: the revision would be too high.
+/// The digest depends on the revision, so nodes that were restored to different revisions cannot found a cluster
+/// together.
 fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
     let (revision, timeline) = match Capability::Timeline.is_in(backup.version) {
         true => (backup.revision, backup.timeline.restored()),
@@ -95,7 +96,7 @@ fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
     (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary { revision, timeline, digest: digest.value(), ..backup })
 }
 
-/// Writes the date into the header of a backup. Formats 1 and 2 have no such field and stay as they are, so that the
+/// Writes the date into the header of a backup. Formats 1 and 2 have no such field and stay as they are, so that older
 /// releases can read them.
 ///
 /// The checksum of the file is adjusted by the difference between the headers. Computing it again would hide damage.

@@ -164,7 +164,7 @@ pub enum StorageError {
     TooLarge {
         /// Bytes of the record with its header.
         bytes: usize,
-        /// Most bytes that a segment can hold.
+        /// Maximum number of bytes that a segment can hold.
         bytes_max: usize,
     },
     /// Neither the log nor the disk has space for the append. Nothing of it was written.
@@ -186,7 +186,7 @@ pub(super) fn is_unreadable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
-/// `missing-file-is-damage`: `None` if the operation has missed its file or the directory.
+/// Turns the failure into `None` if the file or its directory does not exist (`missing-file-is-damage`).
 pub(crate) fn unless_missing<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(failure) if failure.is_missing() => Ok(None),

@@ -27,7 +27,7 @@ pub(crate) const LOCK_NAME: &str = "LOCK";
 pub(super) const BLOCK_BYTES: u64 = 4096;
 /// Zeros are written in pieces of at most this size.
 pub(super) static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
-/// Most buffers that one vectored write accepts (IOV_MAX of Linux).
+/// Maximum number of buffers that one vectored write accepts (IOV_MAX of Linux).
 const SLICES_MAX: usize = 1024;
 
 /// Descriptors that a [`Disk`] keeps open for the moment when the process or the system has no other left.
@@ -407,8 +407,8 @@ impl File for fs::File {
     }
 
     fn begin_write_out(&self, offset: u64, length: u64) {
-        // Linux begins to write unsynced pages out before it drops them from the cache, and does not wait. These bytes
-        // are not read soon.
+        // When asked to drop unsynced pages from the cache, Linux starts to write them out and does not wait. Losing
+        // the cached copy is harmless, because these bytes are not read soon.
         self.forget_cached(offset, length);
     }
 
@@ -538,7 +538,7 @@ mod tests {
         assert_eq!(left(), RESERVED_DESCRIPTORS);
         let codes = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];
         for (code, given_back) in codes.into_iter().zip(1..) {
-            // As if somebody else took the first that is given back.
+            // Simulates another thread that takes the first descriptor which the reserve releases.
             let is_taken = |left: usize| left > RESERVED_DESCRIPTORS - 2 * given_back;
             let opened = disk.reserve.open(&disk.join("x"), || match left() {
                 left if is_taken(left) => Err(code.into()),

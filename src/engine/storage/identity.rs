@@ -23,7 +23,8 @@ use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 const TEMPORARY_NAME: &str = "IDENTITY.tmp";
 /// First bytes of the file.
 pub(crate) const IDENTITY_MAGIC: &[u8; 8] = b"SYNODDIR";
-/// Most starts that are kept: the newest ones. A peer that knows only an older one was away for more starts than that.
+/// Maximum number of starts that are kept; the oldest are dropped. A peer that knows only a dropped start has missed
+/// more restarts than this.
 pub const STARTS_MAX: usize = 65_536;
 /// Longest cluster name in bytes; its length is encoded in one byte.
 pub const CLUSTER_NAME_BYTES_MAX: usize = 255;

@@ -197,7 +197,8 @@ impl<Fs: Files> Storage<Fs> {
             Err(failure) if failure.may_pass() => return Ok(()),
             Err(failure) => return Err(failure.into()),
         }
-        // A new cluster gets here moments after it is founded, and no older build has ever used its directories.
+        // At a first start this is only a debug message: every new cluster gets here just after its founding, and no
+        // older build has ever used its directories.
         let is_first_start = self.identity.starts.len() == 1;
         log::log!(
             if is_first_start { log::Level::Debug } else { log::Level::Info },
@@ -209,7 +210,8 @@ impl<Fs: Files> Storage<Fs> {
         Ok(())
     }
 
-    /// Makes the token of the present start that of the directory's incarnation, durably. Returns the new identity.
+    /// Gives the directory a new incarnation, whose token is that of the current start, and stores it durably. Returns
+    /// the new identity.
     pub(crate) fn renew_incarnation(&mut self) -> Result<Identity, Failure> {
         self.identity.incarnation.token = self.identity.start().token;
         self.identity.replace(&self.files)?;
@@ -278,12 +280,14 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     let mut rng = Rng::with_seed(options.seed);
     identity.log_id = rng.u64(..);
     identity.write_as(files, identity::IDENTITY_NAME)?;
-    // No real start has this counter. It means that no peer had to report the loss.
+    // A PEER record about this node itself marks the loss. No real start has the default counter, so it shows that the
+    // node noticed the loss without a peer's report.
     let mark = Record::Peer { node: identity.node, incarnation: identity.incarnation, start: Start::default() };
     Wal::create(files, &identity, options.segment_bytes, &[mark])
 }
 
-/// Renames a log that was set aside before the log `log_id`. It may be the only copy, if its node has not recovered since.
+/// Gives a permanent name to an older log that was set aside, before the log `log_id` is set aside too. The older log
+/// may be the only copy of its data, if the node has not recovered since.
 fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenError> {
     let aside = format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME);
     match Identity::read_from(files, &aside, Retry::Wait) {

@@ -2,8 +2,8 @@
 //!
 //! An open file keeps working without its name, and a pass of the scrub can take hours. So the names and headers
 //! are checked separately. Invariant:
-//! * `missing-file-is-damage`: A file that has lost its name is reported like any other damage. An operation that misses
-//!   its file is given up or repeated, and is no failure of the disk.
+//! * `missing-file-is-damage`: A file that has lost its name is reported like any other damage. An operation that does
+//!   not find its file is given up or repeated, and does not count as a disk failure.
 //!
 //! Not here: when the check runs (`turn::file_work`), and the repair (`snapshots::repair`).
 
@@ -21,8 +21,8 @@ use std::io;
 use synod_paxos::Slot;
 
 impl<Fs: Files> Storage<Fs> {
-    /// Returns the missing files whose content a start needs, and creates the others again. `snapshots` are those that
-    /// the node keeps.
+    /// Returns the missing files whose content a start needs, and recreates the other missing files. `snapshots` are
+    /// those that the node keeps.
     ///
     /// # Errors
     /// The directory is gone and cannot be created again, or another one has taken its place.

@@ -22,7 +22,7 @@ use synod_proto::wire::Record;
 pub(crate) struct ReadOnlyLog<Fs: Files> {
     files: Fs,
     wal: Wal<Fs>,
-    /// It ends before the position in `SYNCED`, so it lacks records that its node has answered for.
+    /// Whether the log ends before the position in `SYNCED`. It then lacks records that its node has acknowledged.
     pub(crate) has_lost_end: bool,
 }
 
@@ -34,7 +34,7 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
         covered: Slot,
         give: &mut dyn FnMut(Record),
     ) -> Result<(ReadOnlyLog<Fs>, Scan), OpenError> {
-        // Before the log, which a running node may extend meanwhile.
+        // Read `SYNCED` before the log, because a running node may advance both meanwhile.
         let synced = SyncedMark::read(files, identity.log_id)?.position();
         let mut wal = confirmed(files, Wal::open(files.clone(), identity, SEGMENT_BYTES))?;
         let scan = confirmed(files, wal.read_back(covered, give))?;

@@ -1,5 +1,5 @@
-//! Reads the log back at the start: passes on every record in order, removes a torn tail, and refuses anything else by
-//! name. A log that was only torn by a crash is undamaged, and its node starts (`sound-disk-starts`).
+//! Reads the log back at the start: passes on every record in order, removes a torn tail, and reports any other defect
+//! as an error. A log that was only torn by a crash is undamaged, and its node starts (`sound-disk-starts`).
 //!
 //! Each unit records up to which position the log was synced before it was written. That is the end of the previous
 //! unit. So units form a chain, and the header of the next unit *proves* that a unit was synced. The records of a
@@ -7,7 +7,7 @@
 //! * If it is whole, it may exist in the page cache alone, because the process that wrote it may have died before its
 //!   sync. So it is written again, byte for byte, and synced before any of its records is used.
 //! * If it is not whole, it is a torn tail, provided that no unit header follows. An empty unit replaces it, which
-//!   proves the previous unit, and the log has a warning.
+//!   proves the previous unit, and a warning is logged.
 //!
 //! Everything else is damage, with one exception. If only the body of an entry is damaged and a snapshot covers its
 //! slot, the head still has the promise, and the body is not needed. A later unit that records a sync beyond the
@@ -15,10 +15,10 @@
 //! a newer build wrote it, and the directory is not changed.
 //!
 //! Any bytes may follow the last unit: zeros, or units of an earlier use of the segment (segment.rs). Only a unit
-//! header is evidence, because it names its own position. The log alone cannot tell damage within the last unit from
-//! a torn write of it, or a lost header from a missing unit; `SYNCED` can (synced_mark.rs). The records of a lost unit
-//! also name their positions. So each start writes zeros after the end of the log, and no unit of this process contains
-//! records of an earlier one.
+//! header is evidence, because it names its own position. The log alone cannot tell damage within the last unit from a
+//! torn write of it, or a lost header from a missing unit; `SYNCED` can (synced_mark.rs). The records of a lost unit
+//! also name their positions, so they could pass for records of a new unit there. To prevent that, each start writes
+//! zeros after the end of the log.
 //!
 //! `unreadable-is-never-torn`: A crash leaves no unreadable block, so such a block is no evidence that a write was not
 //! synced. It is damage in the last unit, and in both places where the next unit could begin. Further on it is unused
@@ -182,8 +182,8 @@ impl<Fs: Files> Recovery<'_, Fs> {
         Err(self.reader.damage(end, DamageKind::UnitHeader, what).into())
     }
 
-    /// `unreadable-is-never-torn`: refuses the log unless the places where a unit could continue it show that none did.
-    /// They hold zeros then, or an undamaged header from an earlier use of the segment.
+    /// `unreadable-is-never-torn`: refuses the log unless it is clear that no unit follows `end`. Both places where one
+    /// could begin must hold zeros, or an undamaged header from an earlier use of the segment.
     fn refuse_unless_clean(&mut self, end: Position, block: Damage) -> Result<(), OpenError> {
         for at in [end, beginning_of(end.segment + 1)] {
             if !self.segments.contains_key(&at.segment) {

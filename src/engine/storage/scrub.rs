@@ -11,7 +11,7 @@
 //! * `scrub-ignores-old-units`: Bytes after the last unit of a full segment are no damage: they are zeros, or units of
 //!   an earlier use. The first unit of the next segment records where the log ended.
 //!
-//! Not here: when a step runs, and the reaction to damage (`node::snapshots`).
+//! Not here: when a step runs, and the reaction to damage (`snapshots::repair`).
 
 pub use super::file_names::Place;
 
@@ -32,7 +32,7 @@ use std::time::Duration;
 use synod_paxos::Slot;
 use synod_proto::wire::record::{BodyRef, HEAD_BYTES_MAX};
 
-/// Most bytes of the log that one step reads.
+/// Maximum number of bytes of the log that one step reads.
 pub const SLICE_BYTES: usize = 128 << 10;
 
 const _: () = assert!(
@@ -43,7 +43,7 @@ const _: () = assert!(
 /// The speed of the scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Most bytes that are read in a second; 0: the scrub is off.
+    /// Maximum number of bytes read per second; 0: the scrub is off.
     pub bytes_per_second: u64,
     /// The pause between two passes, and before the first.
     pub rest: Duration,
@@ -137,7 +137,7 @@ enum Checked {
     More,
     /// The segment has no further unit.
     SegmentEnds,
-    /// This number of bytes ended a body that is damaged.
+    /// These bytes were the last of a record body whose checksum is wrong.
     BadBody(usize, Bad),
     /// The next part is damaged.
     Bad(Bad),

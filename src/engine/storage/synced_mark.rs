@@ -58,7 +58,7 @@ impl<F: File> SyncedMark<F> {
         unless_passing(files, "write to", written)
     }
 
-    /// Has the next [`SyncedMark::advance`] create the file again if it was deleted, replaced or never created.
+    /// If the file was deleted, replaced or never created, makes the next [`SyncedMark::advance`] create it.
     pub(super) fn check<Fs: Files<File = F>>(&mut self, files: &Fs) {
         if !self.file.as_ref().is_some_and(|file| files.is_named(SYNCED_NAME, file)) {
             (self.file, self.position) = (None, None);

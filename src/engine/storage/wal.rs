@@ -1,4 +1,5 @@
-//! The write-ahead log: appends units to segments, and syncs each before the next.
+//! The write-ahead log: appends units to segment files, and syncs each unit before it writes the next. A *unit* is a
+//! group of records that are written and synced together.
 //!
 //! The event loop calls `Wal::append_unit` with the records that wait, takes the segment out for its sync
 //! (`Wal::begin_sync`, `Wal::end_sync`), and calls [`Wal::prepare_ahead`] between two syncs. Invariants:
@@ -7,14 +8,14 @@
 //! * `failed-sync-is-final`: After a failed write or sync, this process writes and syncs nothing more. The exception is
 //!   a write that found no space: the same unit is written to the same place again (`refused-write-repeats`).
 //! * `log-space-is-allocated`: The rest of the segment, and the segment ahead, are allocated on disk before a unit is
-//!   written there. They contain no unit that names its present position: only zeros, or old units of other segments.
+//!   written there. They contain no unit that names its own position: only zeros, or old units of other segments.
 //! * `refused-write-repeats`: After a write that found no space, the next unit begins with the same records at the same
 //!   place. So a crash leaves either a torn tail or a whole unit of these records, never a mixture.
 //!
 //! One segment is created ahead. If the disk has no space for it, [`Wal::room_for`] returns false once only
 //! [`RESERVE_BYTES`] are left. The caller then drops ACCEPTs *before* it passes them to the machine, and refuses to
-//! propose. Promises and used ballots are appended without asking and use the reserve, which is enough for some hundred
-//! units.
+//! propose. Promises and used ballots are appended without this check and use the reserve, which is enough for a few
+//! hundred units.
 //!
 //! * `ahead`: creates the next segment. `read`: reads the log back. `truncate`: removes its beginning.
 //!
@@ -48,7 +49,7 @@ pub(super) const SEGMENT_BYTES_MIN: u32 = 4 << 20;
 pub(crate) const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
 /// Space that is kept for promises and used ballots when the disk is full.
 pub(super) const RESERVE_BYTES: usize = 64 << 10;
-/// Most bytes of the segment ahead that one turn writes.
+/// Maximum number of bytes of the segment ahead that one turn writes.
 pub(crate) const AHEAD_SLICE_BYTES: u32 = 512 << 10;
 /// The unit of reads and writes of the system.
 const PAGE_BYTES: u32 = 4096;
@@ -362,8 +363,8 @@ impl<Fs: Files> Wal<Fs> {
         }
     }
 
-    /// The last segment with units that is not there, or is the current one and was replaced or cut. The segment ahead
-    /// has no units, so it is simply created again.
+    /// The highest missing segment that had units. The current segment also counts as missing if it was replaced or
+    /// truncated. The segment ahead has no units, so it is simply created again.
     pub(super) fn find_missing(&mut self, is_there: impl Fn(&String) -> bool) -> Option<u32> {
         let State::Open(Tip { file: Some(file), end, .. }) = &self.state else { return None };
         let (current, ahead) = (end.segment, end.segment + 1);
@@ -493,8 +494,8 @@ impl<Fs: Files> Wal<Fs> {
         self.refused.is_some() || self.ahead.is_refused()
     }
 
-    /// Bytes of records that the log can take in one turn without new disk space and without the reserve. A unit lies
-    /// in one segment, so this is the larger of two rests and not their sum.
+    /// Bytes of records that the log can take in one turn without new disk space and without the reserve. A unit cannot
+    /// span segments, so this is the larger of the free space in the current and the next segment, and not their sum.
     pub(crate) fn sure_bytes(&self) -> u64 {
         let most = self.rest().max(self.ahead_room());
         most.saturating_sub(self.reserve() + UNIT_HEADER_BYTES) as u64
@@ -561,8 +562,8 @@ impl<Fs: Files> Wal<Fs> {
     }
 }
 
-/// Bytes from `offset` to the end of its page, or of a segment of `size`. They are written with a unit: of a page that
-/// is written in part the system must read the rest first, while the turn waits, if it no longer has it in memory.
+/// Bytes from `offset` to the end of its page, or to the end of a segment of `size`. They are written with a unit.
+/// Otherwise the kernel would first have to read a partly written page that is not cached, which blocks the turn.
 fn rest_of_page(offset: u32, size: u32) -> usize {
     (offset.next_multiple_of(PAGE_BYTES).min(size) - offset) as usize
 }

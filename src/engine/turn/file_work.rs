@@ -1,10 +1,11 @@
-//! All work on files beside the log's units: reads, the next segment, snapshots, the scrub and repairs.
+//! All work on files other than appending to the log: reads, the next segment, snapshots, the scrub and repairs.
 //!
 //! Invariants:
-//! * `files-between-syncs`: This work is done in bounded steps between two syncs. So the loop never touches a disk on which
-//!   a sync hangs, and waiting work lets the poll sleep.
-//! * `log-read-after-sync`: The log is read once all records are synced that were requested before the read. Otherwise it
-//!   could return a vote that has lost, while the chosen entry or INSTALLED waits in memory.
+//! * `files-between-syncs`: This work is done in bounded steps between two syncs. So the loop never touches a disk on
+//!   which a sync hangs, and the poll can sleep while this work waits.
+//! * `log-read-after-sync`: The log is read only after all records that were requested before the read are synced.
+//!   Otherwise it could return a vote for an entry that was not chosen, while the chosen entry or INSTALLED waits in
+//!   memory.
 
 use super::Turn;
 use crate::env::Environment;
@@ -38,8 +39,11 @@ pub(super) enum Read {
 pub(super) struct Reads(Vec<(u64, Read)>);
 
 impl Reads {
-    /// A repeated request keeps its place, or syncs that are slower than the peer's timeout would postpone it for ever.
-    /// Another one replaces the last: an acceptor that restarts again must not take a later part for the first.
+    /// Queues a read. If a peer repeats its request, the waiting read keeps its place. Otherwise syncs that are slower
+    /// than the peer's timeout would postpone it for ever.
+    ///
+    /// Any other read replaces the waiting one of the same reader, so that an acceptor that restarts again does not
+    /// mistake a later part of the log for the first.
     pub(super) fn push(&mut self, record: u64, read: Read) {
         let key = |read: &Read| match *read {
             Read::Chosen { to, first, .. } => Some((to, first)),
@@ -173,7 +177,7 @@ impl<F: Files> Turn<F> {
     ) -> Result<(), Fatal> {
         let entries = match self.storage.wal_mut().read_chosen(first, last, bytes_max) {
             Ok(entries) => entries,
-            // Other nodes have them too, and soon a snapshot here contains them.
+            // The peer can get these entries from other nodes, or from the snapshot that the repair will take here.
             Err(StorageError::Damage(damage)) => {
                 match damage.kind {
                     DamageKind::Unreadable => self.scrub.examine(now, damage),

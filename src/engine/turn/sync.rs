@@ -1,4 +1,4 @@
-//! The way of records to the disk: room for them, one unit at a time, and its sync.
+//! Gets records onto the disk: checks that there is space, appends one unit at a time, and syncs it.
 //!
 //! A fast disk syncs on the loop, within the turn. Otherwise the environment syncs in the background, and turns go on.
 //! Either way the machine learns of it by [`Input::Synced`]. Invariants:
@@ -97,9 +97,9 @@ impl<F: Files> Turn<F> {
         self.storage.raise_format(version).map_err(Fatal::Storage)
     }
 
-    /// Reports the free space to the machine from time to time, and in every turn while it is short: a leader must stop
-    /// proposing before the log has no room for its proposals. As long as the log's own segments have room for
-    /// everything that this turn may propose, the disk need not be asked.
+    /// Reports the free space to the machine from time to time, and in every turn while it is low, because a leader
+    /// must stop proposing before its proposals no longer fit into the log. The extra measurements are skipped while
+    /// the log's existing segments can hold everything that this turn may propose.
     pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
         let needed = self.machine.proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine)) as u64
             + self.records.bytes();
@@ -119,8 +119,9 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// If the log has no room for this turn's entries, messages with entries are dropped, as if the network had lost
-    /// them. The room that is left is for promises and used ballots. A log that no start could read has no room.
+    /// If the log has no space for this turn's entries, drops the messages with entries, as if the network had lost
+    /// them. The remaining space is kept for promises and used ballots. A log that a restart could not read back counts
+    /// as full.
     pub(super) fn drop_entries_without_room(
         &mut self,
         now: Time,
@@ -135,8 +136,8 @@ impl<F: Files> Turn<F> {
         }
         if !has_room {
             self.inputs.retain(|input| entry_bytes(input) == 0);
-            // More may have arrived at once than a segment holds, although the disk has room. The next turn measures
-            // it.
+            // The disk may not be full: more may have arrived at once than a segment holds. The next turn measures the
+            // free space.
             self.is_short = true;
             // Entries that the machine writes by itself, as a leader or after promises, must fit as well.
             let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
@@ -147,8 +148,8 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// Behind a slow disk, more may wait than the segments hold that exist. Then the last measurement of the disk decides:
-    /// a slow disk must not look full.
+    /// Whether the log can take `bytes` more. With a slow disk, more records may be waiting than the existing segments
+    /// hold. Then the last measurement of the free space decides, so that a slow disk does not look full.
     fn has_room_for(&mut self, bytes: usize) -> Result<bool, Fatal> {
         let is_slow = self.syncing.is_some() || !self.syncs_on_loop();
         let wal = self.storage.wal_mut();

@@ -458,8 +458,8 @@ fn what_was_answered_survives_the_crash_of_the_machine() {
     assert_eq!(turn.machine().status(env.now).sessions, 1);
 }
 
-/// On a full disk a write must wait or be refused, whatever arrives together: a log without room cannot record
-/// promises.
+/// On a full disk, the records that still wait and the new entries must fit together. Otherwise the log would have no
+/// space left for promises.
 #[test]
 fn what_the_last_turn_left_and_what_comes_now_are_refused_room_together() {
     const KIB: usize = 1 << 10;
@@ -488,7 +488,7 @@ fn what_the_last_turn_left_and_what_comes_now_are_refused_room_together() {
         env.arrivals.push_back(vec![accept(1, 10)]);
         turn.run(&mut env).unwrap();
         disk.set_capacity(disk.used_bytes());
-        // What a follower learned in the last turn stands before what it is asked to accept in this one.
+        // An entry that the follower learned in the last turn still waits to be written when the next ACCEPT arrives.
         let learned = Record::Learned { slot: Slot(1000), entry: entry(1000, left * KIB) };
         turn.records.push(learned);
         turn.records.appended -= 1; // the machine does not count it
@@ -523,7 +523,7 @@ fn what_does_not_fit_a_segment_is_no_full_disk() {
     assert!(turn.machine().status(env.now).free_bytes > 1 << 40);
 }
 
-/// Writing over a file can fail for want of room, too: on a file system that copies blocks, or with an exceeded quota.
+/// Overwriting can fail for lack of space, too: on a copy-on-write file system, or with an exceeded quota.
 #[test]
 fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhile() {
     let disk = SimDisk::new(13);
@@ -556,7 +556,7 @@ fn ask(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, op
     try_ask(turn, env, number, op).unwrap_or_else(|fatal| panic!("request {number}: {fatal}"))
 }
 
-/// The same of a node that may end meanwhile.
+/// Like `ask`, but returns the error if the node stops meanwhile.
 fn try_ask(
     turn: &mut Turn<SimDisk>,
     env: &mut RecordingEnvironment,

@@ -19,7 +19,8 @@ use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// For each row: the words that the result shows, or with `!` does not show; and the lines of [`state`] that go and come.
+/// For each row of the table: its name, the words that the output must contain (with `!`: must not contain), and the
+/// lines of [`state`] that are removed (`-`) and added (`+`).
 const EXPECTED: [(&str, &str, &str); 28] = [
     ("read", "blue", ""),
     ("show versions", "REV CURRENT", ""),
@@ -274,7 +275,8 @@ fn every_cell_of_the_table_has_the_result_of_its_row() {
                     String::new()
                 }
             };
-            // Only the page works in the background.
+            // Poll for the result, because the web UI makes its changes asynchronously. The other interfaces are done
+            // by now.
             let until = now() + PATIENCE;
             loop {
                 let changed = difference(&before, &state(&mut blocking));

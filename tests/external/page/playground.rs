@@ -201,7 +201,7 @@ fn chapters_are_links_messages_move_and_the_story_leads_to_the_first_exercise() 
     assert_eq!(playground.browser.eval(moves_after_next), true);
     playground.browser.wait_for("document.getElementById('picture').ariaBusy === 'false'");
 
-    // The address keeps the place.
+    // The URL stores the position in the story, so a reload returns to it.
     playground.browser.eval("delete document.body.dataset.kind; location.reload()");
     playground.browser.wait_for("document.body.dataset.kind");
     playground.assert_shows("#story-text", "So it proposes Ann");

@@ -544,7 +544,7 @@ impl File for SimFile {
     fn begin_write_out(&self, _offset: u64, _length: u64) {}
 
     fn forget_cached(&self, _: u64, _: u64) {
-        // Rot is put into both (`SimDisk::overwrite`).
+        // There is nothing to drop: simulated damage changes both the cache and the disk (`SimDisk::overwrite`).
     }
 
     fn pause(&self, duration: Duration) {
@@ -562,8 +562,8 @@ impl Drop for SimLock {
 }
 
 impl Inner {
-    /// Counts an operation and returns its planned fault: an error, or a short read or write. An operation at which the
-    /// power fails begins, and its own `check_power` then fails it.
+    /// Counts an operation and returns its planned fault: an error, or a short read or write. If the power is to fail
+    /// during this operation, it still begins, and fails at its own later call of `check_power`.
     fn begin(&mut self, op: Op) -> io::Result<Option<Fault>> {
         self.check_power()?;
         if op != Op::Read {

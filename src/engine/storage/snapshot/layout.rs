@@ -17,7 +17,7 @@ const FORMAT_2: u32 = 2;
 const FORMAT_1: u32 = 1;
 /// A block is closed when its items reach this size. The last item may exceed it.
 pub const BLOCK_BYTES: usize = 256 << 10;
-/// Most bytes of items in one block.
+/// Maximum number of bytes of items in one block.
 pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + ITEM_BYTES_MAX;
 /// Bytes before the items of a block.
 pub const BLOCK_HEAD_BYTES: usize = 24;

@@ -34,8 +34,8 @@ pub(in crate::storage) fn state(keys: u64, value_bytes: usize) -> State {
     state
 }
 
-/// The same state after a change to version 2 of the protocol, with a client, a kept reply of a transaction, and a key
-/// that expires.
+/// The same state after a change to version 2 of the protocol, with a client, a cached reply of a transaction, and a
+/// key that expires.
 pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> State {
     let mut state = state(keys, value_bytes);
     let mut applied = Vec::new();

@@ -10,7 +10,7 @@ use super::truncate::Spares;
 
 /// The segment ahead grows this many times as fast as the current one fills.
 const AHEAD_PACE: u64 = 2;
-/// Fewest bytes of the segment ahead that one turn writes, since each write costs two system calls.
+/// Minimum number of bytes of the segment ahead that one turn writes, since each write costs two system calls.
 const AHEAD_SLICE_BYTES_MIN: u32 = 128 << 10;
 /// Turns between two attempts on a full disk.
 const FULL_DISK_TURNS: u32 = 64;
@@ -62,7 +62,7 @@ impl<Fs: Files> Ahead<Fs> {
         self.missing(due)
     }
 
-    /// Bytes that are missing to the whole segment.
+    /// Bytes of the segment that remain to be written.
     pub(super) fn rest(&self) -> u32 {
         self.missing(self.segment_bytes.into())
     }

@@ -1,4 +1,5 @@
-//! Reads the log: back at the start, entries for peers that catch up, and all records for an acceptor that restarts.
+//! Reads the log: all records at startup, entries for peers that catch up, and all records again for an acceptor that
+//! restarts.
 //!
 //! Not here: torn tails and damage (recovery.rs).
 

@@ -7,7 +7,7 @@
 //!
 //! Removed segments are kept as spares up to a bound that the caller sets. Others are deleted in steps.
 //!
-//! Not here: which snapshots exist (`snapshot`), and when to truncate (`node::snapshots`).
+//! Not here: which snapshots exist (`snapshot`), and when to truncate (`crate::snapshots`).
 
 use super::super::error::{Failure, OpenError, StorageError, unless_missing};
 use super::super::files::{File, Files};
@@ -24,7 +24,7 @@ pub(super) struct Spares {
     segments: Vec<u32>,
     /// Segments to delete, with their remaining length.
     to_delete: Vec<(u32, u64)>,
-    /// Most bytes of spares that are kept.
+    /// Maximum total size of the spares that are kept.
     bytes_max: u64,
     /// Segments up to this one were found damaged, and their disk space is not reused.
     damaged: u32,
@@ -80,7 +80,8 @@ impl Truncation {
     pub(super) fn note_recovered(&mut self, record: &Record, first: u32) {
         match record {
             Record::Installed { slot } => self.needs = self.needs.max(*slot),
-            // The first CHECKPOINT needs the least. Later ones may have had no effect.
+            // Only the first CHECKPOINT that allows this beginning counts, since it needs the oldest snapshot. Later
+            // ones may not have removed any segment yet.
             Record::Checkpoint { segment, slot, .. } if first > 1 && *segment >= first && !self.is_allowed => {
                 self.is_allowed = true;
                 self.needs = self.needs.max(*slot);
@@ -178,7 +179,8 @@ impl<Fs: Files> Wal<Fs> {
         keep
     }
 
-    /// Whether a synced CHECKPOINT allows the removal of the oldest segment, and nobody is reading the log.
+    /// Whether a synced CHECKPOINT allows the removal of the oldest segment, and no restarting acceptor is reading the
+    /// log.
     pub(crate) fn can_remove(&self) -> bool {
         self.first_segment() < self.truncation.keep && self.reread.is_none()
     }

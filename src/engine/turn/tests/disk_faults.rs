@@ -1,5 +1,6 @@
-//! Every file operation of a node's life fails once, in each way: from the making of its directory over its log, its
-//! segments and a snapshot. Nothing that was acknowledged may be lost, and who ends says at which file.
+//! Each file operation in a node's life fails once, with each kind of fault: while it creates its directory, appends to
+//! its log, creates segments and writes a snapshot. No acknowledged write may be lost, and a node that stops must name
+//! the file.
 
 use super::small_files::{VALUE_BYTES, lead};
 use super::*;
@@ -107,7 +108,7 @@ fn whatever_file_operation_fails_in_whatever_way_nothing_acknowledged_is_lost_an
                     );
                     ended += 1;
                 }
-                // What is left of a segment for which there was no room stays until the next start.
+                // A partial segment that did not fit on the disk stays until the next start.
                 None => assert!(fault == Fault::NoSpace || op == DiskOp::Remove, "{case}: the node goes on"),
             }
             match nth % 2 {

@@ -220,7 +220,7 @@ fn a_crash_at_any_file_operation_of_snapshots_and_truncation_loses_nothing_ackno
         disk.cut_power_after(cut);
         assert!(!writer.live(&disk, 90), "operation {cut} was cut");
         crash(&disk);
-        // The second life is cut, too, reading back and taking away what is of no use any more included.
+        // The power also fails in the second run, possibly while it reads the log back or removes leftover files.
         disk.cut_power_after(1 + cut % 40);
         writer.live(&disk, 8);
         crash(&disk);
