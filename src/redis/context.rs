@@ -42,7 +42,7 @@ pub(crate) struct Caches {
 }
 
 /// The state that the commands of one unit share.
-pub struct Context<'a> {
+pub struct CommandContext<'a> {
     view: &'a mut dyn View,
     program: &'a Program,
     pub(crate) caches: &'a mut Caches,
@@ -127,15 +127,15 @@ fn remember(first: &mut Option<Halt>, halt: Halt) -> Error {
 }
 
 /// Running commands.
-impl<'a> Context<'a> {
+impl<'a> CommandContext<'a> {
     pub(crate) fn new(
         view: &'a mut dyn View,
         program: &'a Program,
         caches: &'a mut Caches,
         options: &'a Options,
         db: u8,
-    ) -> Context<'a> {
-        Context {
+    ) -> CommandContext<'a> {
+        CommandContext {
             view,
             program,
             caches,
@@ -268,7 +268,7 @@ impl<'a> Context<'a> {
         self.view.now()
     }
 
-    /// The Unix time at [`Context::now`], in milliseconds.
+    /// The Unix time at [`CommandContext::now`], in milliseconds.
     pub fn unix_ms(&self) -> u64 {
         self.view.unix_ms()
     }
@@ -310,7 +310,7 @@ impl<'a> Context<'a> {
 }
 
 /// Reading.
-impl Context<'_> {
+impl CommandContext<'_> {
     /// The stored key for a client's key in the selected database. A name that is empty or too long becomes the empty key,
     /// which is always absent and cannot be written.
     ///
@@ -390,7 +390,7 @@ impl Context<'_> {
 }
 
 /// Writing.
-impl Context<'_> {
+impl CommandContext<'_> {
     /// Applies an effect on stored keys, if the user may. Channels count as keys.
     pub fn emit(&mut self, effect: Effect<'_>) -> Result<(), Error> {
         self.check()?;

@@ -1,6 +1,6 @@
 //! Runs the units of a program, each one completely or not at all.
 
-use crate::context::{Caches, Context, Halt};
+use crate::context::{Caches, CommandContext, Halt};
 use crate::error::{self, Error};
 use crate::options::Options;
 use crate::prefetch;
@@ -194,7 +194,7 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
         }
         view.mark_conditional();
     }
-    let cx = &mut Context::new(view, program, &mut executor.caches, &executor.options, unit.db);
+    let cx = &mut CommandContext::new(view, program, &mut executor.caches, &executor.options, unit.db);
     match &unit.body {
         Body::Command(words) => run_command(cx, words, out),
         Body::Transaction { commands, .. } => run_transaction(cx, commands, out),
@@ -204,7 +204,7 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
     halt.map_or(Ok(!is_blocked), Err)
 }
 
-fn run_command(cx: &mut Context<'_>, words: &[Bytes], out: &mut OutcomeWriter) {
+fn run_command(cx: &mut CommandContext<'_>, words: &[Bytes], out: &mut OutcomeWriter) {
     let spec = match table::find(words) {
         Ok(spec) => spec,
         Err(error) => return fail(error, out),
@@ -217,7 +217,7 @@ fn run_command(cx: &mut Context<'_>, words: &[Bytes], out: &mut OutcomeWriter) {
     }
 }
 
-fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>], out: &mut OutcomeWriter) {
+fn run_transaction(cx: &mut CommandContext<'_>, commands: &[Vec<Bytes>], out: &mut OutcomeWriter) {
     let before = out.len();
     out.begin_committed(commands.len());
     for words in commands {

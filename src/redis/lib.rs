@@ -2,7 +2,7 @@
 //!
 //! The gateway turns a connection's requests into a [`program::Program`]. If it may write, the leader runs it with the
 //! [`Executor`], and the log holds only its effects and its reply. A read-only program runs at the client's node. Each
-//! command is written once, as a function of a [`context::Context`] and its arguments, and serves plain requests,
+//! command is written once, as a function of a [`context::CommandContext`] and its arguments, and serves plain requests,
 //! transactions and scripts alike.
 //!
 //! # Reading order

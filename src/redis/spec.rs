@@ -2,7 +2,7 @@
 //!
 //! Not here: finding a command by its name ([`table`](crate::table)).
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::Error;
 use crate::number;
 use crate::reply::Reply;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::time::Duration;
 
 /// The implementation of a command. It gets the words after the name and subcommand, whose number fits the arity.
-pub type Run = fn(&mut Context<'_>, &[Bytes]) -> Result<Reply, Error>;
+pub type Run = fn(&mut CommandContext<'_>, &[Bytes]) -> Result<Reply, Error>;
 
 /// A row of the table.
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 //! [`OBSERVE`] and [`REPORT`], whose reply lists them: for each stored key, its flags (u8), its length (u16) and its bytes.
 //! The reply is null if there are too many.
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::Error;
 use crate::event::Event;
 use crate::reply::{OK, Reply};
@@ -87,7 +87,7 @@ pub(crate) fn find(words: &[Bytes], unknown: Error) -> Result<&'static Spec, Err
 
 /// Notes the keys of a command, if it only reads.
 #[cold]
-pub(crate) fn note_command(cx: &mut Context<'_>, spec: &Spec, words: &[Bytes]) {
+pub(crate) fn note_command(cx: &mut CommandContext<'_>, spec: &Spec, words: &[Bytes]) {
     if spec.is_write() || spec.name.starts_with("eval") {
         return;
     }
@@ -100,7 +100,7 @@ pub(crate) fn note_command(cx: &mut Context<'_>, spec: &Spec, words: &[Bytes]) {
 }
 
 #[cold]
-pub(crate) fn note_effect(cx: &mut Context<'_>, effect: Effect<'_>) {
+pub(crate) fn note_effect(cx: &mut CommandContext<'_>, effect: Effect<'_>) {
     cx.charge(ACCESS_STEPS);
     if let Some(flags) = effect.changed_key().and_then(|key| cx.accesses.as_mut()?.flags_of(key)) {
         *flags |= WAS_CHANGED | if *flags & WAS_READ != 0 { WAS_CHANGED_AFTER_READ } else { 0 };
@@ -108,16 +108,16 @@ pub(crate) fn note_effect(cx: &mut Context<'_>, effect: Effect<'_>) {
 }
 
 /// Has every node tell its tracking clients to drop their caches.
-pub(crate) fn announce_flush(cx: &mut Context<'_>) -> Result<Reply, Error> {
+pub(crate) fn announce_flush(cx: &mut CommandContext<'_>) -> Result<Reply, Error> {
     cx.emit(Effect::Event { key: b"*", code: Event::Flush as u8 }).map(|()| OK)
 }
 
-fn observe(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn observe(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     cx.accesses = Some(Box::default());
     Ok(OK)
 }
 
-fn report(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn report(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     let Some(accesses) = cx.accesses.take().filter(|accesses| accesses.bytes <= REPORT_BYTES_MAX) else {
         return Ok(Reply::Null);
     };

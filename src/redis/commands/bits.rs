@@ -3,7 +3,7 @@
 mod operations;
 
 use super::strings::{copied, write_at};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
@@ -31,12 +31,12 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("setbit", 4, WRITE | DENY_OOM, ONE_KEY, setbit, "Sets a bit"),
 ];
 
-fn getbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn getbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (offset, key) = (bit_offset(&args[1], None)?, cx.key(&args[0])?);
     Ok(Reply::yes(operations::get(cx.string(&key)?.unwrap_or_default(), offset)))
 }
 
-fn setbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let offset = bit_offset(&args[1], None)?;
     let is_set = match &args[2][..] {
         b"0" => false,
@@ -55,7 +55,7 @@ fn setbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(was_set))
 }
 
-fn bitcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn bitcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let value = cx.string(&key)?.unwrap_or_default();
     let part = if args.len() == 2 { Err(error::SYNTAX) } else { part(&args[1..], false) };
@@ -64,7 +64,7 @@ fn bitcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(count))
 }
 
-fn bitpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let is_set = match integer(&args[1])? {
         0 => false,
         1 => true,
@@ -81,7 +81,7 @@ fn bitpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(position.map_or(Reply::Number(-1), Reply::count))
 }
 
-fn bitop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let operations =
         [("AND", BitOperation::And), ("OR", BitOperation::Or), ("XOR", BitOperation::Xor), ("NOT", BitOperation::Not)];
     let (_, operation) = operations.into_iter().find(|(name, _)| is(&args[0], name)).ok_or(error::SYNTAX)?;
@@ -105,7 +105,7 @@ fn bitop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(result.len()))
 }
 
-fn bitfield(cx: &mut Context<'_>, args: &[Bytes], may_write: bool) -> Result<Reply, Error> {
+fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Result<Reply, Error> {
     let steps = field_steps(&args[1..])?;
     let bytes_of = |field: Field| field.offset / 8..(field.offset + field.bits as usize).div_ceil(8);
     let written = steps.iter().filter(|step| step.change != FieldChange::Get);

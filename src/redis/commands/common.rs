@@ -1,6 +1,6 @@
 //! Arguments and steps that the commands of several collection types share.
 
-use crate::context::{Context, Key, LOOKUP_STEPS};
+use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
@@ -57,37 +57,41 @@ impl End {
 }
 
 /// The key that a word names, and its elements.
-pub(super) fn open(cx: &mut Context<'_>, name: &Bytes, kind: Kind) -> Result<(Key, Tree), Error> {
+pub(super) fn open(cx: &mut CommandContext<'_>, name: &Bytes, kind: Kind) -> Result<(Key, Tree), Error> {
     let key = cx.key(name)?;
     let elements = cx.elements(&key, kind)?;
     Ok((key, elements))
 }
 
 /// The reply of HLEN, LLEN and the like.
-pub(super) fn length(cx: &mut Context<'_>, name: &Bytes, kind: Kind) -> Result<Reply, Error> {
+pub(super) fn length(cx: &mut CommandContext<'_>, name: &Bytes, kind: Kind) -> Result<Reply, Error> {
     Ok(Reply::count(kind.length(&open(cx, name, kind)?.1)))
 }
 
 /// Takes the steps for one search.
-pub(super) fn spend_lookup(cx: &mut Context<'_>, subkey: &[u8]) -> Result<(), Error> {
+pub(super) fn spend_lookup(cx: &mut CommandContext<'_>, subkey: &[u8]) -> Result<(), Error> {
     cx.spend(LOOKUP_STEPS + (subkey.len() / BYTES_PER_STEP) as u64)
 }
 
 /// The value of a subkey, within the budget.
-pub(super) fn lookup<'t>(cx: &mut Context<'_>, elements: &'t Tree, subkey: &[u8]) -> Result<Option<&'t [u8]>, Error> {
+pub(super) fn lookup<'t>(
+    cx: &mut CommandContext<'_>,
+    elements: &'t Tree,
+    subkey: &[u8],
+) -> Result<Option<&'t [u8]>, Error> {
     spend_lookup(cx, subkey)?;
     Ok(elements.get(subkey))
 }
 
 /// Removes a subkey. Returns whether it existed.
-pub(super) fn remove(cx: &mut Context<'_>, key: &Key, kind: Kind, subkey: &[u8]) -> Result<bool, Error> {
+pub(super) fn remove(cx: &mut CommandContext<'_>, key: &Key, kind: Kind, subkey: &[u8]) -> Result<bool, Error> {
     spend_lookup(cx, subkey)?;
     let found = cx.elements(key, kind)?.find(subkey);
     found.map_or(Ok(false), |rank| cx.cut(key, rank..rank + 1).map(|()| true))
 }
 
 /// Removes the elements with these distinct ranks, with one effect for each run of them.
-pub(super) fn cut_each(cx: &mut Context<'_>, key: &Key, mut ranks: Vec<usize>) -> Result<(), Error> {
+pub(super) fn cut_each(cx: &mut CommandContext<'_>, key: &Key, mut ranks: Vec<usize>) -> Result<(), Error> {
     ranks.sort_unstable();
     for run in ranks.chunk_by(|one, next| one + 1 == *next).rev() {
         cx.cut(key, run[0]..run[0] + run.len())?;
@@ -96,13 +100,18 @@ pub(super) fn cut_each(cx: &mut Context<'_>, key: &Key, mut ranks: Vec<usize>) -
 }
 
 /// Reports that elements were removed, and deletes the key if none is left.
-pub(super) fn finish_removal(cx: &mut Context<'_>, key: &Key, kind: Kind, event: Event) -> Result<(), Error> {
+pub(super) fn finish_removal(cx: &mut CommandContext<'_>, key: &Key, kind: Kind, event: Event) -> Result<(), Error> {
     cx.notify(key, event)?;
     if cx.elements(key, kind)?.is_empty() { cx.delete(key) } else { Ok(()) }
 }
 
 /// HDEL and SREM.
-pub(super) fn remove_subkeys(cx: &mut Context<'_>, args: &[Bytes], kind: Kind, event: Event) -> Result<Reply, Error> {
+pub(super) fn remove_subkeys(
+    cx: &mut CommandContext<'_>,
+    args: &[Bytes],
+    kind: Kind,
+    event: Event,
+) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let mut removed = 0;
     for subkey in &args[1..] {
@@ -116,11 +125,11 @@ pub(super) fn remove_subkeys(cx: &mut Context<'_>, args: &[Bytes], kind: Kind, e
 
 /// Replaces a key of any type by the `count` elements that `fill` inserts. Without elements, the key is deleted.
 pub(super) fn store(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     name: &Bytes,
     (kind, event): (Kind, Event),
     count: usize,
-    fill: &mut dyn FnMut(&mut Context<'_>, &Key) -> Result<(), Error>,
+    fill: &mut dyn FnMut(&mut CommandContext<'_>, &Key) -> Result<(), Error>,
 ) -> Result<Reply, Error> {
     let key = cx.key(name)?;
     if count > 0 {
@@ -177,7 +186,7 @@ pub(super) fn sample_arguments(args: &[Bytes], option: &str) -> Result<Option<(i
 }
 
 /// Random ranks below `length`: up to `count` distinct ones, or exactly −`count` that may repeat.
-pub(super) fn sample(cx: &mut Context<'_>, length: usize, count: i64) -> Result<Vec<usize>, Error> {
+pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> Result<Vec<usize>, Error> {
     if length == 0 {
         return Ok(Vec::new());
     }
@@ -236,7 +245,7 @@ impl<'a> MultiPop<'a> {
 
 /// The first of these keys that exists, with the word that names it.
 pub(super) fn first_present<'a>(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     names: &'a [Bytes],
     kind: Kind,
 ) -> Result<Option<(&'a Bytes, Key)>, Error> {
@@ -256,7 +265,7 @@ pub(super) fn before_timeout(args: &[Bytes]) -> Result<&[Bytes], Error> {
 }
 
 /// The reply of an attempt of a blocking command. If it found nothing, the client's node waits and tries again.
-pub(super) fn or_block(cx: &mut Context<'_>, args: &[Bytes], reply: Reply) -> Reply {
+pub(super) fn or_block(cx: &mut CommandContext<'_>, args: &[Bytes], reply: Reply) -> Reply {
     if matches!(reply, Reply::Null | Reply::NullArray) {
         cx.blocked = Some(args.to_vec());
     }

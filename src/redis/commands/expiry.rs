@@ -1,6 +1,6 @@
 //! TTLs: the commands that set and show them.
 
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::Error;
 use crate::event::Event;
 use crate::number::integer;
@@ -89,7 +89,7 @@ impl TimeUnit {
 }
 
 /// The deadline of a TTL. A date in the past gives the current log time.
-pub(super) fn deadline(cx: &Context<'_>, ttl: Ttl) -> Deadline {
+pub(super) fn deadline(cx: &CommandContext<'_>, ttl: Ttl) -> Deadline {
     let left = match ttl {
         Ttl::Never => return Deadline::Never,
         Ttl::Keep => return Deadline::Keep,
@@ -100,7 +100,7 @@ pub(super) fn deadline(cx: &Context<'_>, ttl: Ttl) -> Deadline {
 }
 
 /// Sets the TTL of a key that exists. A time in the past deletes it.
-pub(super) fn set_ttl(cx: &mut Context<'_>, key: &Key, ttl: Ttl) -> Result<(), Error> {
+pub(super) fn set_ttl(cx: &mut CommandContext<'_>, key: &Key, ttl: Ttl) -> Result<(), Error> {
     match deadline(cx, ttl) {
         Deadline::At(time) if time <= cx.now() => cx.delete(key),
         deadline => {
@@ -111,7 +111,7 @@ pub(super) fn set_ttl(cx: &mut Context<'_>, key: &Key, ttl: Ttl) -> Result<(), E
 }
 
 /// Returns whether the key had a TTL.
-pub(super) fn remove_ttl(cx: &mut Context<'_>, key: &Key) -> Result<bool, Error> {
+pub(super) fn remove_ttl(cx: &mut CommandContext<'_>, key: &Key) -> Result<bool, Error> {
     let expires = cx.get(key)?.is_some_and(|found| found.deadline.is_some());
     if expires {
         cx.emit(Effect::SetDeadline { key, deadline: Deadline::Never })?;
@@ -120,7 +120,7 @@ pub(super) fn remove_ttl(cx: &mut Context<'_>, key: &Key) -> Result<bool, Error>
     Ok(expires)
 }
 
-fn expire(cx: &mut Context<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
+fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
     let [nx, xx, gt, lt] = conditions(&args[2..])?;
     let ttl = unit.ttl(&args[1], command)?;
     let key = cx.key(&args[0])?;
@@ -159,7 +159,7 @@ fn conditions(options: &[Bytes]) -> Result<[bool; 4], Error> {
     }
 }
 
-fn show(cx: &mut Context<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
+fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let deadline = match cx.get(&key)?.map(|found| found.deadline) {
         None => return Ok(Reply::Number(-2)),

@@ -2,7 +2,7 @@
 
 use super::common::{self, element, lookup, open};
 use super::scan;
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind::Hash;
@@ -32,7 +32,7 @@ pub(super) static COMMANDS: &[Spec] = &[
 ];
 
 /// Returns the number of new fields.
-fn set(cx: &mut Context<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
+fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
     let (pairs, []) = args[1..].as_chunks() else {
         return Err(Error::arity(name));
     };
@@ -48,49 +48,49 @@ fn set(cx: &mut Context<'_>, args: &[Bytes], name: &str) -> Result<usize, Error>
     Ok(cx.collection(&key, Hash)?.map_or(0, |hash| hash.len() - before))
 }
 
-fn hsetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hsetnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let exists = open(cx, &args[0], Hash)?.1.contains(&args[1]);
     if exists { Ok(Reply::Number(0)) } else { set(cx, args, "hsetnx").map(Reply::count) }
 }
 
-fn hget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     lookup(cx, &hash, &args[1])?.map_or(Ok(Reply::Null), |value| cx.bulk(value))
 }
 
-fn hmget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hmget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     let value = |field: &Bytes| lookup(cx, &hash, field)?.map_or(Ok(Reply::Null), |value| cx.bulk(value));
     args[1..].iter().map(value).collect::<Result<_, _>>().map(Reply::Array)
 }
 
-fn hexists(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hexists(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     Ok(Reply::yes(lookup(cx, &hash, &args[1])?.is_some()))
 }
 
-fn hstrlen(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hstrlen(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     Ok(Reply::count(lookup(cx, &hash, &args[1])?.map_or(0, <[u8]>::len)))
 }
 
-fn hgetall(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hgetall(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     let pairs = hash.iter().map(|(field, value)| Ok((cx.bulk(field)?, cx.bulk(value)?)));
     pairs.collect::<Result<_, _>>().map(Reply::Map)
 }
 
-fn hkeys(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hkeys(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     cx.bulks(&mut hash.iter().map(|(field, _)| field)).map(Reply::Array)
 }
 
-fn hvals(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hvals(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, hash) = open(cx, &args[0], Hash)?;
     cx.bulks(&mut hash.iter().map(|(_, value)| value)).map(Reply::Array)
 }
 
-fn hincrby(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hincrby(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let by = number::integer(&args[2])?;
     let key = cx.key(&args[0])?;
     let old = cx.elements(&key, Hash)?.get(&args[1]).map_or(Some(0), number::parse);
@@ -100,7 +100,7 @@ fn hincrby(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Number(sum))
 }
 
-fn hincrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if number::double(&args[2])?.is_infinite() {
         return Err(error::fixed("ERR value is NaN or Infinity"));
     }
@@ -114,7 +114,7 @@ fn hincrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::text(sum))
 }
 
-fn store_sum(cx: &mut Context<'_>, key: &Key, field: &[u8], sum: &str, event: Event) -> Result<(), Error> {
+fn store_sum(cx: &mut CommandContext<'_>, key: &Key, field: &[u8], sum: &str, event: Event) -> Result<(), Error> {
     if cx.get(key)?.is_none() {
         cx.create(key, Hash)?;
     }
@@ -122,7 +122,7 @@ fn store_sum(cx: &mut Context<'_>, key: &Key, field: &[u8], sum: &str, event: Ev
     cx.notify(key, event)
 }
 
-fn hrandfield(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hrandfield(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let arguments = common::sample_arguments(&args[1..], "withvalues")?;
     let (_, hash) = open(cx, &args[0], Hash)?;
     let ranks = common::sample(cx, hash.len(), arguments.map_or(1, |(count, _)| count))?;

@@ -1,7 +1,7 @@
 //! HyperLogLog: PFADD, PFCOUNT and PFMERGE. [`layout::hyperloglog`](crate::layout) has the format and the arithmetic.
 
 use super::strings::write_at;
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::hyperloglog::{Invalid, REGISTERS, Sketch, estimate};
@@ -23,7 +23,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("pfmerge", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another"),
 ];
 
-fn load(cx: &mut Context<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
+fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
     let Some(bytes) = cx.string(key)? else { return Ok(None) };
     let (sketch, length) = (Sketch::decode(bytes), bytes.len().min(2 * REGISTERS));
     cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 32 } else { 2 })?;
@@ -34,7 +34,7 @@ fn load(cx: &mut Context<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
 }
 
 /// Most additions change one register, and should not put 12 KiB into the log.
-fn store(cx: &mut Context<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
+fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
     let new = sketch.encode();
     let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
         let blocks = old.chunks(BLOCK_BYTES).zip(new.chunks(BLOCK_BYTES)).enumerate();
@@ -56,7 +56,7 @@ fn raise_steps(sketch: &Sketch) -> u64 {
 }
 
 /// The highest value of each register, and whether any of the sketches is dense.
-fn union(cx: &mut Context<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS], bool), Error> {
+fn union(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS], bool), Error> {
     let (mut registers, mut is_dense) = ([0; REGISTERS], false);
     for name in names {
         if let Some(sketch) = load(cx, &cx.key(name)?)? {
@@ -68,7 +68,7 @@ fn union(cx: &mut Context<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS], bool
     cx.spend(PASS_STEPS).map(|()| (registers, is_dense))
 }
 
-fn pfadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let found = load(cx, &key)?;
     let (mut has_changed, mut sketch) = (found.is_none(), found.unwrap_or_default());
@@ -84,7 +84,7 @@ fn pfadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// Unlike Redis, this does not cache the count in the string: it is a read, which any node serves.
-fn pfcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if let [name] = args
         && let Some(count) = load(cx, &cx.key(name)?)?.map_or(Some(0), |sketch| sketch.cached_count())
     {
@@ -93,7 +93,7 @@ fn pfcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Number(estimate(&union(cx, args)?.0)))
 }
 
-fn pfmerge(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let ((registers, is_dense), key) = (union(cx, args)?, cx.key(&args[0])?);
     let mut sketch = load(cx, &key)?.unwrap_or_default();
     if is_dense {

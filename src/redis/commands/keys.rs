@@ -1,6 +1,6 @@
 //! Commands on keys of any type.
 
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::{Kind, type_name};
@@ -44,7 +44,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("unlink", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
 ];
 
-pub(super) fn del(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn del(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut deleted = 0;
     for key in args.iter().map(|name| cx.key(name)).collect::<Result<Vec<Key>, Error>>()? {
         if cx.get(&key)?.is_some() {
@@ -55,7 +55,7 @@ pub(super) fn del(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     Ok(Reply::count(deleted))
 }
 
-fn exists(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn exists(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut found = 0;
     for name in args {
         found += usize::from(cx.get(&cx.key(name)?)?.is_some());
@@ -63,11 +63,11 @@ fn exists(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(found))
 }
 
-fn type_of(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn type_of(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Status(cx.get(&cx.key(&args[0])?)?.map_or("none", |found| type_name(found.value))))
 }
 
-fn relocate(cx: &mut Context<'_>, from: &Key, to: &Key, events: [Event; 2]) -> Result<(), Error> {
+fn relocate(cx: &mut CommandContext<'_>, from: &Key, to: &Key, events: [Event; 2]) -> Result<(), Error> {
     cx.emit(Effect::Copy { from, to })?;
     cx.emit(Effect::Remove { key: from })?;
     cx.notify(from, events[0])?;
@@ -75,7 +75,7 @@ fn relocate(cx: &mut Context<'_>, from: &Key, to: &Key, events: [Event; 2]) -> R
 }
 
 /// Returns whether the key was renamed.
-fn rename(cx: &mut Context<'_>, args: &[Bytes], replaces: bool) -> Result<bool, Error> {
+fn rename(cx: &mut CommandContext<'_>, args: &[Bytes], replaces: bool) -> Result<bool, Error> {
     let (from, to) = (cx.key(&args[0])?, cx.key(&args[1])?);
     cx.get(&from)?.ok_or(error::NO_SUCH_KEY)?;
     if from == to || !replaces && cx.get(&to)?.is_some() {
@@ -84,7 +84,7 @@ fn rename(cx: &mut Context<'_>, args: &[Bytes], replaces: bool) -> Result<bool, 
     relocate(cx, &from, &to, [Event::RenameFrom, Event::RenameTo]).map(|()| true)
 }
 
-fn move_to(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn move_to(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (from, to) = (cx.key(&args[0])?, cx.key_in(database::parse(&args[1])?, &args[0])?);
     if from == to {
         return Err(SAME_KEY);
@@ -96,7 +96,7 @@ fn move_to(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(moves))
 }
 
-fn copy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn copy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (mut db, mut replaces) = (cx.db, false);
     let mut options = args[2..].iter();
     while let Some(option) = options.next() {
@@ -120,11 +120,11 @@ fn copy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(copies))
 }
 
-fn if_present(cx: &mut Context<'_>, args: &[Bytes], reply: Reply) -> Result<Reply, Error> {
+fn if_present(cx: &mut CommandContext<'_>, args: &[Bytes], reply: Reply) -> Result<Reply, Error> {
     Ok(cx.get(&cx.key(&args[0])?)?.map_or(Reply::Null, |_| reply))
 }
 
-fn encoding(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let Some(found) = cx.get(&cx.key(&args[0])?)? else {
         return Ok(Reply::Null);
     };
@@ -166,7 +166,7 @@ fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
 }
 
 /// The memory as the quota counts it. A collection knows its size, so SAMPLES is only checked.
-fn memory_usage(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn memory_usage(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     for option in args[1..].chunks(2) {
         match option {
             [name, count] if is(name, "SAMPLES") && number::integer(count)? >= 0 => {}

@@ -2,7 +2,7 @@
 //!
 //! Not here: the same commands on their own, which the gateway runs page by page without a limit.
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::key_cursors::{Cursor, Resume};
 use crate::layout::type_name;
@@ -74,11 +74,11 @@ pub fn check_flush(args: &[Bytes]) -> Result<(), Error> {
     }
 }
 
-fn dbsize(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn dbsize(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     count(cx).map(Reply::count)
 }
 
-fn count(cx: &mut Context<'_>) -> Result<usize, Error> {
+fn count(cx: &mut CommandContext<'_>) -> Result<usize, Error> {
     let mut count = 0;
     cx.scan(cx.db, b"", b"", &mut |_, _| {
         count += 1;
@@ -87,7 +87,7 @@ fn count(cx: &mut Context<'_>) -> Result<usize, Error> {
     Ok(count)
 }
 
-fn randomkey(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn randomkey(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     let (mut skipped, mut chosen) = (cx.random() % count(cx)?.max(1) as u64, Reply::Null);
     cx.scan(cx.db, b"", b"", &mut |name, _| {
         if skipped == 0 {
@@ -102,7 +102,7 @@ fn randomkey(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
 
 /// The next keys with a prefix, with their types: at most `count` of them. `from` moves past them.
 fn chunk(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     (db, prefix): (u8, &[u8]),
     from: &mut Vec<u8>,
     count: usize,
@@ -121,7 +121,7 @@ fn chunk(
 
 /// The first `options.count` matches from `from` on, and the key after them.
 fn matches(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     options: &ScanOptions,
     prefix: &[u8],
     mut from: Vec<u8>,
@@ -141,12 +141,12 @@ fn matches(
     Ok((found, None))
 }
 
-fn keys(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn keys(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions { cursor: 0, pattern: Some(args[0].clone()), count: u32::MAX, kind: None };
     matches(cx, &options, &glob::prefix(&args[0]), Vec::new()).map(|(keys, _)| Reply::Array(keys))
 }
 
-fn scan(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions::parse(args)?;
     let (cursor, prefix) = (Cursor(options.cursor), glob::prefix(options.pattern.as_deref().unwrap_or_default()));
     let from = match cx.caches.key_cursors.resume(options.cursor, &prefix) {
@@ -165,7 +165,7 @@ fn scan(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// Where the page of a cursor begins, if its key is not below `from`.
-fn search(cx: &mut Context<'_>, cursor: Cursor, prefix: &[u8], from: &[u8]) -> Result<Option<Bytes>, Error> {
+fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], from: &[u8]) -> Result<Option<Bytes>, Error> {
     let (mut start, mut hashed) = (None, 0);
     cx.scan(cx.db, prefix, from, &mut |name, _| {
         (start, hashed) = (cursor.start_at(name), hashed + name.len());
@@ -174,7 +174,7 @@ fn search(cx: &mut Context<'_>, cursor: Cursor, prefix: &[u8], from: &[u8]) -> R
     cx.spend(hashed as u64 / 8).map(|()| start)
 }
 
-fn flush(cx: &mut Context<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -> Result<Reply, Error> {
+fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range<u8>) -> Result<Reply, Error> {
     check_flush(args)?;
     if let Some(user) = &cx.program().user {
         user.may_write(database::prefix(databases.start))?;

@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::strings::copied;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::number::integer;
 use crate::reply::Reply;
@@ -66,7 +66,7 @@ fn parse(options: &[Bytes]) -> Result<LcsAnswer, Error> {
     })
 }
 
-pub(super) fn lcs(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut string = |name| match copied(cx, name) {
         Err(error) if error == error::WRONG_TYPE => {
             Err(Error::new("ERR The specified keys must contain string values"))

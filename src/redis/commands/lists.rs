@@ -2,7 +2,7 @@
 
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, element, open};
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind::List;
@@ -41,18 +41,18 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("rpushx", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push_if_present(cx, args, Last), "Adds elements at the back of a list that exists"),
 ];
 
-fn push(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+fn push(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     push_all(cx, &key, &args[1..], end).map(Reply::count)
 }
 
-fn push_if_present(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+fn push_if_present(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let is_absent = open(cx, &args[0], List)?.1.is_empty();
     if is_absent { Ok(Reply::Number(0)) } else { push(cx, args, end) }
 }
 
 /// Returns the new length.
-fn push_all(cx: &mut Context<'_>, key: &Key, values: &[Bytes], end: End) -> Result<usize, Error> {
+fn push_all(cx: &mut CommandContext<'_>, key: &Key, values: &[Bytes], end: End) -> Result<usize, Error> {
     let beyond = if end == First { position::before } else { position::after };
     let list = cx.elements(key, List)?;
     let outermost = if end == First { list.first() } else { list.last() };
@@ -69,7 +69,7 @@ fn push_all(cx: &mut Context<'_>, key: &Key, values: &[Bytes], end: End) -> Resu
     Ok(length + values.len())
 }
 
-fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End, name: &str) -> Result<Reply, Error> {
+fn pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End, name: &str) -> Result<Reply, Error> {
     if args.len() > 2 {
         return Err(Error::arity(name));
     }
@@ -83,7 +83,7 @@ fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End, name: &str) -> Result<Rep
     })
 }
 
-fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<Vec<Reply>, Error> {
+fn pop_up_to(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize) -> Result<Vec<Reply>, Error> {
     let list = cx.elements(key, List)?;
     let length = list.len();
     let popped = cx.bulks(&mut end.walk(&list, end.take(0..length, count)).map(|(_, value)| value))?;
@@ -93,7 +93,7 @@ fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<
 }
 
 /// Removes `count` elements at one end of a list of this length.
-fn drop_end(cx: &mut Context<'_>, key: &Key, end: End, count: usize, length: usize) -> Result<(), Error> {
+fn drop_end(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize, length: usize) -> Result<(), Error> {
     if count == 0 {
         return Ok(());
     }
@@ -101,7 +101,7 @@ fn drop_end(cx: &mut Context<'_>, key: &Key, end: End, count: usize, length: usi
     if count == length { cx.delete(key) } else { cx.cut(key, end.take(0..length, count)) }
 }
 
-fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
+fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
     let Some((name, key)) = common::first_present(cx, pop.keys, List)? else {
         return Ok(Reply::NullArray);
     };
@@ -109,13 +109,13 @@ fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
     Ok(Reply::Array(vec![Reply::Bulk(name.clone()), Reply::Array(popped)]))
 }
 
-fn blmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn blmpop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let pop = MultiPop::parse(&args[1..], ENDS)?;
     spec::timeout_ms(&args[0])?;
     multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))
 }
 
-fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, List)? else {
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
@@ -124,19 +124,19 @@ fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply,
     Ok(Reply::Array(reply))
 }
 
-fn lmove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lmove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     move_element(cx, args, End::parse(&args[2], ENDS)?, End::parse(&args[3], ENDS)?)
 }
 
-fn blmove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn blmove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     blocking_move(cx, args, End::parse(&args[2], ENDS)?, End::parse(&args[3], ENDS)?)
 }
 
-fn blocking_move(cx: &mut Context<'_>, args: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
+fn blocking_move(cx: &mut CommandContext<'_>, args: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
     move_element(cx, common::before_timeout(args)?, from, to).map(|reply| common::or_block(cx, args, reply))
 }
 
-fn move_element(cx: &mut Context<'_>, names: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
+fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
     let (source, list) = open(cx, &names[0], List)?;
     let Some((_, value)) = (if from == First { list.first() } else { list.last() }) else {
         return Ok(Reply::Null);
@@ -158,7 +158,7 @@ fn rank(list: &Tree, index: &[u8]) -> Result<Option<usize>, Error> {
     Ok(usize::try_from(rank).ok().filter(|rank| *rank < list.len()))
 }
 
-fn lindex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lindex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, list) = open(cx, &args[0], List)?;
     if list.is_empty() {
         return Ok(Reply::Null);
@@ -166,7 +166,7 @@ fn lindex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     rank(&list, &args[1])?.map_or(Ok(Reply::Null), |rank| cx.bulk(element(&list, rank).1))
 }
 
-fn lset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (key, list) = open(cx, &args[0], List)?;
     if list.is_empty() {
         return Err(error::NO_SUCH_KEY);
@@ -178,14 +178,14 @@ fn lset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.notify(&key, Event::Lset).map(|()| OK)
 }
 
-fn lrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
     let (_, list) = open(cx, &args[0], List)?;
     let elements = list.ranks(common::index_range(start, stop, list.len()));
     cx.bulks(&mut elements.map(|(_, value)| value)).map(Reply::Array)
 }
 
-fn ltrim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn ltrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
     let key = cx.key(&args[0])?;
     let length = cx.elements(&key, List)?.len();
@@ -205,7 +205,7 @@ fn ltrim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 /// The ranks of the first `count` occurrences of `value` among the `searched` elements at one end. 0 means all.
 fn occurrences(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     list: &Tree,
     value: &[u8],
     from: End,
@@ -226,7 +226,7 @@ fn occurrences(
     Ok(ranks)
 }
 
-fn linsert(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn linsert(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let side = End::parse(&args[1], ["before", "after"])?;
     let (key, list) = open(cx, &args[0], List)?;
     let length = list.len();
@@ -244,7 +244,7 @@ fn linsert(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(length + 1))
 }
 
-fn lrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let count = number::integer(&args[1])?;
     let (key, list) = open(cx, &args[0], List)?;
     let ranks =
@@ -258,7 +258,7 @@ fn lrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(removed))
 }
 
-fn lpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn lpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (mut nth, mut count, mut searched) = (1, None, 0);
     for option in args[2..].chunks(2) {
         match option {

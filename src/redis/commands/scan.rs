@@ -4,7 +4,7 @@
 
 use super::common;
 use super::keyspace::ScanOptions;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::layout::{Kind, sorted_set};
 use crate::number;
@@ -21,7 +21,7 @@ fn page(cursor: u64, items: Vec<Reply>) -> Reply {
     Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(items)])
 }
 
-pub(super) fn collection(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     // Redis checks the cursor first, and the options only if the key exists.
     let cursor = ScanOptions::parse(&args[1..2])?.cursor;
     let (key, elements) = common::open(cx, &args[0], kind)?;

@@ -1,7 +1,7 @@
 //! DUMP and RESTORE. Their payloads are those of Redis, so keys can move in both directions.
 
 use super::expiry::{self, TimeUnit};
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::dump::Content;
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -23,7 +23,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("restore", -4, WRITE | DENY_OOM, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
 ];
 
-fn dump(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let (bytes, count) = match cx.get(&key)?.map(|found| found.value) {
         None => return Ok(Reply::Null),
@@ -57,7 +57,7 @@ fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
     }
 }
 
-fn restore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (replaces, unit) = options(&args[3..])?;
     let key = cx.key(&args[0])?;
     let exists = cx.get(&key)?.is_some();
@@ -81,7 +81,7 @@ fn restore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.notify(&key, Event::Restore).map(|()| OK)
 }
 
-fn read(cx: &mut Context<'_>, payload: &[u8]) -> Result<Content, Error> {
+fn read(cx: &mut CommandContext<'_>, payload: &[u8]) -> Result<Content, Error> {
     cx.spend(2 * payload.len() as u64 / BYTES_PER_STEP)?;
     let source = rdb::verified(payload, cx.steps_left());
     let mut source = source.ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
@@ -94,7 +94,7 @@ fn read(cx: &mut Context<'_>, payload: &[u8]) -> Result<Content, Error> {
     content.map_err(|why| Error::new(format!("ERR nothing was done: {why}")))
 }
 
-fn write(cx: &mut Context<'_>, key: &Key, content: &Content, deadline: Deadline) -> Result<(), Error> {
+fn write(cx: &mut CommandContext<'_>, key: &Key, content: &Content, deadline: Deadline) -> Result<(), Error> {
     let (kind, elements) = match content {
         Content::String(value) => return cx.put(key, value, deadline),
         Content::Collection(kind, elements) => (*kind, elements),

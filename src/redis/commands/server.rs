@@ -1,6 +1,6 @@
 //! PUBLISH, and the gateway's commands that scripts may call or that change how the rest of a transaction runs.
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::database;
 use crate::error::Error;
 use crate::info;
@@ -37,7 +37,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("time", 1, READ, NO_KEY, time, "Returns the current time"),
 ];
 
-fn publish(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+fn publish(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     let (channel, message) = (&args[0], &args[1]);
     if channel.len() > CHANNEL_BYTES_MAX {
         return Err(Error::new(format!("ERR a channel name has at most {CHANNEL_BYTES_MAX} bytes")));
@@ -52,11 +52,11 @@ fn publish(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Er
 }
 
 /// Rights treat a channel as a key.
-fn may_read(cx: &Context<'_>, channel: &[u8]) -> Result<(), Error> {
+fn may_read(cx: &CommandContext<'_>, channel: &[u8]) -> Result<(), Error> {
     cx.program().user.as_ref().map_or(Ok(()), |user| user.may_read(channel))
 }
 
-fn channels(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+fn channels(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     if args.len() > 1 {
         return Err(Error::subcommand_syntax("PUBSUB", if kind == Shard { "shardchannels" } else { "channels" }));
     }
@@ -71,12 +71,12 @@ fn channels(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, E
     Ok(Reply::Array(names))
 }
 
-fn numpat(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn numpat(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     cx.options.subscribers.check_complete()?;
     Ok(Reply::count(cx.options.subscribers.patterns()))
 }
 
-fn numsub(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+fn numsub(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     cx.options.subscribers.check_complete()?;
     let mut items = Vec::new();
     for name in args {
@@ -87,7 +87,7 @@ fn numsub(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Err
 }
 
 /// INFO, without the figures of a node: a script does not choose the node at which it runs.
-fn describe(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn describe(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let sections = [
         ("Server", info::server()),
         ("Memory", "maxmemory_policy:noeviction\n".into()),
@@ -99,12 +99,12 @@ fn describe(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// The gateway has checked the version, and gives the real reply.
-fn hello(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn hello(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.protocol = if args[0] == "3" { Protocol::Resp3 } else { Protocol::Resp2 };
     Ok(OK)
 }
 
-fn ping(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn ping(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     match args {
         [] => Ok(Reply::Status("PONG")),
         [message] => cx.bulk(message),
@@ -112,12 +112,12 @@ fn ping(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     }
 }
 
-fn select(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn select(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.db = database::parse(&args[0])?;
     Ok(OK)
 }
 
-fn time(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
+fn time(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
     let unix_us = cx.unix_us()?;
     let parts = [unix_us / 1_000_000, unix_us % 1_000_000];
     Ok(Reply::Array(parts.map(|part| Reply::text(part.to_string())).into()))

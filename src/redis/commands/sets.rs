@@ -2,7 +2,7 @@
 
 use super::common::{self, element, lookup, open};
 use super::scan;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind::Set;
@@ -39,13 +39,13 @@ pub(super) static COMMANDS: &[Spec] = &[
 ];
 
 /// Computes the members of a combination of sets, in order.
-type Operation = for<'t> fn(&mut Context<'_>, &'t [Tree]) -> Result<Vec<&'t [u8]>, Error>;
+type Operation = for<'t> fn(&mut CommandContext<'_>, &'t [Tree]) -> Result<Vec<&'t [u8]>, Error>;
 
-fn sadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn sadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     add(cx, &args[0], &args[1..]).map(Reply::count)
 }
 
-fn add(cx: &mut Context<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, Error> {
+fn add(cx: &mut CommandContext<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, Error> {
     let key = cx.key(name)?;
     let mut added = 0;
     for member in members {
@@ -64,7 +64,7 @@ fn add(cx: &mut Context<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, E
     Ok(added)
 }
 
-fn smove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn smove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (from, source) = open(cx, &args[0], Set)?;
     if source.is_empty() {
         return Ok(Reply::Number(0));
@@ -80,25 +80,25 @@ fn smove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(exists))
 }
 
-fn sismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn sismember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, set) = open(cx, &args[0], Set)?;
     Ok(Reply::yes(lookup(cx, &set, &args[1])?.is_some()))
 }
 
-fn smismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn smismember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, set) = open(cx, &args[0], Set)?;
     let answers = args[1..].iter().map(|member| Ok(Reply::yes(lookup(cx, &set, member)?.is_some())));
     answers.collect::<Result<_, _>>().map(Reply::Array)
 }
 
-fn smembers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn smembers(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, set) = open(cx, &args[0], Set)?;
     let members = members(cx, &set)?;
     set_reply(cx, members)
 }
 
 /// All members, within the budget.
-fn members<'t>(cx: &mut Context<'_>, set: &'t Tree) -> Result<Vec<&'t [u8]>, Error> {
+fn members<'t>(cx: &mut CommandContext<'_>, set: &'t Tree) -> Result<Vec<&'t [u8]>, Error> {
     cx.spend(set.len() as u64)?;
     Ok(set.iter().map(|(member, _)| member).collect())
 }
@@ -110,12 +110,12 @@ pub(super) fn order_for_reply(members: &mut [&[u8]]) {
     }
 }
 
-fn set_reply(cx: &mut Context<'_>, mut members: Vec<&[u8]>) -> Result<Reply, Error> {
+fn set_reply(cx: &mut CommandContext<'_>, mut members: Vec<&[u8]>) -> Result<Reply, Error> {
     order_for_reply(&mut members);
     cx.bulks(&mut members.into_iter()).map(Reply::Set)
 }
 
-fn spop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn spop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if args.len() > 2 {
         return Err(error::SYNTAX);
     }
@@ -131,7 +131,7 @@ fn spop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(if count.is_some() { Reply::Set(popped) } else { popped.pop().unwrap_or(Reply::Null) })
 }
 
-fn srandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn srandmember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if args.len() > 2 {
         return Err(error::SYNTAX);
     }
@@ -142,17 +142,17 @@ fn srandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(if count.is_some() { Reply::Array(chosen) } else { chosen.pop().unwrap_or(Reply::Null) })
 }
 
-fn open_all(cx: &mut Context<'_>, names: &[Bytes]) -> Result<Vec<Tree>, Error> {
+fn open_all(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<Vec<Tree>, Error> {
     names.iter().map(|name| Ok(open(cx, name, Set)?.1)).collect()
 }
 
-fn combine(cx: &mut Context<'_>, names: &[Bytes], operation: Operation) -> Result<Reply, Error> {
+fn combine(cx: &mut CommandContext<'_>, names: &[Bytes], operation: Operation) -> Result<Reply, Error> {
     let sets = open_all(cx, names)?;
     let members = operation(cx, &sets)?;
     set_reply(cx, members)
 }
 
-fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation, event: Event) -> Result<Reply, Error> {
+fn store(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation, event: Event) -> Result<Reply, Error> {
     let sets = open_all(cx, &args[1..])?;
     let members = operation(cx, &sets)?;
     common::store(cx, &args[0], (Set, event), members.len(), &mut |cx, key| {
@@ -160,7 +160,7 @@ fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation, event: Even
     })
 }
 
-fn sintercard(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn sintercard(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let count = common::at_least(&args[0], 1, "numkeys should be greater than 0")?;
     let too_many = error::fixed("ERR Number of keys can't be greater than number of args");
     let (names, options) = args[1..].split_at_checked(count).ok_or(too_many)?;
@@ -175,24 +175,24 @@ fn sintercard(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(intersection_up_to(cx, &sets, limit)?.len()))
 }
 
-fn intersection<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+fn intersection<'t>(cx: &mut CommandContext<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
     intersection_up_to(cx, sets, 0)
 }
 
 /// A `limit` of 0 means none.
-fn intersection_up_to<'t>(cx: &mut Context<'_>, sets: &'t [Tree], limit: usize) -> Result<Vec<&'t [u8]>, Error> {
+fn intersection_up_to<'t>(cx: &mut CommandContext<'_>, sets: &'t [Tree], limit: usize) -> Result<Vec<&'t [u8]>, Error> {
     let mut sets: Vec<&Tree> = sets.iter().collect();
     sets.sort_by_key(|set| set.len());
     filter(cx, sets[0], &sets[1..], true, limit)
 }
 
-fn difference<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+fn difference<'t>(cx: &mut CommandContext<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
     filter(cx, &sets[0], &sets[1..].iter().collect::<Vec<_>>(), false, 0)
 }
 
 /// The members of `first` that all `others` have, or that all of them lack.
 fn filter<'t>(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     first: &'t Tree,
     others: &[&Tree],
     must_have: bool,
@@ -214,7 +214,7 @@ fn filter<'t>(
     Ok(members)
 }
 
-fn union<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+fn union<'t>(cx: &mut CommandContext<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
     let mut all = Vec::new();
     for set in sets {
         // The sort merges runs, so it compares each member about log2(sets) times.

@@ -2,7 +2,7 @@
 
 use super::common::{self, End};
 use super::sets;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::{Kind, list, sorted_set};
@@ -63,7 +63,7 @@ impl<'a> Options<'a> {
     }
 }
 
-fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, Error> {
+fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, Error> {
     let options = Options::parse(&args[1..], may_store)?;
     let key = cx.key(&args[0])?;
     let (kind, elements) = match cx.get(&key)?.map(|found| found.value) {
@@ -93,7 +93,7 @@ fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, 
 
 /// The items within LIMIT, in order.
 fn page<'t>(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     kind: Kind,
     elements: &'t Tree,
     options: &Options<'_>,
@@ -122,7 +122,11 @@ fn page<'t>(
     Ok(items.into_iter().skip(options.offset).take(limit).collect())
 }
 
-fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>) -> Result<Vec<&'t [u8]>, Error> {
+fn sorted<'t>(
+    cx: &mut CommandContext<'_>,
+    items: Vec<&'t [u8]>,
+    options: &Options<'_>,
+) -> Result<Vec<&'t [u8]>, Error> {
     let mut weighted = Vec::new();
     for item in items {
         let weight = options.by.map(|pattern| resolve(cx, pattern, item)).transpose()?;
@@ -150,7 +154,7 @@ fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>)
 }
 
 /// The value that a pattern names for an item: `#` is the item, `a*b` a string, and `a*b->field` a field of a hash.
-fn resolve(cx: &mut Context<'_>, pattern: &[u8], item: &[u8]) -> Result<Option<Bytes>, Error> {
+fn resolve(cx: &mut CommandContext<'_>, pattern: &[u8], item: &[u8]) -> Result<Option<Bytes>, Error> {
     if pattern == b"#" {
         return cx.spend_reply(item.len()).map(|()| Some(Bytes::copy_from_slice(item)));
     }

@@ -1,7 +1,7 @@
 //! Strings and counters.
 
 use super::expiry::{self, TimeUnit};
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
@@ -103,17 +103,17 @@ impl SetOptions {
     }
 }
 
-fn value(cx: &mut Context<'_>, key: &Key) -> Result<Reply, Error> {
+fn value(cx: &mut CommandContext<'_>, key: &Key) -> Result<Reply, Error> {
     let reply = cx.string(key)?.map_or(Reply::Null, Reply::copy);
     cx.spend_reply(reply.bytes())?;
     Ok(reply)
 }
 
-fn length(cx: &mut Context<'_>, key: &Key) -> Result<usize, Error> {
+fn length(cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
     Ok(cx.string(key)?.map_or(0, <[u8]>::len))
 }
 
-fn mget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut values = Vec::with_capacity(args.len());
     for name in args {
         values.push(match value(cx, &cx.key(name)?) {
@@ -125,7 +125,7 @@ fn mget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// Returns whether the condition held.
-fn store(cx: &mut Context<'_>, key: &Key, value: &[u8], options: &SetOptions) -> Result<bool, Error> {
+fn store(cx: &mut CommandContext<'_>, key: &Key, value: &[u8], options: &SetOptions) -> Result<bool, Error> {
     if let Some(condition) = &options.condition {
         let holds = match condition {
             SetCondition::Absent => cx.get(key)?.is_none(),
@@ -146,7 +146,7 @@ fn store(cx: &mut Context<'_>, key: &Key, value: &[u8], options: &SetOptions) ->
     Ok(true)
 }
 
-fn set_with(cx: &mut Context<'_>, name: &Bytes, new: &[u8], options: &SetOptions) -> Result<Reply, Error> {
+fn set_with(cx: &mut CommandContext<'_>, name: &Bytes, new: &[u8], options: &SetOptions) -> Result<Reply, Error> {
     let key = cx.key(name)?;
     let previous = options.returns_previous.then(|| value(cx, &key)).transpose()?;
     let is_done = store(cx, &key, new, options)?;
@@ -156,40 +156,40 @@ fn set_with(cx: &mut Context<'_>, name: &Bytes, new: &[u8], options: &SetOptions
     Ok(previous.unwrap_or(if is_done { OK } else { Reply::Null }))
 }
 
-fn set(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn set(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     set_with(cx, &args[0], &args[1], &SetOptions::parse(&args[2..])?)
 }
 
-fn getset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn getset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     set_with(cx, &args[0], &args[1], &SetOptions { returns_previous: true, ..SetOptions::PLAIN })
 }
 
-fn setnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn setnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = SetOptions { condition: Some(SetCondition::Absent), ..SetOptions::PLAIN };
     store(cx, &cx.key(&args[0])?, &args[1], &options).map(Reply::yes)
 }
 
 /// SETEX and PSETEX.
-fn set_expiring(cx: &mut Context<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
+fn set_expiring(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
     let options = SetOptions { ttl: unit.positive(&args[1], command)?, ..SetOptions::PLAIN };
     set_with(cx, &args[0], &args[2], &options)
 }
 
-fn pairs<'a>(cx: &Context<'_>, args: &'a [Bytes], command: &str) -> Result<Vec<(Key, &'a Bytes)>, Error> {
+fn pairs<'a>(cx: &CommandContext<'_>, args: &'a [Bytes], command: &str) -> Result<Vec<(Key, &'a Bytes)>, Error> {
     let (pairs, []) = args.as_chunks::<2>() else {
         return Err(Error::arity(command));
     };
     pairs.iter().map(|[name, value]| Ok((cx.key(name)?, value))).collect()
 }
 
-fn mset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn mset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     for (key, value) in pairs(cx, args, "mset")? {
         store(cx, &key, value, &SetOptions::PLAIN)?;
     }
     Ok(OK)
 }
 
-fn msetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn msetnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     for (key, _) in pairs(cx, args, "msetnx")? {
         if cx.get(&key)?.is_some() {
             return Ok(Reply::yes(false));
@@ -198,7 +198,7 @@ fn msetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     mset(cx, args).map(|_| Reply::yes(true))
 }
 
-fn getdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn getdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let previous = value(cx, &key)?;
     if previous != Reply::Null {
@@ -207,7 +207,7 @@ fn getdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(previous)
 }
 
-fn getex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn getex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = &args[1..];
     let persists = options.iter().all(|option| is(option, "PERSIST"));
     let time = (!persists).then(|| TimeUnit::of_options(options).ok_or(error::SYNTAX)).transpose()?;
@@ -221,7 +221,7 @@ fn getex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(current)
 }
 
-fn delifeq(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn delifeq(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let is_equal = cx.string(&key)? == Some(&args[1]);
     if is_equal {
@@ -230,7 +230,7 @@ fn delifeq(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(is_equal))
 }
 
-fn delex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn delex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     match args {
         [_] => super::keys::del(cx, args),
         [key, option, value] if is(option, "IFEQ") => delifeq(cx, &[key.clone(), value.clone()]),
@@ -239,14 +239,14 @@ fn delex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// Overwrites a part of a string, which grows as needed.
-pub(super) fn write_at(cx: &mut Context<'_>, key: &Key, offset: usize, part: &[u8]) -> Result<(), Error> {
+pub(super) fn write_at(cx: &mut CommandContext<'_>, key: &Key, offset: usize, part: &[u8]) -> Result<(), Error> {
     if offset.saturating_add(part.len()) > VALUE_BYTES_MAX {
         return Err(error::TOO_LONG);
     }
     cx.emit(Effect::Write { key, offset: offset as u32, part })
 }
 
-fn append(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn append(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let before = length(cx, &key)?;
     write_at(cx, &key, before, &args[1])?;
@@ -254,7 +254,7 @@ fn append(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(before + args[1].len()))
 }
 
-fn setrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn setrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let offset = usize::try_from(integer(&args[1])?).map_err(|_| error::OFFSET_RANGE)?;
     let (key, part) = (cx.key(&args[0])?, &args[2]);
     let before = length(cx, &key)?;
@@ -267,7 +267,7 @@ fn setrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// Both positions are included, and negative ones count from the end.
-fn getrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn getrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (start, end) = (integer(&args[1])?, integer(&args[2])?);
     let key = cx.key(&args[0])?;
     let value = cx.string(&key)?.unwrap_or_default();
@@ -280,12 +280,12 @@ fn getrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(reply)
 }
 
-fn decrby(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn decrby(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let by = integer(&args[1])?.checked_neg();
     add(cx, &args[0], by.ok_or(Error::new("ERR decrement would overflow"))?)
 }
 
-fn add(cx: &mut Context<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
+fn add(cx: &mut CommandContext<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
     let key = cx.key(name)?;
     let before = cx.string(&key)?.map_or(Ok(0), integer)?;
     let sum = before.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
@@ -294,7 +294,7 @@ fn add(cx: &mut Context<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
     Ok(Reply::Number(sum))
 }
 
-fn incrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn incrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let before = cx.string(&key)?.unwrap_or(b"0");
     let read = before.len() + args[1].len();
@@ -307,7 +307,7 @@ fn incrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// A copy of a string, for commands that compute with several. An absent key is empty.
-pub(super) fn copied(cx: &mut Context<'_>, name: &Bytes) -> Result<Vec<u8>, Error> {
+pub(super) fn copied(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Vec<u8>, Error> {
     let key = cx.key(name)?;
     let value = cx.string(&key)?.unwrap_or_default().to_vec();
     cx.spend_bytes(value.len())?;

@@ -4,7 +4,7 @@ use super::cache::{AtQuota, LOG_LINES_MAX};
 use super::convert::{self, Words};
 use super::library::{Env, Failure, count, text};
 use super::meter::{Halt, Meter};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::database;
 use crate::error::Error;
 use crate::reply::{Protocol, Reply};
@@ -28,7 +28,7 @@ const NOT_ALLOWED: Error = crate::error::fixed("ERR This Redis command is not al
 
 /// The unit in which a script runs.
 pub(super) struct Host<'h, 'a> {
-    pub(super) cx: &'h mut Context<'a>,
+    pub(super) cx: &'h mut CommandContext<'a>,
     pub(super) is_read_only: bool,
     pub(super) at_quota: AtQuota,
     /// The meter's steps that the unit has been charged for.

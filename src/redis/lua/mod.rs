@@ -25,7 +25,7 @@ mod vm;
 
 pub use synod_engine::program::Clocks;
 
-use crate::context::{self, Context};
+use crate::context::{self, CommandContext};
 use crate::error::{self, Error};
 use crate::number;
 use crate::reply::Reply;
@@ -120,13 +120,13 @@ fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     Ok((flags, body))
 }
 
-fn eval(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
+fn eval(cx: &mut CommandContext<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
     let input = keys_and_arguments(args)?;
     cx.spend(args[0].len() as u64 / 2)?;
     run(cx, &sha1_hex(&args[0]), Some(&args[0]), input, is_read_only)
 }
 
-fn evalsha(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
+fn evalsha(cx: &mut CommandContext<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
     let mut hash = <[u8; HASH_BYTES]>::try_from(&args[0][..]).map_err(|_| error::NO_SCRIPT)?;
     hash.make_ascii_lowercase();
     run(cx, str::from_utf8(&hash).map_err(|_| error::NO_SCRIPT)?, None, keys_and_arguments(args)?, is_read_only)
@@ -140,7 +140,7 @@ fn keys_and_arguments(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Error> {
 }
 
 /// The script with this hash: from the cache, from `text`, or from the texts that the program carries.
-fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Result<Script, Error> {
+fn load(cx: &mut CommandContext<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Result<Script, Error> {
     if let Some(script) = cx.caches.scripts.by_hash.get(hash) {
         return Ok(script.clone());
     }
@@ -160,7 +160,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
 }
 
 fn run(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     hash: &str,
     text: Option<&Bytes>,
     input: (&[Bytes], &[Bytes]),
@@ -201,7 +201,7 @@ fn run(
 
 /// The bytes that a script may allocate. One instruction can fill them all, as `string.rep` does, before the meter can stop
 /// it. So a short attempt gets only what it has the time to fill.
-fn memory_for(cx: &Context<'_>) -> usize {
+fn memory_for(cx: &CommandContext<'_>) -> usize {
     match cx.is_short_attempt() {
         true => (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(cx.heap_bytes()),
         false => cx.heap_bytes(),
@@ -209,7 +209,7 @@ fn memory_for(cx: &Context<'_>) -> usize {
 }
 
 /// Ends the unit without effect, with an error that names the limit.
-fn halt(cx: &mut Context<'_>, failure: Failure) -> Error {
+fn halt(cx: &mut CommandContext<'_>, failure: Failure) -> Error {
     let why = match failure {
         // The unit's own error names its budget, or what else has ended it.
         Failure::Halt(Halt::Steps | Halt::Unit) => match cx.spend(cx.steps_left().saturating_add(1)) {

@@ -2,7 +2,7 @@
 
 use super::{Members, Scored, members_reply, sort_by_score};
 use crate::commands::common::{self, lookup};
-use crate::context::{Context, LOOKUP_STEPS};
+use crate::context::{CommandContext, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
@@ -39,7 +39,7 @@ struct Input {
 }
 
 impl Input {
-    fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<Input, Error> {
+    fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Input, Error> {
         let key = cx.key(name)?;
         let source = match cx.get(&key)?.map(|found| found.value) {
             Some(Value::Collection { kind, elements }) if kind == Kind::Set as u8 => Source::Plain(elements.clone()),
@@ -65,7 +65,7 @@ impl Input {
         }
     }
 
-    fn weighted_score(&self, cx: &mut Context<'_>, member: &[u8]) -> Result<Option<f64>, Error> {
+    fn weighted_score(&self, cx: &mut CommandContext<'_>, member: &[u8]) -> Result<Option<f64>, Error> {
         let score = match &self.source {
             Source::Plain(set) => lookup(cx, set, member)?.map(|_| 1.0),
             Source::Sorted(members) => members.score(cx, member)?,
@@ -89,7 +89,12 @@ struct Request {
 
 impl Request {
     /// Reads `numkeys key... option...`.
-    fn parse(cx: &mut Context<'_>, args: &[Bytes], operation: Operation, output: Output) -> Result<Request, Error> {
+    fn parse(
+        cx: &mut CommandContext<'_>,
+        args: &[Bytes],
+        operation: Operation,
+        output: Output,
+    ) -> Result<Request, Error> {
         let count = number::integer(&args[0])?;
         if count < 1 {
             let stem = ["zunion", "zinter", "zdiff"][operation as usize];
@@ -138,11 +143,11 @@ impl Request {
     }
 
     /// The result, in the order of the members' bytes.
-    fn evaluate(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
+    fn evaluate(&self, cx: &mut CommandContext<'_>) -> Result<Vec<Scored<'_>>, Error> {
         if self.operation == Operation::Union { self.union(cx) } else { self.filter(cx) }
     }
 
-    fn union(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
+    fn union(&self, cx: &mut CommandContext<'_>) -> Result<Vec<Scored<'_>>, Error> {
         let mut result = Vec::new();
         // The sort merges the runs of the inputs, and keeps a member's scores in their order.
         let merge = |result: &mut Vec<Scored<'_>>| {
@@ -172,7 +177,7 @@ impl Request {
     }
 
     /// The members of the first input that all others have, or that all others lack.
-    fn filter(&self, cx: &mut Context<'_>) -> Result<Vec<Scored<'_>>, Error> {
+    fn filter(&self, cx: &mut CommandContext<'_>) -> Result<Vec<Scored<'_>>, Error> {
         let mut result = Vec::new();
         'members: for (member, mut total) in self.inputs[0].members() {
             for other in &self.inputs[1..] {
@@ -193,18 +198,18 @@ impl Request {
 }
 
 /// Takes the steps for putting one member in order.
-fn spend_sorting(cx: &mut Context<'_>, member: &[u8]) -> Result<(), Error> {
+fn spend_sorting(cx: &mut CommandContext<'_>, member: &[u8]) -> Result<(), Error> {
     cx.spend(LOOKUP_STEPS + member.len() as u64 / 8)
 }
 
-pub(super) fn combine(cx: &mut Context<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {
+pub(super) fn combine(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {
     let request = Request::parse(cx, args, operation, Output::Reply)?;
     let mut result = request.evaluate(cx)?;
     sort_by_score(&mut result);
     members_reply(cx, &mut result.into_iter(), request.with_scores)
 }
 
-pub(super) fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {
+pub(super) fn store(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation) -> Result<Reply, Error> {
     let request = Request::parse(cx, &args[1..], operation, Output::Store)?;
     let result = request.evaluate(cx)?;
     let event = match operation {
@@ -215,7 +220,7 @@ pub(super) fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation) 
     super::store(cx, &args[0], result, event)
 }
 
-pub(super) fn zintercard(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn zintercard(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(cx, args, Operation::Intersection, Output::Count)?;
     Ok(Reply::count(request.filter(cx)?.len()))
 }

@@ -7,7 +7,7 @@ mod ranges;
 use super::common::End::{self, First, Last};
 use super::common::{self, MultiPop, SCORE_STEPS, element, lookup};
 use super::scan;
-use crate::context::{Context, Key, LOOKUP_STEPS};
+use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind::SortedSet;
@@ -69,11 +69,11 @@ type Scored<'t> = (&'t [u8], f64);
 struct Members(Tree);
 
 impl Members {
-    fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<(Key, Members), Error> {
+    fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<(Key, Members), Error> {
         common::open(cx, name, SortedSet).map(|(key, elements)| (key, Members(elements)))
     }
 
-    fn of(cx: &mut Context<'_>, key: &Key) -> Result<Members, Error> {
+    fn of(cx: &mut CommandContext<'_>, key: &Key) -> Result<Members, Error> {
         cx.elements(key, SortedSet).map(Members)
     }
 
@@ -81,7 +81,7 @@ impl Members {
         self.0.len() / 2
     }
 
-    fn score(&self, cx: &mut Context<'_>, member: &[u8]) -> Result<Option<f64>, Error> {
+    fn score(&self, cx: &mut CommandContext<'_>, member: &[u8]) -> Result<Option<f64>, Error> {
         Ok(lookup(cx, &self.0, &member_subkey(member))?.map(decode_score))
     }
 
@@ -103,7 +103,7 @@ impl Members {
     }
 
     /// Removes the members with these ranks, and the key if none is left.
-    fn remove(self, cx: &mut Context<'_>, key: &Key, ranks: Range<usize>, event: Event) -> Result<(), Error> {
+    fn remove(self, cx: &mut CommandContext<'_>, key: &Key, ranks: Range<usize>, event: Event) -> Result<(), Error> {
         let length = self.len();
         if ranks.is_empty() {
             return Ok(());
@@ -131,9 +131,14 @@ fn sort_by_score(members: &mut [Scored<'_>]) {
 
 /// Writes one index after the other, each in its order, so that neighbours go into one leaf. `members` have the order of one
 /// of them, which comes first: a result that exceeds a limit is then never sorted.
-fn store(cx: &mut Context<'_>, name: &Bytes, mut members: Vec<Scored<'_>>, event: Event) -> Result<Reply, Error> {
+fn store(
+    cx: &mut CommandContext<'_>,
+    name: &Bytes,
+    mut members: Vec<Scored<'_>>,
+    event: Event,
+) -> Result<Reply, Error> {
     common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| {
-        let index_scores = |cx: &mut Context<'_>, members: &[Scored<'_>]| {
+        let index_scores = |cx: &mut CommandContext<'_>, members: &[Scored<'_>]| {
             members.iter().try_for_each(|(member, score)| cx.insert(key, &score_subkey(*score, member), b""))
         };
         let is_by_score = !members.is_sorted_by_key(|(member, _)| *member);
@@ -150,7 +155,10 @@ fn store(cx: &mut Context<'_>, name: &Bytes, mut members: Vec<Scored<'_>>, event
     })
 }
 
-fn pairs(cx: &mut Context<'_>, members: &mut dyn Iterator<Item = Scored<'_>>) -> Result<Vec<(Reply, Reply)>, Error> {
+fn pairs(
+    cx: &mut CommandContext<'_>,
+    members: &mut dyn Iterator<Item = Scored<'_>>,
+) -> Result<Vec<(Reply, Reply)>, Error> {
     let pair = |(member, score)| {
         cx.spend(SCORE_STEPS)?;
         Ok((cx.bulk(member)?, Reply::Double(score)))
@@ -159,7 +167,7 @@ fn pairs(cx: &mut Context<'_>, members: &mut dyn Iterator<Item = Scored<'_>>) ->
 }
 
 fn members_reply(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     members: &mut dyn Iterator<Item = Scored<'_>>,
     with_scores: bool,
 ) -> Result<Reply, Error> {
@@ -227,7 +235,7 @@ impl AddOptions {
     }
 }
 
-fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
+fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
     let (options, pairs) = AddOptions::parse(&args[1..], is_increment)?;
     let scores: Vec<f64> = pairs.iter().map(|[score, _]| number::double(score)).collect::<Result<_, _>>()?;
     let key = cx.key(&args[0])?;
@@ -260,7 +268,7 @@ fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply
     })
 }
 
-fn zrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn zrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let mut removed = 0;
     for member in &args[1..] {
@@ -277,19 +285,19 @@ fn zrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(removed))
 }
 
-fn zscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn zscore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
     Ok(members.score(cx, &args[1])?.map_or(Reply::Null, Reply::Double))
 }
 
-fn zmscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn zmscore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
     cx.spend(SCORE_STEPS * (args.len() as u64 - 1))?;
     let scores = args[1..].iter().map(|member| Ok(members.score(cx, member)?.map_or(Reply::Null, Reply::Double)));
     scores.collect::<Result<_, _>>().map(Reply::Array)
 }
 
-fn rank(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
+fn rank(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
     let with_score = match &args[2..] {
         [] => false,
         [option] if is(option, "withscore") => true,
@@ -305,7 +313,7 @@ fn rank(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error>
     Ok(if with_score { Reply::Array(vec![rank, Reply::Double(score)]) } else { rank })
 }
 
-fn zrandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn zrandmember(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let arguments = common::sample_arguments(&args[1..], "withscores")?;
     let (_, members) = Members::open(cx, &args[0])?;
     let ranks = common::sample(cx, members.len(), arguments.map_or(1, |(count, _)| count))?;
@@ -316,7 +324,7 @@ fn zrandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     }
 }
 
-fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<Vec<(Reply, Reply)>, Error> {
+fn pop_up_to(cx: &mut CommandContext<'_>, key: &Key, end: End, count: usize) -> Result<Vec<(Reply, Reply)>, Error> {
     let members = Members::of(cx, key)?;
     let ranks = end.take(0..members.len(), count);
     let popped = pairs(cx, &mut members.walk(ranks.clone(), end))?;
@@ -324,7 +332,7 @@ fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<
     Ok(popped)
 }
 
-fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+fn pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     if args.len() > 2 {
         return Err(error::SYNTAX);
     }
@@ -335,7 +343,7 @@ fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     Ok(Reply::pairs(popped, if count.is_some() { cx.protocol } else { Protocol::Resp2 }))
 }
 
-fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
     let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, SortedSet)? else {
         return Ok(common::or_block(cx, args, Reply::NullArray));
     };
@@ -343,7 +351,7 @@ fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply,
     Ok(Reply::Array(std::iter::once(Reply::Bulk(name.clone())).chain(popped).collect()))
 }
 
-fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
+fn multi_pop(cx: &mut CommandContext<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
     let Some((name, key)) = common::first_present(cx, pop.keys, SortedSet)? else {
         return Ok(Reply::NullArray);
     };
@@ -352,7 +360,7 @@ fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
     Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
 }
 
-fn bzmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn bzmpop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let pop = MultiPop::parse(&args[1..], ENDS)?;
     spec::timeout_ms(&args[0])?;
     multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))

@@ -2,7 +2,7 @@
 
 use super::{Members, Scored, members_reply};
 use crate::commands::common::{self, End};
-use crate::context::{Context, LOOKUP_STEPS};
+use crate::context::{CommandContext, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number;
@@ -57,7 +57,7 @@ impl<'a> Boundary<'a> {
     }
 
     /// The number of members before it.
-    fn rank(self, cx: &mut Context<'_>, members: &Members) -> Result<usize, Error> {
+    fn rank(self, cx: &mut CommandContext<'_>, members: &Members) -> Result<usize, Error> {
         let (bound, is_after) = match self {
             Boundary::Start => return Ok(0),
             Boundary::End => return Ok(members.len()),
@@ -90,7 +90,7 @@ impl<'a> Bounds<'a> {
         })
     }
 
-    fn ranks(&self, cx: &mut Context<'_>, members: &Members, from: End) -> Result<Range<usize>, Error> {
+    fn ranks(&self, cx: &mut CommandContext<'_>, members: &Members, from: End) -> Result<Range<usize>, Error> {
         let length = members.len();
         Ok(match *self {
             Bounds::Indexes(start, stop) => match common::index_range(start, stop, length) {
@@ -150,7 +150,7 @@ impl<'a> Query<'a> {
         Ok(Query { bounds, from, offset, limit, with_scores })
     }
 
-    fn ranks(&self, cx: &mut Context<'_>, members: &Members) -> Result<Range<usize>, Error> {
+    fn ranks(&self, cx: &mut CommandContext<'_>, members: &Members) -> Result<Range<usize>, Error> {
         let ranks = self.bounds.ranks(cx, members, self.from)?;
         // A negative offset skips everything, and a negative limit takes everything.
         let [skipped, taken] = [self.offset, self.limit].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
@@ -158,14 +158,14 @@ impl<'a> Query<'a> {
     }
 }
 
-pub(super) fn range(cx: &mut Context<'_>, args: &[Bytes], fixed: Option<(By, End)>) -> Result<Reply, Error> {
+pub(super) fn range(cx: &mut CommandContext<'_>, args: &[Bytes], fixed: Option<(By, End)>) -> Result<Reply, Error> {
     let query = Query::parse(&args[1..], fixed, false)?;
     let (_, members) = Members::open(cx, &args[0])?;
     let ranks = query.ranks(cx, &members)?;
     members_reply(cx, &mut members.walk(ranks, query.from), query.with_scores)
 }
 
-pub(super) fn zrangestore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn zrangestore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let query = Query::parse(&args[2..], None, true)?;
     let (_, members) = Members::open(cx, &args[1])?;
     let ranks = query.ranks(cx, &members)?;
@@ -174,13 +174,13 @@ pub(super) fn zrangestore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply,
     super::store(cx, &args[0], chosen, Event::Zrangestore)
 }
 
-pub(super) fn count(cx: &mut Context<'_>, args: &[Bytes], by: By) -> Result<Reply, Error> {
+pub(super) fn count(cx: &mut CommandContext<'_>, args: &[Bytes], by: By) -> Result<Reply, Error> {
     let bounds = Bounds::parse(by, &args[1], &args[2])?;
     let (_, members) = Members::open(cx, &args[0])?;
     Ok(Reply::count(bounds.ranks(cx, &members, End::First)?.len()))
 }
 
-pub(super) fn remove(cx: &mut Context<'_>, args: &[Bytes], by: By, event: Event) -> Result<Reply, Error> {
+pub(super) fn remove(cx: &mut CommandContext<'_>, args: &[Bytes], by: By, event: Event) -> Result<Reply, Error> {
     let bounds = Bounds::parse(by, &args[1], &args[2])?;
     let (key, members) = Members::open(cx, &args[0])?;
     let ranks = bounds.ranks(cx, &members, End::First)?;

@@ -2,7 +2,7 @@
 
 use super::{Stream, ids};
 use crate::commands::common::{self, End, lookup};
-use crate::context::{Context, Key, LOOKUP_STEPS};
+use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
@@ -31,7 +31,7 @@ pub(super) struct GroupHandle<'a> {
 impl<'a> GroupHandle<'a> {
     /// A group of the key, with its state; `None`: the key or the group is absent.
     pub(super) fn open(
-        cx: &mut Context<'_>,
+        cx: &mut CommandContext<'_>,
         key: &Bytes,
         name: &'a [u8],
     ) -> Result<Option<(GroupHandle<'a>, Group)>, Error> {
@@ -43,7 +43,7 @@ impl<'a> GroupHandle<'a> {
 
     /// The group for a subcommand whose arguments begin with key and group. `no_stream` is the error for an absent key.
     pub(super) fn of_subcommand(
-        cx: &mut Context<'_>,
+        cx: &mut CommandContext<'_>,
         args: &'a [Bytes],
         no_stream: Error,
     ) -> Result<GroupHandle<'a>, Error> {
@@ -55,11 +55,11 @@ impl<'a> GroupHandle<'a> {
         Ok(handle)
     }
 
-    pub(super) fn stream(&self, cx: &mut Context<'_>) -> Result<Stream, Error> {
+    pub(super) fn stream(&self, cx: &mut CommandContext<'_>) -> Result<Stream, Error> {
         Stream::of(cx, &self.key)
     }
 
-    pub(super) fn save(&self, cx: &mut Context<'_>, group: Group) -> Result<(), Error> {
+    pub(super) fn save(&self, cx: &mut CommandContext<'_>, group: Group) -> Result<(), Error> {
         cx.insert(&self.key, &layout::group_subkey(self.name), &group.encode())
     }
 
@@ -68,13 +68,18 @@ impl<'a> GroupHandle<'a> {
     }
 
     /// `None`: there is no such consumer.
-    fn activity(&self, cx: &mut Context<'_>, consumer: &[u8]) -> Result<Option<Activity>, Error> {
+    fn activity(&self, cx: &mut CommandContext<'_>, consumer: &[u8]) -> Result<Option<Activity>, Error> {
         let stream = self.stream(cx)?;
         Ok(lookup(cx, &stream.0, &self.consumer_subkey(consumer))?.map(Activity::decode))
     }
 
     /// Records that a consumer has asked for entries, and whether it got new ones. Creates it if it is new.
-    pub(super) fn touch_consumer(&self, cx: &mut Context<'_>, consumer: &[u8], is_active: bool) -> Result<(), Error> {
+    pub(super) fn touch_consumer(
+        &self,
+        cx: &mut CommandContext<'_>,
+        consumer: &[u8],
+        is_active: bool,
+    ) -> Result<(), Error> {
         let (old, seen_ms) = (self.activity(cx, consumer)?, cx.unix_ms());
         match old {
             None => cx.notify(&self.key, Event::XgroupCreateconsumer)?,
@@ -88,21 +93,21 @@ impl<'a> GroupHandle<'a> {
     /// The record of an entry's delivery, if it is pending in `stream`.
     pub(super) fn pending<'s>(
         &self,
-        cx: &mut Context<'_>,
+        cx: &mut CommandContext<'_>,
         stream: &'s Stream,
         id: Id,
     ) -> Result<Option<Pending<'s>>, Error> {
         Ok(lookup(cx, &stream.0, &id.subkey(&self.pending_prefix))?.map(Pending::decode))
     }
 
-    fn owner(&self, cx: &mut Context<'_>, id: Id) -> Result<Option<Vec<u8>>, Error> {
+    fn owner(&self, cx: &mut CommandContext<'_>, id: Id) -> Result<Option<Vec<u8>>, Error> {
         let stream = self.stream(cx)?;
         let owner = self.pending(cx, &stream, id)?.map(|pending| pending.owner.to_vec());
         cx.spend_bytes(owner.as_ref().map_or(0, Vec::len)).map(|()| owner)
     }
 
     /// Records a delivery. Another consumer that had the entry loses it.
-    pub(super) fn set_pending(&self, cx: &mut Context<'_>, id: Id, pending: Pending<'_>) -> Result<(), Error> {
+    pub(super) fn set_pending(&self, cx: &mut CommandContext<'_>, id: Id, pending: Pending<'_>) -> Result<(), Error> {
         let subkey = id.subkey(&self.pending_prefix);
         let old_owner = self.owner(cx, id)?;
         if old_owner.as_deref() != Some(pending.owner) {
@@ -115,7 +120,7 @@ impl<'a> GroupHandle<'a> {
     }
 
     /// Returns whether the entry was pending.
-    pub(super) fn remove_pending(&self, cx: &mut Context<'_>, id: Id) -> Result<bool, Error> {
+    pub(super) fn remove_pending(&self, cx: &mut CommandContext<'_>, id: Id) -> Result<bool, Error> {
         let subkey = id.subkey(&self.pending_prefix);
         let Some(owner) = self.owner(cx, id)? else {
             return Ok(false);
@@ -124,7 +129,7 @@ impl<'a> GroupHandle<'a> {
         common::remove(cx, &self.key, Kind::Stream, &subkey)
     }
 
-    fn cut_prefix(&self, cx: &mut Context<'_>, prefix: &[u8]) -> Result<(), Error> {
+    fn cut_prefix(&self, cx: &mut CommandContext<'_>, prefix: &[u8]) -> Result<(), Error> {
         let ranks = self.stream(cx)?.0.prefix_ranks(prefix);
         cx.cut(&self.key, ranks)
     }
@@ -140,7 +145,7 @@ pub(super) struct Consumer<'s> {
 
 impl Stream {
     /// The consumers of a group, ordered by name.
-    pub(super) fn consumers(&self, cx: &mut Context<'_>, group: &[u8]) -> Result<Vec<Consumer<'_>>, Error> {
+    pub(super) fn consumers(&self, cx: &mut CommandContext<'_>, group: &[u8]) -> Result<Vec<Consumer<'_>>, Error> {
         let prefix = layout::consumers_prefix(group);
         let mut consumers = Vec::new();
         for (subkey, value) in self.0.prefix(&prefix) {
@@ -227,7 +232,7 @@ fn position_options(mut words: &[Bytes], subcommand: &str) -> Result<(Option<u64
     }
 }
 
-pub(super) fn create(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn create(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (entries_read, makes_stream) = position_options(&args[3..], "CREATE")?;
     let (key, stream) = Stream::open(cx, &args[0])?;
     if stream.is_none() && !makes_stream {
@@ -252,7 +257,7 @@ pub(super) fn create(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     cx.notify(&key, Event::XgroupCreate).map(|()| OK)
 }
 
-pub(super) fn set_id(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (entries_read, _) = position_options(&args[3..], "SETID")?;
     let handle = GroupHandle::of_subcommand(cx, args, NO_STREAM)?;
     if args.len() > 5 {
@@ -266,7 +271,7 @@ pub(super) fn set_id(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     cx.notify(&handle.key, Event::XgroupSetid).map(|()| OK)
 }
 
-pub(super) fn destroy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn destroy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Stream::open(cx, &args[0])?.1.ok_or(NO_STREAM)?;
     let Some((handle, _)) = GroupHandle::open(cx, &args[0], &args[1])? else {
         return Ok(Reply::Number(0));
@@ -279,7 +284,7 @@ pub(super) fn destroy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Err
     Ok(Reply::Number(1))
 }
 
-pub(super) fn create_consumer(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn create_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let handle = GroupHandle::of_subcommand(cx, args, NO_STREAM)?;
     let is_new = handle.activity(cx, &args[2])?.is_none();
     if is_new {
@@ -288,7 +293,7 @@ pub(super) fn create_consumer(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Re
     Ok(Reply::yes(is_new))
 }
 
-pub(super) fn delete_consumer(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let handle = GroupHandle::of_subcommand(cx, args, NO_STREAM)?;
     if !common::remove(cx, &handle.key, Kind::Stream, &handle.consumer_subkey(&args[2]))? {
         return Ok(Reply::Number(0));

@@ -4,7 +4,7 @@ use super::groups::{Consumer, GroupHandle, History};
 use super::{ITEM_STEPS, Stream, id_reply};
 use crate::commands::common::End::{self, First, Last};
 use crate::commands::common::lookup;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, GROUP, Group, Id, Pending};
 use crate::number;
@@ -19,7 +19,7 @@ const NEVER: Reply = Reply::Number(-1);
 
 type Fields = Vec<(&'static str, Reply)>;
 
-fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<Stream, Error> {
+fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Stream, Error> {
     Stream::open(cx, name)?.1.ok_or(error::NO_SUCH_KEY)
 }
 
@@ -28,7 +28,7 @@ fn unsigned(number: u64) -> Reply {
 }
 
 /// A map with named fields, within the budget.
-fn map(cx: &mut Context<'_>, fields: Fields) -> Result<Reply, Error> {
+fn map(cx: &mut CommandContext<'_>, fields: Fields) -> Result<Reply, Error> {
     cx.spend(ITEM_STEPS * fields.len() as u64).map(|()| Reply::fields(fields))
 }
 
@@ -44,7 +44,7 @@ fn position(history: &History, group: Group) -> [(&'static str, Reply); 3] {
     ]
 }
 
-pub(super) fn consumers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let handle = GroupHandle::of_subcommand(cx, args, error::NO_SUCH_KEY)?;
     let stream = handle.stream(cx)?;
     let mut described = Vec::new();
@@ -62,7 +62,7 @@ pub(super) fn consumers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, E
     Ok(Reply::Array(described))
 }
 
-pub(super) fn groups(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn groups(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let stream = open(cx, &args[0])?;
     let (history, mut described) = (History::of(&stream), Vec::new());
     let count = |prefix: Vec<u8>| Reply::count(stream.0.prefix_ranks(&prefix).len());
@@ -78,7 +78,7 @@ pub(super) fn groups(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     Ok(Reply::Array(described))
 }
 
-pub(super) fn stream(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn stream(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let stream = open(cx, &args[0])?;
     let full_count = match &args[1..] {
         [] => None,
@@ -113,9 +113,15 @@ pub(super) fn stream(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     map(cx, fields)
 }
 
-fn full_group(cx: &mut Context<'_>, stream: &Stream, name: &[u8], group: Group, count: usize) -> Result<Reply, Error> {
+fn full_group(
+    cx: &mut CommandContext<'_>,
+    stream: &Stream,
+    name: &[u8],
+    group: Group,
+    count: usize,
+) -> Result<Reply, Error> {
     let prefix = layout::pending_prefix(name);
-    let list = |cx: &mut Context<'_>, ranks, with_owner: bool| {
+    let list = |cx: &mut CommandContext<'_>, ranks, with_owner: bool| {
         let mut items = Vec::new();
         for id in stream.0.ranks(ranks).take(count).map(|(subkey, _)| Id::of_subkey(subkey)) {
             cx.spend(ITEM_STEPS)?;

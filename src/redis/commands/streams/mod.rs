@@ -10,7 +10,7 @@ mod trim;
 
 use super::common::End::{self, First, Last};
 use super::common::{self, lookup};
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
@@ -60,12 +60,12 @@ struct Stream(Tree);
 
 impl Stream {
     /// `None`: the key is absent.
-    fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<(Key, Option<Stream>), Error> {
+    fn open(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<(Key, Option<Stream>), Error> {
         let (key, elements) = common::open(cx, name, Kind::Stream)?;
         Ok((key, (!elements.is_empty()).then_some(Stream(elements))))
     }
 
-    fn of(cx: &mut Context<'_>, key: &Key) -> Result<Stream, Error> {
+    fn of(cx: &mut CommandContext<'_>, key: &Key) -> Result<Stream, Error> {
         cx.elements(key, Kind::Stream).map(Stream)
     }
 
@@ -94,7 +94,7 @@ impl Stream {
         id.0.checked_add(1).map_or(0..0, |next| self.ranks(prefix, Id(next), Id::MAX))
     }
 
-    fn fields(&self, cx: &mut Context<'_>, id: Id) -> Result<Option<&[u8]>, Error> {
+    fn fields(&self, cx: &mut CommandContext<'_>, id: Id) -> Result<Option<&[u8]>, Error> {
         lookup(cx, &self.0, &id.subkey(ENTRIES))
     }
 
@@ -105,7 +105,7 @@ impl Stream {
     /// Up to `count` of the entries with these ranks, from one end.
     fn entry_replies(
         &self,
-        cx: &mut Context<'_>,
+        cx: &mut CommandContext<'_>,
         ranks: Range<usize>,
         from: End,
         count: usize,
@@ -120,12 +120,12 @@ fn id_reply(id: Id) -> Reply {
     Reply::text([ms.format(id.ms()), "-", sequence.format(id.sequence())].concat())
 }
 
-fn entry_reply(cx: &mut Context<'_>, id: Id, fields: &[u8]) -> Result<Reply, Error> {
+fn entry_reply(cx: &mut CommandContext<'_>, id: Id, fields: &[u8]) -> Result<Reply, Error> {
     cx.spend(ITEM_STEPS)?;
     Ok(Reply::Array(vec![id_reply(id), Reply::Array(cx.bulks(&mut layout::decode_fields(fields))?)]))
 }
 
-fn xadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn xadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (options, rest) = Options::parse(&args[1..], true)?;
     let new_id = rest.first().map(|word| NewId::parse(word)).transpose()?;
     let trim = options.trim()?;
@@ -158,14 +158,14 @@ fn xadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(id_reply(counters.last_id))
 }
 
-fn xtrim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn xtrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let trim = Options::parse(&args[1..], false)?.0.trim()?;
     let trim = trim.ok_or(error::fixed("ERR syntax error, XTRIM must be called with a trimming strategy"))?;
     let key = cx.key(&args[0])?;
     trim.apply(cx, &key).map(Reply::count)
 }
 
-fn xdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn xdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (key, stream) = Stream::open(cx, &args[0])?;
     let Some(mut counters) = stream.map(|stream| stream.counters()) else {
         return Ok(Reply::Number(0));
@@ -184,7 +184,7 @@ fn xdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(removed))
 }
 
-fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn xsetid(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let too_small = |than: &str| Err(Error::new(format!("ERR The ID specified in XSETID is smaller than {than}")));
     let last_id = ids::strict(&args[1])?;
     let (mut entries_added, mut max_deleted_id) = (None, Id::ZERO);
@@ -222,7 +222,7 @@ fn xsetid(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.notify(&key, Event::Xsetid).map(|()| OK)
 }
 
-fn range(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
+fn range(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
     let (start, end) = if from == First { (&args[1], &args[2]) } else { (&args[2], &args[1]) };
     let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
     let mut count = usize::MAX;

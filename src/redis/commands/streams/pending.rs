@@ -3,7 +3,7 @@
 use super::groups::{self, GroupHandle};
 use super::{ITEM_STEPS, entry_reply, id_reply, ids};
 use crate::commands::common::{self, End};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, Group, Id, Pending};
 use crate::number;
@@ -15,15 +15,15 @@ use bytes::Bytes;
 const ATTEMPTS_PER_ENTRY: usize = 10;
 
 /// The group that the first two arguments name.
-fn open<'a>(cx: &mut Context<'_>, args: &'a [Bytes]) -> Result<(GroupHandle<'a>, Group), Error> {
+fn open<'a>(cx: &mut CommandContext<'_>, args: &'a [Bytes]) -> Result<(GroupHandle<'a>, Group), Error> {
     GroupHandle::open(cx, &args[0], &args[1])?.ok_or_else(|| groups::no_group(&args[0], &args[1], ""))
 }
 
-fn idle_ms(cx: &Context<'_>, pending: &Pending<'_>) -> u64 {
+fn idle_ms(cx: &CommandContext<'_>, pending: &Pending<'_>) -> u64 {
     cx.unix_ms().saturating_sub(pending.delivered_ms)
 }
 
-pub(super) fn xack(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xack(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let Some((handle, _)) = GroupHandle::open(cx, &args[0], &args[1])? else {
         return Ok(Reply::Number(0));
     };
@@ -34,7 +34,7 @@ pub(super) fn xack(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error>
     Ok(Reply::count(acknowledged))
 }
 
-pub(super) fn xpending(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (min_idle_ms, rest) = match &args[2..] {
         [] => return summary(cx, args),
         rest if !(3..=6).contains(&rest.len()) => return Err(error::SYNTAX),
@@ -66,7 +66,7 @@ pub(super) fn xpending(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Er
 }
 
 /// The number of pending entries, their lowest and highest id, and the number that each consumer has.
-fn summary(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+fn summary(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
     let ranks = stream.0.prefix_ranks(&handle.pending_prefix);
@@ -100,7 +100,7 @@ struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    fn new(cx: &Context<'_>, handle: GroupHandle<'a>, consumer: &'a [u8], min_idle_ms: i64) -> Claim<'a> {
+    fn new(cx: &CommandContext<'_>, handle: GroupHandle<'a>, consumer: &'a [u8], min_idle_ms: i64) -> Claim<'a> {
         Claim {
             handle,
             consumer,
@@ -114,7 +114,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    fn take(&mut self, cx: &mut Context<'_>, id: Id) -> Result<(), Error> {
+    fn take(&mut self, cx: &mut CommandContext<'_>, id: Id) -> Result<(), Error> {
         let stream = self.handle.stream(cx)?;
         let Some(fields) = stream.fields(cx, id)? else {
             drop(stream);
@@ -139,7 +139,7 @@ fn integer_argument(word: &[u8], what: &str, command: &str) -> Result<i64, Error
     number::parse(word).ok_or_else(|| Error::new(format!("ERR Invalid {what} argument for {command}")))
 }
 
-pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (handle, group) = open(cx, args)?;
     let mut claim = Claim::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
     let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
@@ -176,7 +176,7 @@ pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Erro
     Ok(Reply::Array(claim.claimed))
 }
 
-pub(super) fn xautoclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let min_idle_ms = integer_argument(&args[3], "min-idle-time", "XAUTOCLAIM")?;
     let first = ids::interval_start(&args[4])?;
     let (mut count, mut is_only_id, mut options) = (100, false, &args[5..]);

@@ -4,7 +4,7 @@ use super::groups::{self, GroupHandle, History};
 use super::{ENTRIES, Stream, entry_reply, id_reply, ids};
 use crate::DATE_MS_MAX;
 use crate::commands::common::End::First;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::layout::stream::{self as layout, Id, Pending};
 use crate::number;
@@ -74,7 +74,7 @@ impl<'a> Request<'a> {
 }
 
 /// The reply for streams and their entries.
-fn reply(cx: &Context<'_>, found: Vec<(Reply, Reply)>) -> Reply {
+fn reply(cx: &CommandContext<'_>, found: Vec<(Reply, Reply)>) -> Reply {
     match cx.protocol {
         _ if found.is_empty() => Reply::NullArray,
         Protocol::Resp2 => {
@@ -84,7 +84,7 @@ fn reply(cx: &Context<'_>, found: Vec<(Reply, Reply)>) -> Reply {
     }
 }
 
-pub(super) fn xread(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, false)?;
     let (mut found, mut positions) = (Vec::new(), Vec::new());
     for (name, id) in request.names.iter().zip(request.ids) {
@@ -111,7 +111,7 @@ pub(super) fn xread(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error
     Ok(reply(cx, found))
 }
 
-pub(super) fn xreadgroup(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, true)?;
     let (group, consumer) = request.member.ok_or(error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let mut reads = Vec::new();
@@ -150,7 +150,7 @@ pub(super) fn xreadgroup(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, 
 
 /// Delivers entries that the group has not read yet.
 fn deliver_new(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     handle: &GroupHandle<'_>,
     owner: &[u8],
     request: &Request<'_>,
@@ -179,7 +179,7 @@ fn deliver_new(
 
 /// Delivers the consumer's own pending entries again.
 fn deliver_again(
-    cx: &mut Context<'_>,
+    cx: &mut CommandContext<'_>,
     handle: &GroupHandle<'_>,
     owner: &[u8],
     after: Id,

@@ -1,7 +1,7 @@
 //! The options of XADD and XTRIM that remove the oldest entries.
 
 use super::{ENTRIES, Stream, ids};
-use crate::context::{Context, Key};
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::stream::Id;
@@ -94,7 +94,7 @@ impl Options {
 
 impl Trim {
     /// Returns the number of entries that it removed.
-    pub(super) fn apply(&self, cx: &mut Context<'_>, key: &Key) -> Result<usize, Error> {
+    pub(super) fn apply(&self, cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
         let stream = Stream::of(cx, key)?;
         let entries = stream.entries();
         let mut count = match self.threshold {
