@@ -210,8 +210,8 @@ pub(crate) mod modules {
         pub mod scripts { pub use synod_gateway::redis::scripts::Scripts; }
         pub mod sentinel { pub use synod_gateway::redis::sentinel::{Place, Sentinel, Switch, Switches, View}; }
         pub mod session {
-            pub use synod_gateway::redis::session::{Ask, COUNTED_ERRORS, ClientInfo, Context, Counts, Facts, Node,
-                OUTPUT_BYTES_MAX, Session, Shared, TIMEOUT, TIMEOUT_MAX};
+            pub use synod_gateway::redis::session::{Ask, COUNTED_ERRORS, ClientInfo, CommandProcessor as Session, Counts,
+                Facts, Node, OUTPUT_BYTES_MAX, ProcessorContext as Context, Shared, TIMEOUT, TIMEOUT_MAX};
         }
         pub mod shared { pub use synod_gateway::redis::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT}; }
         pub mod subscribers { pub use synod_gateway::redis::subscribers::{Position, Subscribers}; }

@@ -8,7 +8,7 @@ use crate::host::{Action, Node};
 use crate::limits::{READ_BUDGET_BYTES, USER_TIMEOUT};
 use crate::port::Port;
 use crate::reply_size::answer_bytes;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::stalls::forget_stalls;
 use bytes::Bytes;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use synod_proto::wire::{Code, Outcome, Reply, Served};
 
 /// A session with its context.
 pub(crate) struct Driver<'a> {
-    pub(crate) session: &'a mut Box<dyn Session>,
+    pub(crate) session: &'a mut Box<dyn ProtocolSession>,
     pub(crate) context: Context<'a>,
 }
 
@@ -311,7 +311,7 @@ fn has_large_value(reply: &Reply) -> bool {
 #[derive(Debug)]
 pub(crate) struct Lingering;
 
-impl Session for Lingering {
+impl ProtocolSession for Lingering {
     fn on_input(&mut self, _: &mut Context<'_>, _: &Node<'_>) -> Step {
         Step::NeedsInput
     }

@@ -17,7 +17,7 @@ use crate::port::Port;
 use crate::protocols::{self, Requester, Room, binary};
 use crate::redis::connection::describe_clients;
 use crate::redis::questions::Question;
-use crate::session::Session;
+use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
 use crate::table::{Connection, Table};
@@ -207,7 +207,7 @@ impl Gateway {
         self.dismiss(connection, bytes, now);
     }
 
-    fn add(&mut self, mut client: Client, port: Option<Port>, session: Box<dyn Session>, now: Time) {
+    fn add(&mut self, mut client: Client, port: Option<Port>, session: Box<dyn ProtocolSession>, now: Time) {
         let id = client.id;
         client.identify_by_certificate();
         client.authenticate_by = self.shared.users.as_ref().and(port).map(|_| now + USER_TIMEOUT);

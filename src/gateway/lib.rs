@@ -7,10 +7,10 @@
 //!
 //! ```text
 //!               bytes                          TurnInput
-//! sockets ───▶ Buffers ──▶ Session ──▶ admit ───────────▶ Machine
+//! sockets ───▶ Buffers ──▶ session ──▶ admit ───────────▶ Machine
 //!    ▲                    binary, Redis,  │ rights, memory,   │
 //!    │                    debug, HTTP     │ age of request    │ Reply
-//!    └─────── Buffers ◀── Session ◀───────┴── refusal ────────┘
+//!    └─────── Buffers ◀── session ◀───────┴── refusal ────────┘
 //!   Action
 //! ```
 //!
@@ -41,7 +41,7 @@
 //!
 //! # Adding a protocol
 //!
-//! Write one module in `protocols` that implements `Session`. It needs four methods: parse the next request, say when to
+//! Write one module in `protocols` that implements `ProtocolSession`. It needs four methods: parse the next request, say when to
 //! pause, say whether a reply is due, and word a refusal. Then add a variant to [`Port`] with its listen address; the
 //! compiler points to the matches in `protocols/mod.rs`. Neither the event loop nor the simulator's host changes.
 //!

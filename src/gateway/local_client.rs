@@ -107,7 +107,7 @@ pub(crate) struct LocalClient {
 
 /// What an input leads to.
 #[derive(Debug)]
-pub(crate) enum Next {
+pub(crate) enum LocalStep {
     /// A request to this node, under its id.
     Ask(u64, Request),
     /// Nothing yet.
@@ -142,7 +142,13 @@ impl LocalClient {
 
     /// Begins an operation that ends within `timeout`. `new_id` gives an id that has never been used. No other operation
     /// may be under way.
-    pub(crate) fn begin(&mut self, now: Now, task: Task, timeout: Duration, new_id: impl FnOnce() -> u128) -> Next {
+    pub(crate) fn begin(
+        &mut self,
+        now: Now,
+        task: Task,
+        timeout: Duration,
+        new_id: impl FnOnce() -> u128,
+    ) -> LocalStep {
         let client = self.client.get_or_insert_with(|| {
             let client_id = new_id();
             ClientMachine::within_node(Options {
@@ -165,7 +171,7 @@ impl LocalClient {
                     (self.request_id, self.is_asking) = (first.request_id, true);
                     self.first = Some(first);
                     self.kept.on_request(&request);
-                    return Next::Ask(self.request_id, request);
+                    return LocalStep::Ask(self.request_id, request);
                 }
                 Err(op) => Input::Submit { token, op, deadline },
             },
@@ -187,9 +193,9 @@ impl LocalClient {
     }
 
     /// A backoff is over, or the operation's time is up.
-    pub(crate) fn on_deadline(&mut self, now: Now) -> Next {
+    pub(crate) fn on_deadline(&mut self, now: Now) -> LocalStep {
         if self.deadline().is_none() {
-            return Next::Wait;
+            return LocalStep::Wait;
         }
         if let Some(client) = &mut self.client {
             client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
@@ -198,9 +204,9 @@ impl LocalClient {
     }
 
     /// The answer to one request.
-    pub(crate) fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> Next {
+    pub(crate) fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> LocalStep {
         if request_id != self.request_id || !self.is_busy() {
-            return Next::Wait; // the operation that it belongs to has ended
+            return LocalStep::Wait; // the operation that it belongs to has ended
         }
         self.is_asking = false;
         if let Outcome::Done(_) = reply.outcome {
@@ -211,7 +217,7 @@ impl LocalClient {
         {
             client.end_first(first);
             self.first = None;
-            return Next::End(reply.outcome);
+            return LocalStep::End(reply.outcome);
         }
         self.refusal = None;
         let mut final_code = None;
@@ -234,9 +240,9 @@ impl LocalClient {
         }
     }
 
-    /// Takes back the attempt of a write that [`Next::Ask`] has asked for, and makes no further one. If an earlier attempt is
+    /// Takes back the attempt of a write that [`LocalStep::Ask`] has asked for, and makes no further one. If an earlier attempt is
     /// in doubt, the write is settled.
-    fn withhold(&mut self, now: Now, request_id: u64) -> Next {
+    fn withhold(&mut self, now: Now, request_id: u64) -> LocalStep {
         let outcome = not_done(Code::Busy, "slow commands or scripts have paused the cluster for too long".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });
         match self.settle_doubtful_write(now) {
@@ -268,7 +274,7 @@ impl LocalClient {
         Some((self.request_id + 1, request))
     }
 
-    fn step(&mut self, now: Now, input: Input) -> Next {
+    fn step(&mut self, now: Now, input: Input) -> LocalStep {
         self.paused = now.clock.paused(now.real + PAUSED_TIMER_EVERY);
         let mut effects = Vec::new();
         if let Some(client) = &mut self.client {
@@ -280,9 +286,9 @@ impl LocalClient {
         let is_late = now.real > self.attempts_until
             || self.latest_end.is_some_and(|latest| self.ends_at + now.clock.paused(now.real) > latest);
         match self.next(effects) {
-            Some(Next::Ask(id, request)) if is_late && may_change_keys(&request.op) => self.withhold(now, id),
-            Some(Next::Ask(id, request)) => Next::Ask(id, self.leaving_time_to_settle(now, request)),
-            next => next.unwrap_or(Next::Wait),
+            Some(LocalStep::Ask(id, request)) if is_late && may_change_keys(&request.op) => self.withhold(now, id),
+            Some(LocalStep::Ask(id, request)) => LocalStep::Ask(id, self.leaving_time_to_settle(now, request)),
+            next => next.unwrap_or(LocalStep::Wait),
         }
     }
 
@@ -296,20 +302,20 @@ impl LocalClient {
     }
 
     /// Ends the operation without another attempt.
-    pub(crate) fn give_up(&mut self) -> Option<Next> {
+    pub(crate) fn give_up(&mut self) -> Option<LocalStep> {
         let mut effects = Vec::new();
         self.client.as_mut()?.give_up_all(&mut effects);
         self.next(effects)
     }
 
-    fn next(&mut self, effects: Vec<Effect>) -> Option<Next> {
+    fn next(&mut self, effects: Vec<Effect>) -> Option<LocalStep> {
         effects.into_iter().find_map(|effect| match effect {
             Effect::Send { request_id, frame: Frame::Request(request), .. } => {
                 (self.request_id, self.is_asking) = (request_id, true);
                 self.kept.on_request(&request);
-                Some(Next::Ask(request_id, request))
+                Some(LocalStep::Ask(request_id, request))
             }
-            Effect::Finished { end, .. } => Some(Next::End(self.outcome(end))),
+            Effect::Finished { end, .. } => Some(LocalStep::End(self.outcome(end))),
             Effect::Send { .. } | Effect::Connect { .. } | Effect::Close { .. } | Effect::Closed => None,
         })
     }
@@ -403,16 +409,16 @@ mod tests {
         reply(Outcome::Unknown { code: Code::LeaderLost })
     }
 
-    fn asked(next: Next) -> (u64, Request) {
+    fn asked(next: LocalStep) -> (u64, Request) {
         match next {
-            Next::Ask(id, request) => (id, request),
+            LocalStep::Ask(id, request) => (id, request),
             other => panic!("{other:?}"),
         }
     }
 
-    fn ended(next: Next) -> Outcome {
+    fn ended(next: LocalStep) -> Outcome {
         match next {
-            Next::End(outcome) => outcome,
+            LocalStep::End(outcome) => outcome,
             other => panic!("{other:?}"),
         }
     }
@@ -431,12 +437,12 @@ mod tests {
         let mut next = client.on_reply(unpaused(now), id, reply.clone());
         loop {
             match next {
-                Next::End(outcome) => return (now, outcome),
-                Next::Ask(asked, _) => {
+                LocalStep::End(outcome) => return (now, outcome),
+                LocalStep::Ask(asked, _) => {
                     id = asked;
                     next = client.on_reply(unpaused(now), id, reply.clone());
                 }
-                Next::Wait => {
+                LocalStep::Wait => {
                     now = client.deadline().expect("an operation is under way");
                     next = client.on_deadline(unpaused(now));
                 }
@@ -447,7 +453,9 @@ mod tests {
     /// The outcome of an operation that gets a reply when its time is up.
     fn end_after(client: &mut LocalClient, now: Time, id: u64, reply: Reply) -> Outcome {
         match client.on_reply(unpaused(now), id, reply) {
-            Next::Wait if client.deadline().is_some_and(|due| due <= now) => ended(client.on_deadline(unpaused(now))),
+            LocalStep::Wait if client.deadline().is_some_and(|due| due <= now) => {
+                ended(client.on_deadline(unpaused(now)))
+            }
             next => ended(next),
         }
     }
@@ -471,7 +479,7 @@ mod tests {
     #[test]
     fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() {
         let (mut client, id, first) = writing();
-        assert!(matches!(client.on_reply(unpaused(at(2)), id, refused(Code::NoLeader)), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, refused(Code::NoLeader)), LocalStep::Wait));
         let (id, second) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
         assert_eq!((second.session, second.number, second.op), (first.session, 1, first.op));
         assert!(matches!(ended(client.on_reply(unpaused(at(60)), id, written())), Outcome::Done(_)));
@@ -490,7 +498,7 @@ mod tests {
     #[test]
     fn a_refusal_after_a_lost_attempt_leaves_the_outcome_unknown() {
         let (mut client, id, _) = writing();
-        assert!(matches!(client.on_reply(unpaused(at(2)), id, lost()), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, lost()), LocalStep::Wait));
         let (id, _) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
         let end = ended(client.on_reply(unpaused(at(20)), id, refused(Code::SessionExpired)));
         assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
@@ -519,7 +527,7 @@ mod tests {
         for late in [written(), reply(Outcome::Unknown { code }), refused(Code::Expired)] {
             let (mut client, id, _) = writing();
             assert_eq!(client.deadline(), None);
-            assert!(matches!(client.on_deadline(unpaused(at(5000))), Next::Wait));
+            assert!(matches!(client.on_deadline(unpaused(at(5000))), LocalStep::Wait));
             assert_eq!(end_after(&mut client, at(9000), id, late.clone()), late.outcome);
         }
     }
@@ -573,7 +581,7 @@ mod tests {
             let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
             client.on_reply(unpaused(at(1)), id, lost());
             let (id, _) = asked(client.on_deadline(unpaused(at(100))));
-            assert!(matches!(client.on_reply(unpaused(at(101)), id, refusal.clone()), Next::Wait));
+            assert!(matches!(client.on_reply(unpaused(at(101)), id, refusal.clone()), LocalStep::Wait));
             let (id, settle) = asked(client.on_deadline(unpaused(at(300))));
             assert_eq!(settle.op.write(), Some(&Op::Settle));
             assert_eq!(ended(client.on_reply(unpaused(at(301)), id, settled)), end.outcome);
@@ -592,12 +600,12 @@ mod tests {
             (client, id)
         };
         let (mut client, id) = repeating();
-        assert!(matches!(client.on_deadline(unpaused(at(6_000))), Next::Wait));
+        assert!(matches!(client.on_deadline(unpaused(at(6_000))), LocalStep::Wait));
         assert_eq!(ended(client.on_reply(unpaused(at(9_000)), id, written())), written().outcome);
 
         for ending in [reply(Outcome::Unknown { code: Code::DeadlinePassed }), refused(Code::Expired)] {
             let (mut client, id) = repeating();
-            assert!(matches!(client.on_reply(unpaused(at(3_751)), id, ending), Next::Wait));
+            assert!(matches!(client.on_reply(unpaused(at(3_751)), id, ending), LocalStep::Wait));
             let (id, settle) = asked(client.on_deadline(unpaused(at(4_800))));
             assert_eq!(settle.op.write(), Some(&Op::Settle));
             assert_eq!(ended(client.on_reply(unpaused(at(4_900)), id, written())), written().outcome);
@@ -631,7 +639,7 @@ mod tests {
             client.limit_delay(at(latest_end));
             client.on_reply(unpaused(at(1)), id, refused(Code::Busy));
             match client.on_deadline(unpaused(at(500))) {
-                Next::Ask(..) => assert!(is_repeated),
+                LocalStep::Ask(..) => assert!(is_repeated),
                 next => assert!(!is_repeated && matches!(ended(next), Outcome::NotDone { code: Code::Busy, .. })),
             }
         }
@@ -641,7 +649,7 @@ mod tests {
     fn the_address_of_a_leader_does_not_delay_the_next_attempt() {
         let (mut client, id, _) = writing();
         let refusal = Reply { leader: Some((NodeId(2), "db2:7001".into())), ..refused(Code::NoLeader) };
-        assert!(matches!(client.on_reply(unpaused(at(2)), id, refusal), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(2)), id, refusal), LocalStep::Wait));
         let again = client.deadline().unwrap();
         assert!(again < at(100), "{again}");
         asked(client.on_deadline(unpaused(again)));
@@ -653,7 +661,7 @@ mod tests {
             let mut client = LocalClient::default();
             client.set_cluster(cluster(200_000, at(0)));
             let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-            assert!(matches!(client.on_reply(unpaused(at(1)), id, refused(code)), Next::Wait));
+            assert!(matches!(client.on_reply(unpaused(at(1)), id, refused(code)), LocalStep::Wait));
             client.set_cluster(cluster(log_time, at(1000)));
             let (id, second) = asked(client.on_deadline(unpaused(at(1000))));
             let RequestOp::WriteOnce { valid_until, .. } = second.op else {
@@ -675,8 +683,8 @@ mod tests {
 
         let (lost_id, first) = asked(client.begin(unpaused(at(2)), del(), TIMEOUT, || ID));
         assert_eq!((first.number, first.low), (2, 2));
-        assert!(matches!(client.on_reply(unpaused(at(3)), id, written()), Next::Wait), "an old reply");
-        assert!(matches!(client.on_reply(unpaused(at(3)), lost_id, lost()), Next::Wait));
+        assert!(matches!(client.on_reply(unpaused(at(3)), id, written()), LocalStep::Wait), "an old reply");
+        assert!(matches!(client.on_reply(unpaused(at(3)), lost_id, lost()), LocalStep::Wait));
         client.set_cluster(cluster(71_000, at(100)));
         let (id, second) = asked(client.on_deadline(unpaused(at(100))));
         assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));

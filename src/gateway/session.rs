@@ -19,11 +19,11 @@ use synod_proto::wire::message::ErrorCode;
 
 /// The protocol state of one connection. It turns input into requests, and replies into output. The gateway does the
 /// rest: pauses, deadlines, memory accounting and closing.
-pub(crate) trait Session: Debug + Send {
+pub(crate) trait ProtocolSession: Debug + Send {
     /// Takes the next request from the input.
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step;
 
-    /// Whether [`Session::on_input`] does nothing while the input is empty. That saves a step before each read.
+    /// Whether [`ProtocolSession::on_input`] does nothing while the input is empty. That saves a step before each read.
     fn needs_input(&self) -> bool {
         false
     }
@@ -60,7 +60,7 @@ pub(crate) trait Session: Debug + Send {
     /// Some output was written.
     fn on_written(&mut self, _: &mut Context<'_>) {}
 
-    /// Whether a write can concern the session: by [`Session::on_written`], or because it has quit. If not, that saves a step.
+    /// Whether a write can concern the session: by [`ProtocolSession::on_written`], or because it has quit. If not, that saves a step.
     fn follows_output(&self) -> bool {
         true
     }
@@ -70,7 +70,7 @@ pub(crate) trait Session: Debug + Send {
         true
     }
 
-    /// When [`Session::on_deadline`] is due.
+    /// When [`ProtocolSession::on_deadline`] is due.
     fn deadline(&self) -> Option<Time> {
         None
     }
@@ -110,14 +110,14 @@ pub(crate) trait Session: Debug + Send {
     }
 }
 
-/// The result of [`Session::on_input`].
+/// The result of [`ProtocolSession::on_input`].
 pub(crate) enum Step {
     /// A request was taken. There may be more.
     Taken,
     /// The input holds no complete request.
     NeedsInput,
-    /// The client broke the protocol: count and log that, send [`Session::refusal`], and close.
+    /// The client broke the protocol: count and log that, send [`ProtocolSession::refusal`], and close.
     Refuse(ErrorCode, String),
     /// Another session continues with the same input, under the connection limit of this port.
-    Become(Port, Box<dyn Session>),
+    Become(Port, Box<dyn ProtocolSession>),
 }

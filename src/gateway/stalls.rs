@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::config::Config;
 use crate::limits::{POLL_INTERVAL, STALL_AFTER};
 use crate::port::Port;
-use crate::session::Session;
+use crate::session::ProtocolSession;
 use std::collections::VecDeque;
 use std::time::Duration;
 use synod_engine::machine::ServiceClock;
@@ -141,14 +141,14 @@ impl StalledInput {
 
 /// Forgets the stalls that no open request has waited through. Must not be called between new input and its processing.
 #[inline]
-pub(crate) fn forget_stalls(client: &mut Client, session: &dyn Session, service_time: impl FnOnce() -> Time) {
+pub(crate) fn forget_stalls(client: &mut Client, session: &dyn ProtocolSession, service_time: impl FnOnce() -> Time) {
     if !client.stalled.0.is_empty() {
         forget_passed(client, session, service_time());
     }
 }
 
 #[cold]
-fn forget_passed(client: &mut Client, session: &dyn Session, service_time: Time) {
+fn forget_passed(client: &mut Client, session: &dyn ProtocolSession, service_time: Time) {
     let (received, input) = (client.buffers.received(), &client.buffers.input);
     if client.unread_since.is_none() {
         for stall in &mut client.stalled.0 {

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::context::{Context, OtherClients};
 use crate::driver::Driver;
 use crate::redis::session::ClientInfo;
-use crate::session::Session;
+use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use crate::stalls::forget_stalls;
 use foldhash::fast::FixedState;
@@ -16,7 +16,7 @@ use synod_paxos::time::Time;
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
-    pub(crate) session: Box<dyn Session>,
+    pub(crate) session: Box<dyn ProtocolSession>,
 }
 
 /// All connections.
@@ -32,7 +32,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn insert(&mut self, client: Client, session: Box<dyn Session>) {
+    pub(crate) fn insert(&mut self, client: Client, session: Box<dyn ProtocolSession>) {
         let place = self.unused.pop().unwrap_or_else(|| {
             self.connections.push(None);
             self.connections.len() - 1

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use synod::time::Time;
 use synod_engine::kv::testing::UNIX_MS;
 use synod_gateway::access::{Identity, Users};
-use synod_gateway::redis::session::{Ask, Context, Facts, Node, Session, Shared};
+use synod_gateway::redis::session::{Ask, CommandProcessor, Facts, Node, ProcessorContext, Shared};
 use synod_gateway::redis::subscribers::Position;
 
 impl Node for Store {
@@ -39,7 +39,7 @@ impl Node for Store {
 pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
     let mut store = Store::of_version(version);
     let mut shared = Shared::default();
-    let mut session = Session::new(1, "client".into(), Time::ZERO);
+    let mut session = CommandProcessor::new(1, "client".into(), Time::ZERO);
     let (mut unread, mut out) = (BytesMut::new(), Vec::new());
     for piece in input.chunks(piece.max(1)) {
         unread.extend_from_slice(piece);
@@ -50,7 +50,7 @@ pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
                 Ask::Peers(_) => None,
             });
             let is_noticed = !shared.advance(&store.log.state, || store.log.view()).is_empty();
-            let mut context = Context {
+            let mut context = ProcessorContext {
                 now: Time::ZERO,
                 node: &store,
                 identity: &mut Identity::Nobody,

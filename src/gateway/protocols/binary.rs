@@ -17,7 +17,7 @@ use crate::limits::{
 };
 use crate::port::Port;
 use crate::reply_size::{AnswerSize, answer_bytes, answer_size};
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
@@ -48,7 +48,7 @@ struct BinarySession {
 }
 
 /// The session of a client that has sent this HELLO.
-pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
+pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSession> {
     if let HelloKind::Client { secret: Some(secret) } = &hello.kind {
         client.identity = Identity::Secret(SecretHash::of(secret));
     }
@@ -75,7 +75,7 @@ pub(crate) fn send(context: &mut Context<'_>, request_id: u64, frame: &Frame) {
     context.client.buffers.output.push_frame(frame, request_id);
 }
 
-impl Session for BinarySession {
+impl ProtocolSession for BinarySession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if self.unwanted_bytes > 0 {
             let input = &mut context.client.buffers.input;

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::first_line::{self, Foreign};
 use crate::host::Node;
 use crate::port::Port;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use bytes::Bytes;
 use synod_proto::wire::message::ErrorCode;
 
@@ -20,7 +20,7 @@ use synod_proto::wire::message::ErrorCode;
 #[derive(Debug, Default)]
 pub(super) struct FirstLine(LineReader);
 
-impl Session for FirstLine {
+impl ProtocolSession for FirstLine {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         let bytes_max = debug::line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;

@@ -1,4 +1,4 @@
-//! The client protocols. Each is a module that implements [`Session`], and a few lines in this file.
+//! The client protocols. Each is a module that implements [`ProtocolSession`], and a few lines in this file.
 //!
 //! * [`binary`]: frames, as in `protocol.md`. [`api`]: the JSON API.
 //!   [`http`]: probes, metrics and the web UI. [`debug`]: lines of text.
@@ -24,7 +24,7 @@ use crate::host::Node;
 use crate::limits::{DEBUG_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
 use crate::port::Port;
 use crate::redis::connection::{self, RedisSession, SentinelSession};
-use crate::session::Session;
+use crate::session::ProtocolSession;
 use crate::shared::Shared;
 use std::net::SocketAddr;
 use synod_engine::machine::Machine;
@@ -54,8 +54,13 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
 }
 
 /// The session for a new connection, for which there is [`room`], and the port whose limit it counts towards.
-pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Time) -> (Port, Box<dyn Session>) {
-    let session: Box<dyn Session> = match port {
+pub(crate) fn open(
+    shared: &mut Shared,
+    port: Port,
+    client: &mut Client,
+    now: Time,
+) -> (Port, Box<dyn ProtocolSession>) {
+    let session: Box<dyn ProtocolSession> = match port {
         Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),

@@ -8,7 +8,7 @@ use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::{Action, Node};
 use crate::limits::{NODE_COMMANDS_MAX, NODE_COMMANDS_PER_TURN};
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ struct RemoteCommand {
 }
 
 /// The session for a command, whose line is its input. `None`: there are too many, and the requester was told so.
-pub(crate) fn open_command(shared: &mut Shared, requester: Requester) -> Option<Box<dyn Session>> {
+pub(crate) fn open_command(shared: &mut Shared, requester: Requester) -> Option<Box<dyn ProtocolSession>> {
     let queries = &mut shared.queries;
     queries.commands_in_turn += 1;
     if queries.commands_in_turn > NODE_COMMANDS_PER_TURN || queries.commands_running >= NODE_COMMANDS_MAX {
@@ -72,7 +72,7 @@ impl RemoteCommand {
     }
 }
 
-impl Session for RemoteCommand {
+impl ProtocolSession for RemoteCommand {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         let line = std::mem::take(&mut context.client.buffers.input);
         self.interpreter.execute(context, node, &line);

@@ -11,13 +11,13 @@ use crate::kept_replies::Occasion;
 use crate::limits::{
     FRAME_TIMEOUT, REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX,
 };
-use crate::local_client::{LocalClient, Next, Task};
+use crate::local_client::{LocalClient, LocalStep, Task};
 use crate::redis::count_exchange::{Exchange, Link, Peers};
 use crate::redis::questions::{self, Question};
 use crate::redis::sentinel::{Sentinel, Switch, View};
-use crate::redis::session::{self, Ask, ClientInfo, Facts};
+use crate::redis::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext};
 use crate::redis::subscribers::Position;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ use synod_proto::wire::{Frame, Reply, Request};
 /// A connection of the Redis port.
 #[derive(Debug)]
 pub(crate) struct RedisSession {
-    commands: session::Session,
+    commands: CommandProcessor,
     cluster: LocalClient,
     /// When input last arrived, or a wait ended.
     active_at: Time,
@@ -51,7 +51,7 @@ impl RedisSession {
     pub(crate) fn new(shared: &mut Shared, client: &mut Client, now: Time) -> RedisSession {
         client.buffers.keep_input();
         shared.redis.shared.counts.connections += 1;
-        let mut commands = session::Session::new(client.id, client.address(), now);
+        let mut commands = CommandProcessor::new(client.id, client.address(), now);
         (commands.local_address, commands.node) = (client.local, shared.config.node.0);
         let (cluster, waited) = (LocalClient::default(), Duration::ZERO);
         RedisSession { commands, cluster, active_at: now, waited, reserved_bytes: None }
@@ -84,11 +84,11 @@ impl RedisSession {
     }
 
     /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
-    fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
+    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) -> Option<Ask> {
         match next {
-            Next::Ask(id, request) => self.admit(context, id, request),
-            Next::Wait => {}
-            Next::End(outcome) => {
+            LocalStep::Ask(id, request) => self.admit(context, id, request),
+            LocalStep::Wait => {}
+            LocalStep::End(outcome) => {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
                 return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
@@ -154,7 +154,7 @@ impl RedisSession {
     }
 }
 
-impl Session for RedisSession {
+impl ProtocolSession for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         self.active_at = context.now;
         if self.commands.is_waiting() {
@@ -282,7 +282,7 @@ impl SentinelSession {
     }
 }
 
-impl Session for SentinelSession {
+impl ProtocolSession for SentinelSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if prepare(self.0.session(), context, node) {
             run(context, |input, view, inner| self.0.receive(input, view, inner));
@@ -356,7 +356,7 @@ fn refusal(detail: &str) -> Bytes {
 }
 
 /// Returns whether there are commands to run, and the client may run any.
-fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'_>) -> bool {
+fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
     if let Err(why) = context.check_channel() {
         context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
@@ -412,7 +412,7 @@ pub(crate) fn send_counts(shared: &mut Shared) {
     }
 }
 
-fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
+fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
     let buffers = &mut context.client.buffers;
     let missing = commands.missing(buffers.input.len());
     buffers.settle(context.now, missing);
@@ -420,12 +420,12 @@ fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
 }
 
 /// Runs one step of the Redis protocol, and passes on its replies and denials.
-fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut session::Context<'_>) -> T) -> T {
+fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut ProcessorContext<'_>) -> T) -> T {
     let unix_us = context.unix_us();
     let Context { now, client, shared, others, .. } = context;
     let port = &mut shared.redis;
     let mut out = std::mem::take(&mut port.out);
-    let mut inner = session::Context {
+    let mut inner = ProcessorContext {
         now: *now,
         node: &NodeView {
             now: *now,

@@ -51,10 +51,10 @@ use crate::limits::{
     ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_OUTPUT_LOW_BYTES,
     HTTP_TIMEOUT, SMALL_ANSWER_BYTES,
 };
-use crate::local_client::{ClusterView, LocalClient, Next, Task};
+use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
 use crate::port::Port;
 use crate::reply_size::answer_size;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use body::Body;
 use bytes::{Buf, Bytes};
@@ -130,7 +130,7 @@ struct Running {
     reply_bytes: usize,
 }
 
-impl Session for ApiSession {
+impl ProtocolSession for ApiSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle => self.read_head(context, node),
@@ -248,7 +248,7 @@ pub(super) fn open(
     client: &mut Client,
     is_on_debug_port: bool,
     now: Time,
-) -> (Port, Box<dyn Session>) {
+) -> (Port, Box<dyn ProtocolSession>) {
     let is_surplus = shared.connections(Port::Api).len() >= shared.config.max_connections;
     shared.monitor.metrics.refused += u64::from(is_surplus);
     client.buffers.keep_input();
@@ -458,20 +458,22 @@ impl ApiSession {
     }
 
     /// Does what the local client asks for.
-    fn follow(&mut self, context: &mut Context<'_>, next: Next) {
+    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
         match (next, &mut self.phase) {
-            (Next::Ask(id, mut request), Phase::Running(running)) => {
+            (LocalStep::Ask(id, mut request), Phase::Running(running)) => {
                 if let Some(name) = running.name.filter(|_| running.is_write) {
                     name.apply(&mut request);
                 }
                 context.admit(id, request, Cost::reserving(running.reply_bytes));
             }
-            (Next::End(outcome), Phase::Running(_)) => {
+            (LocalStep::End(outcome), Phase::Running(_)) => {
                 context.release(self.cluster.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
-            (Next::Ask(id, request), Phase::Watching(_)) => context.admit(id, request, Cost::reserving(PAGE_BYTES_MAX)),
-            (Next::End(outcome), Phase::Watching(stream)) => {
+            (LocalStep::Ask(id, request), Phase::Watching(_)) => {
+                context.admit(id, request, Cost::reserving(PAGE_BYTES_MAX))
+            }
+            (LocalStep::End(outcome), Phase::Watching(stream)) => {
                 stream.on_reply(context, outcome);
                 self.continue_stream(context);
             }

@@ -12,7 +12,7 @@ use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::kept_replies::Occasion;
 use crate::limits::ANSWER_HEAD_BYTES;
-use crate::local_client::{ClusterView, LocalClient, Next, Task};
+use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
 use crate::monitor::event_log::Position;
 use crate::reply_size::answer_size;
 use serde_json::{Value, json};
@@ -277,15 +277,15 @@ impl Interpreter {
         self.go_on(context, next);
     }
 
-    fn go_on(&mut self, context: &mut Context<'_>, next: Next) {
+    fn go_on(&mut self, context: &mut Context<'_>, next: LocalStep) {
         match next {
-            Next::Ask(id, request) => {
+            LocalStep::Ask(id, request) => {
                 let bytes = answer_size(&request.op).bytes_max();
                 let factor = if bytes > ANSWER_HEAD_BYTES { TEXT_FACTOR } else { 1 };
                 context.admit(id, request, Cost::reserving(factor * bytes));
             }
-            Next::Wait => {}
-            Next::End(outcome) => {
+            LocalStep::Wait => {}
+            LocalStep::End(outcome) => {
                 context.release(self.data.release(Occasion::Answered));
                 self.show_outcome(outcome);
             }

@@ -27,7 +27,7 @@ use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::DEBUG_LINES_PER_TURN;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl DebugSession {
     }
 }
 
-impl Session for DebugSession {
+impl ProtocolSession for DebugSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         let bytes_max = line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;

@@ -21,7 +21,7 @@ use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::readiness::Readiness;
 use crate::page;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
 use date::DateHeader;
@@ -49,7 +49,7 @@ pub(super) struct HttpSession {
     waiting: Option<HttpRequest>,
 }
 
-impl Session for HttpSession {
+impl ProtocolSession for HttpSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if self.waiting.is_some() {
             context.client.buffers.discard_input();

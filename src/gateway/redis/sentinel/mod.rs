@@ -17,7 +17,7 @@ pub use view::{Place, View};
 use super::error::Error;
 use super::glob;
 use super::resp::{Protocol, Reply};
-use super::session::{Context, Session};
+use super::session::{CommandProcessor, ProcessorContext};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use synod_paxos::time::Time;
@@ -33,7 +33,7 @@ const CHANNEL_BYTES_MAX: usize = 256;
 /// One connection.
 #[derive(Debug)]
 pub struct Sentinel {
-    session: Session,
+    session: CommandProcessor,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
 }
@@ -41,7 +41,7 @@ pub struct Sentinel {
 impl Sentinel {
     /// A new connection, with its number and the address of the client.
     pub fn new(id: u64, address: String, now: Time) -> Sentinel {
-        let mut session = Session::new(id, address, now);
+        let mut session = CommandProcessor::new(id, address, now);
         session.is_sentinel = true;
         Sentinel { session, channels: BTreeSet::new(), patterns: BTreeSet::new() }
     }
@@ -53,12 +53,12 @@ impl Sentinel {
     }
 
     /// The settings of the connection.
-    pub fn session(&self) -> &Session {
+    pub fn session(&self) -> &CommandProcessor {
         &self.session
     }
 
     /// Answers all whole requests in the input.
-    pub fn receive(&mut self, input: &mut BytesMut, view: &View, context: &mut Context<'_>) {
+    pub fn receive(&mut self, input: &mut BytesMut, view: &View, context: &mut ProcessorContext<'_>) {
         while let Some(words) = self.session.next_words(input, context) {
             self.run(&words, view, context);
         }
@@ -83,7 +83,7 @@ impl Sentinel {
         out
     }
 
-    fn run(&mut self, words: &[Bytes], view: &View, context: &mut Context<'_>) {
+    fn run(&mut self, words: &[Bytes], view: &View, context: &mut ProcessorContext<'_>) {
         let name = words[0].to_ascii_lowercase();
         let is_limited = self.subscriptions() > 0 && self.session.protocol() == Protocol::Resp2;
         match &name[..] {
@@ -139,7 +139,7 @@ impl Sentinel {
     }
 
     /// Each channel has a reply of its own, with the number of subscriptions after it.
-    fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut Context<'_>) {
+    fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut ProcessorContext<'_>) {
         let (is_pattern, is_new) = (command.starts_with(b"p"), !command.ends_with(b"unsubscribe"));
         let all: Vec<Bytes> = match is_pattern {
             true => self.patterns.iter().cloned().collect(),

@@ -31,7 +31,7 @@ impl Node for TestNode {
 
 fn talk_as(node: &TestNode, sentinel: &mut Sentinel, view: &View, lines: &str) -> String {
     let (mut identity, mut shared, mut out) = (Identity::Nobody, Default::default(), Vec::new());
-    let mut context = Context {
+    let mut context = ProcessorContext {
         now: Time::ZERO,
         node,
         identity: &mut identity,

@@ -1,7 +1,7 @@
 //! What the node answers without the cluster, so also without a leader.
 
 use super::rights::DEFAULT_USER;
-use super::{Context, Session, info, peers, scripts};
+use super::{CommandProcessor, ProcessorContext, info, peers, scripts};
 use crate::access::{Identity, SecretHash, Users};
 use crate::redis::command::table::ENCODING_SETTINGS;
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode, catalog};
@@ -37,12 +37,12 @@ pub(super) fn is_immediate(command: &Command) -> bool {
     )
 }
 
-pub(super) fn notifications(context: &Context<'_>) -> Flags {
+pub(super) fn notifications(context: &ProcessorContext<'_>) -> Flags {
     context.shared.subscribers.flags.unwrap_or(Flags::DEFAULT)
 }
 
-impl Session {
-    pub(super) fn answer(&mut self, command: ConnectionCommand, context: &mut Context<'_>) -> Reply {
+impl CommandProcessor {
+    pub(super) fn answer(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) -> Reply {
         match command {
             ConnectionCommand::Hello { protocol, login, name } => self.hello(protocol, login, name, context),
             ConnectionCommand::Auth(login) => self.log_in(&login, context).map_or_else(Reply::Error, |()| OK),
@@ -151,7 +151,7 @@ impl Session {
         protocol: Option<Protocol>,
         login: Option<Login>,
         name: Option<Bytes>,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Reply {
         if let Some(login) = &login
             && let Err(error) = self.log_in(login, context)
@@ -184,7 +184,7 @@ impl Session {
     }
 
     /// Without users, only the default user exists, and it needs no password.
-    fn log_in(&mut self, login: &Login, context: &mut Context<'_>) -> Result<(), Error> {
+    fn log_in(&mut self, login: &Login, context: &mut ProcessorContext<'_>) -> Result<(), Error> {
         let wrong = || Error::new("WRONGPASS invalid username-password pair or user is disabled.");
         match (context.node.users(), &login.user) {
             (Some(users), _) => {
@@ -216,7 +216,7 @@ impl Session {
 }
 
 /// Whether HELLO would accept a client that gives this login.
-pub(super) fn is_accepted(login: Option<&Login>, context: &Context<'_>) -> bool {
+pub(super) fn is_accepted(login: Option<&Login>, context: &ProcessorContext<'_>) -> bool {
     match (login, context.node.users()) {
         (None, _) => !context.needs_login(),
         (Some(login), Some(users)) => identity(users, login).is_some(),
@@ -244,7 +244,7 @@ fn help(container: &str) -> Reply {
     Reply::Array(lines.into_iter().map(Reply::Line).collect())
 }
 
-fn settings(patterns: &[Bytes], context: &Context<'_>) -> Reply {
+fn settings(patterns: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
     let is_wanted = |name: &str| {
         let matches = |pattern: &Bytes| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes());
         patterns.iter().any(matches)

@@ -8,7 +8,7 @@
 //! Not here: when an attempt is worth making (`redis::waiters`).
 
 use super::data::Pending;
-use super::{Ask, Context, Session, Work};
+use super::{Ask, CommandProcessor, ProcessorContext, Work};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
 use crate::redis::run::{CommandRef, RedisCommand, Route};
@@ -76,7 +76,7 @@ impl Blocked {
     }
 }
 
-impl Session {
+impl CommandProcessor {
     /// Whether the connection has a blocked command.
     pub fn is_blocked(&self) -> bool {
         self.blocked.is_some()
@@ -92,7 +92,7 @@ impl Session {
         self.has_waited() && matches!(self.work, Work::Nothing)
     }
 
-    /// When [`Session::on_timeout`] is due.
+    /// When [`CommandProcessor::on_timeout`] is due.
     pub fn timeout(&self) -> Option<Time> {
         self.blocked.as_ref().filter(|blocked| blocked.phase == Phase::Waiting)?.until
     }
@@ -111,14 +111,14 @@ impl Session {
     }
 
     /// The time of the blocked command is over.
-    pub fn on_timeout(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    pub fn on_timeout(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let blocked = self.blocked.as_mut().filter(|blocked| blocked.phase == Phase::Waiting)?;
         blocked.phase = Phase::Ending;
         context.shared.waiters.remove(blocked.ticket);
         Some(self.catch_up(context))
     }
 
-    pub(super) fn block(&mut self, command: RedisCommand, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn block(&mut self, command: RedisCommand, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
         // The `$` of XREAD means the last entry now, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
@@ -140,7 +140,7 @@ impl Session {
         None
     }
 
-    fn request_trial(&self, trial: Trial, context: &mut Context<'_>) {
+    fn request_trial(&self, trial: Trial, context: &mut ProcessorContext<'_>) {
         let Some(Blocked { command: RedisCommand { spec, words, .. }, ticket, since, .. }) = self.blocked.as_deref()
         else {
             return;
@@ -171,7 +171,7 @@ impl Session {
         context.shared.waiters.wait(*ticket, self.id, command, trial);
     }
 
-    fn attempt(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    fn attempt(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let blocked = self.blocked.as_mut()?;
         (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
         if let Some(tracking) = self.tracking.as_mut().filter(|_| !blocked.command.spec.is_write()) {
@@ -182,7 +182,7 @@ impl Session {
         self.begin_batch(context)
     }
 
-    pub(super) fn on_verdict(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn on_verdict(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let verdict = context.shared.waiters.take_verdict(self.id)?;
         let blocked = self.blocked.as_mut()?;
         match (verdict, blocked.phase) {
@@ -194,7 +194,7 @@ impl Session {
     }
 
     /// An attempt has found nothing. `words` are those for the next one.
-    pub(super) fn wait_again(&mut self, words: Vec<Bytes>, context: &mut Context<'_>) {
+    pub(super) fn wait_again(&mut self, words: Vec<Bytes>, context: &mut ProcessorContext<'_>) {
         let Some(blocked) = &mut self.blocked else { return };
         let is_over = blocked.until.is_some_and(|until| until <= context.now);
         if let Some(reply) = blocked.unblocked.take().or(is_over.then_some(Reply::NullArray)) {
@@ -207,7 +207,7 @@ impl Session {
 
     /// An attempt has found an element, but no memory for its reply. Returns `false` if no command is blocked, or its time is
     /// over: it must not say that there was no element.
-    pub(super) fn wait_for_space(&mut self, context: &mut Context<'_>) -> bool {
+    pub(super) fn wait_for_space(&mut self, context: &mut ProcessorContext<'_>) -> bool {
         let blocked = self.blocked.as_ref().filter(|blocked| blocked.until.is_none_or(|until| context.now < until));
         let Some(words) = blocked.map(|blocked| blocked.command.words.clone()) else { return false };
         self.wait_again(words, context);
@@ -215,7 +215,7 @@ impl Session {
     }
 
     /// The cluster had this revision after the timeout.
-    pub(super) fn try_last_time(&mut self, revision: u64, context: &mut Context<'_>) {
+    pub(super) fn try_last_time(&mut self, revision: u64, context: &mut ProcessorContext<'_>) {
         match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {
             Some(reply) => self.give_up(&reply, context),
             None => self.request_trial(Trial::Last(revision), context),
@@ -223,7 +223,7 @@ impl Session {
     }
 
     /// CLIENT UNBLOCK.
-    pub(super) fn unblock(&mut self, error: Option<Error>, context: &mut Context<'_>) {
+    pub(super) fn unblock(&mut self, error: Option<Error>, context: &mut ProcessorContext<'_>) {
         let reply = error.map_or(Reply::NullArray, Reply::Error);
         match (&mut self.blocked, &self.work) {
             (None, _) => {}
@@ -232,7 +232,7 @@ impl Session {
         }
     }
 
-    fn give_up(&mut self, reply: &Reply, context: &mut Context<'_>) {
+    fn give_up(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
         self.end_block(context.shared);
         self.write(reply, context);
     }

@@ -3,7 +3,7 @@
 //! They reach all nodes, except for a CLIENT KILL without ID or ADDR. The Sentinel port asks no other node.
 
 use super::transaction::Transaction;
-use super::{ClientInfo, Context, Session};
+use super::{ClientInfo, CommandProcessor, ProcessorContext};
 use crate::redis::clients::{Action, ClientQuestion, IDS_PER_NODE, MORE, field};
 use crate::redis::command::{ConnectionCommand, KillFilter};
 use crate::redis::error::Error;
@@ -16,7 +16,7 @@ use synod_redis::subscribers::Kind;
 /// Longer filters of CLIENT KILL would not fit into a question. No connection has such long fields.
 const FILTER_BYTES_MAX: usize = 1024;
 
-impl Session {
+impl CommandProcessor {
     /// The id that clients see.
     pub(super) fn client_id(&self) -> u64 {
         self.id_of(self.id)
@@ -32,7 +32,7 @@ impl Session {
     }
 
     /// The connections of this node that the user may see.
-    fn visible_clients(&self, context: &Context<'_>) -> Vec<ClientInfo> {
+    fn visible_clients(&self, context: &ProcessorContext<'_>) -> Vec<ClientInfo> {
         let mut clients = context.node.other_connections();
         clients.retain(|client| context.is_admin() || client.user == context.user());
         clients.push(self.client_info(context.now, context.user()));
@@ -40,12 +40,16 @@ impl Session {
     }
 
     /// The connection with this id, if it is open at this node and the user may see it.
-    pub(super) fn connection_of(&self, id: u64, context: &Context<'_>) -> Option<u64> {
+    pub(super) fn connection_of(&self, id: u64, context: &ProcessorContext<'_>) -> Option<u64> {
         self.visible_clients(context).iter().find(|other| other.id == id).map(|other| other.connection)
     }
 
     /// The next question of a command, if it concerns the clients of other nodes.
-    pub(super) fn client_question(&self, command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
+    pub(super) fn client_question(
+        &self,
+        command: &ConnectionCommand,
+        context: &ProcessorContext<'_>,
+    ) -> Option<Question> {
         match command {
             ConnectionCommand::ClientList { ids, .. } => self.list_questions(ids.as_deref(), context).pop(),
             ConnectionCommand::ClientKill(filter) => self.kill_question(filter, context),
@@ -54,13 +58,13 @@ impl Session {
         }
     }
 
-    fn question(&self, action: Action, context: &Context<'_>) -> Option<Question> {
+    fn question(&self, action: Action, context: &ProcessorContext<'_>) -> Option<Question> {
         let user = (!context.is_admin()).then(|| context.user().to_string());
         (!self.is_sentinel).then_some(Question::Clients(ClientQuestion { user, action }))
     }
 
     /// One question for each page, as far as the answers show that there are more.
-    fn list_questions(&self, ids: Option<&[u64]>, context: &Context<'_>) -> Vec<Question> {
+    fn list_questions(&self, ids: Option<&[u64]>, context: &ProcessorContext<'_>) -> Vec<Question> {
         let (mut questions, mut after) = (Vec::new(), Vec::new());
         let mut has_more = ids.is_none_or(|ids| ids.iter().any(|id| self.is_of_other_node(*id)));
         while let Some(question) = self.question(Action::List(after.clone()), context).filter(|_| has_more) {
@@ -76,7 +80,7 @@ impl Session {
         questions
     }
 
-    fn kill_question(&self, filter: &KillFilter, context: &Context<'_>) -> Option<Question> {
+    fn kill_question(&self, filter: &KillFilter, context: &ProcessorContext<'_>) -> Option<Question> {
         let may_be_elsewhere = |field: &String| match field.split_once('=') {
             Some(("id", id)) => id.parse().is_ok_and(|id| self.is_of_other_node(id)),
             Some(("addr", address)) => self.visible_clients(context).iter().all(|client| client.address != address),
@@ -87,12 +91,12 @@ impl Session {
             .filter(|_| fits && filter.fields.iter().any(may_be_elsewhere))
     }
 
-    fn unblock_question(&self, id: u64, is_error: bool, context: &Context<'_>) -> Option<Question> {
+    fn unblock_question(&self, id: u64, is_error: bool, context: &ProcessorContext<'_>) -> Option<Question> {
         self.question(Action::Unblock { id, is_error }, context).filter(|_| self.is_of_other_node(id))
     }
 
     /// How many connections the peers have closed or unblocked. Once one has found the client, silent ones do not matter.
-    fn count_at_peers(&mut self, question: &Question, context: &Context<'_>) -> Result<usize, Error> {
+    fn count_at_peers(&mut self, question: &Question, context: &ProcessorContext<'_>) -> Result<usize, Error> {
         match texts(self.learned_answers(question)).filter_map(|count| count.parse::<u32>().ok()).max() {
             Some(count @ 1..) => Ok(count as usize),
             _ => self.answers_to(question, context).map(|_| 0),
@@ -103,7 +107,7 @@ impl Session {
         &mut self,
         ids: Option<&[u64]>,
         flag: Option<&str>,
-        context: &Context<'_>,
+        context: &ProcessorContext<'_>,
     ) -> Result<Reply, Error> {
         let mut lines: Vec<String> = self.visible_clients(context).into_iter().map(|client| client.line).collect();
         for question in self.list_questions(ids, context) {
@@ -119,7 +123,11 @@ impl Session {
         Ok(Reply::Text(lines.into_iter().filter(is_wanted).map(|line| line + "\n").collect()))
     }
 
-    pub(super) fn kill_clients(&mut self, filter: &KillFilter, context: &mut Context<'_>) -> Result<Reply, Error> {
+    pub(super) fn kill_clients(
+        &mut self,
+        filter: &KillFilter,
+        context: &mut ProcessorContext<'_>,
+    ) -> Result<Reply, Error> {
         let mut count = match self.kill_question(filter, context) {
             Some(question) => self.count_at_peers(&question, context)?,
             None => 0,
@@ -143,7 +151,7 @@ impl Session {
         &mut self,
         id: u64,
         is_error: bool,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Result<Reply, Error> {
         if let Some(question) = self.unblock_question(id, is_error, context) {
             return self.count_at_peers(&question, context).map(Reply::count);
@@ -184,7 +192,7 @@ impl Session {
         let redirect = tracking.map_or(-1, |tracking| tracking.redirect_id() as i64);
         let [channels, patterns, shards] =
             [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.subscriptions.count(kind));
-        let (Session { address, db, .. }, id, (command, active)) = (self, self.client_id(), self.last);
+        let (CommandProcessor { address, db, .. }, id, (command, active)) = (self, self.client_id(), self.last);
         let local = self.local_address.map(|local| local.to_string()).unwrap_or_default();
         format!(
             "id={id} addr={address} laddr={local} name={name} age={} idle={} flags={flags} db={db} sub={channels} \

@@ -77,7 +77,7 @@ pub struct Facts {
 }
 
 /// Everything around one step of a session.
-pub struct Context<'a> {
+pub struct ProcessorContext<'a> {
     /// The current time.
     pub now: Time,
     /// The node.
@@ -94,7 +94,7 @@ pub struct Context<'a> {
     pub out: &'a mut Vec<u8>,
 }
 
-impl Context<'_> {
+impl ProcessorContext<'_> {
     /// The time without announced pauses.
     pub(super) fn service_time(&self) -> Time {
         self.now - self.node.paused()

@@ -2,7 +2,9 @@
 
 use super::observed::Observed;
 use super::transaction::Slot;
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT_MAX, Work, blocking, overload, scripts};
+use super::{
+    Ask, CommandProcessor, OUTPUT_BYTES_MAX, ProcessorContext, TIMEOUT_MAX, Work, blocking, overload, scripts,
+};
 use crate::redis::channels::Topic;
 use crate::redis::command::ConnectionCommand;
 use crate::redis::error::{self, Error};
@@ -56,7 +58,7 @@ pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
 }
 
 /// The reply to PUBLISH in place of the leader's, if an older build may have counted only its own subscribers.
-pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &Context<'_>) -> Option<Reply> {
+pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &ProcessorContext<'_>) -> Option<Reply> {
     let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
     let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
     Some(Reply::count(at_leader.max(exchange.totals.receivers(channel.kind, &channel.name))))
@@ -68,7 +70,7 @@ pub(super) fn runs_alone(command: &CommandRef<'_>) -> bool {
     command.route == Route::Paged || blocking::may_block(command) || Split::may_concern(command)
 }
 
-impl Session {
+impl CommandProcessor {
     /// The memory that the current request must reserve for its reply, bytes. Only programs that may write need any.
     pub(crate) fn reply_bytes_max(&self) -> usize {
         self.batch.reply_bytes_max().unwrap_or(0)
@@ -84,7 +86,7 @@ impl Session {
     }
 
     #[inline]
-    pub(super) fn run_data(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn run_data(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         if command.route != Route::Script {
             return self.run_resolved(command, context);
         }
@@ -93,7 +95,7 @@ impl Session {
     }
 
     #[inline]
-    fn run_resolved(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
+    fn run_resolved(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         if self.transaction.is_some() {
             self.queue_data(command, context);
             return None;
@@ -110,7 +112,7 @@ impl Session {
     }
 
     #[cold]
-    fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> Option<Ask> {
+    fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let (kept, has_programs) = (command.keep(), context.node.has_programs());
         if command.route == Route::Blocking {
             return self.block(kept, context);
@@ -131,7 +133,7 @@ impl Session {
         self.begin_batch(context)
     }
 
-    pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn begin_batch(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let watched = (!self.watches_by_revision(context)).then(|| self.watched.clone());
         self.batch.prepare(self.protocol, context.grants(), watched);
         self.batch.set_spare_bytes(context.spare_reply_bytes());
@@ -140,7 +142,7 @@ impl Session {
         self.go_on(next, context)
     }
 
-    pub(super) fn on_batch(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn on_batch(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         if let Some(blocked) = &mut self.blocked {
             blocked.note_revision(&outcome);
         }
@@ -153,7 +155,7 @@ impl Session {
         self.go_on(next, context)
     }
 
-    fn go_on(&mut self, mut next: BatchStep, context: &mut Context<'_>) -> Option<Ask> {
+    fn go_on(&mut self, mut next: BatchStep, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());
             match next {
@@ -197,7 +199,7 @@ impl Session {
     }
 
     /// Ends all units with an error: the first `failed` ones with one, and the others with the other.
-    fn abandon_batch(&mut self, mut failed: usize, (error, rest): (Error, Error), context: &mut Context<'_>) {
+    fn abandon_batch(&mut self, mut failed: usize, (error, rest): (Error, Error), context: &mut ProcessorContext<'_>) {
         while let Some(pending) = self.pending.pop_front() {
             let reply = match pending {
                 Pending::Ready(reply) => reply,
@@ -217,7 +219,7 @@ impl Session {
 
     /// Writes the reply of the first unit, and those that have waited only for it.
     #[inline]
-    fn end_unit(&mut self, ended: EndedRef<'_>, context: &mut Context<'_>) {
+    fn end_unit(&mut self, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
         match self.pending.pop_front().expect("every unit has a reply that is due") {
             Pending::Command => self.write_ended(ended, context),
             pending => self.end_other_unit(pending, ended, context),
@@ -229,7 +231,7 @@ impl Session {
         }
     }
 
-    fn end_other_unit(&mut self, pending: Pending, ended: EndedRef<'_>, context: &mut Context<'_>) {
+    fn end_other_unit(&mut self, pending: Pending, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
         match (pending, ended) {
             (Pending::Split(mut split), ended) => match split.add(ended.keep()) {
                 Some(Ended::Reply(reply)) => self.write(&reply, context),
@@ -262,7 +264,7 @@ impl Session {
     }
 
     #[inline]
-    fn write_ended(&mut self, ended: EndedRef<'_>, context: &mut Context<'_>) {
+    fn write_ended(&mut self, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
         match ended {
             EndedRef::Reply(reply) => self.write(reply, context),
             EndedRef::Program(OutcomeRef::Reply(reply)) => self.write_encoded(reply, context),
@@ -274,7 +276,7 @@ impl Session {
         }
     }
 
-    pub(super) fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
+    pub(super) fn write_encoded(&mut self, reply: &[u8], context: &mut ProcessorContext<'_>) {
         if let Some(error) = reply.strip_prefix(b"-") {
             self.note_error(error, context);
             if let Some(why) = error.strip_prefix(b"NOPERM ") {
@@ -291,7 +293,7 @@ impl Session {
         &mut self,
         mut task: Box<Task>,
         outcome: Outcome,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Option<Ask> {
         let received =
             Failure::check(outcome).and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
@@ -312,7 +314,7 @@ impl Session {
     }
 
     /// Each request of a command on all keys has its own time.
-    fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut Context<'_>) -> Option<Ask> {
+    fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let Some(op) = task.next_op() else {
             let reply = task.into_reply(&mut context.shared.cursors);
             self.reply(&reply, context);

@@ -2,7 +2,7 @@
 //!
 //! As in the status, only admins see how much data there is.
 
-use super::{COUNTED_ERRORS, Context, Facts};
+use super::{COUNTED_ERRORS, Facts, ProcessorContext};
 use crate::redis::resp::Reply;
 use crate::redis::shared::Process;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use synod_redis::info::{self, chosen_sections};
 use synod_redis::subscribers::Kind;
 
 /// All sections, or those with these names.
-pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
+pub(super) fn reply(wanted: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
     let facts = &context.node.facts();
     let process = context.shared.process.map(|read| read());
     let sections = [
@@ -30,7 +30,7 @@ pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
     Reply::Text(chosen_sections(&sections, wanted))
 }
 
-fn server(facts: &Facts, process: Option<Process>, context: &Context<'_>) -> String {
+fn server(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
     let (seconds, unix_us) = (facts.uptime.as_secs(), context.node.unix_us());
     let process = process.map_or(String::new(), |process| format!("process_id:{}\n", process.id));
     format!(
@@ -44,7 +44,7 @@ fn server(facts: &Facts, process: Option<Process>, context: &Context<'_>) -> Str
     )
 }
 
-fn clients(facts: &Facts, context: &Context<'_>) -> String {
+fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
     let ((connected, limit), blocked) = (facts.clients, context.shared.blocked.len());
     let tracking = context.shared.tracking.len();
     format!(
@@ -53,7 +53,7 @@ fn clients(facts: &Facts, context: &Context<'_>) -> String {
     )
 }
 
-fn memory(facts: &Facts, process: Option<Process>, context: &Context<'_>) -> String {
+fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
     let ((used, peak), (scripts, script_bytes)) = (facts.memory_bytes, context.shared.scripts.usage());
     let private = [("used_memory", used), ("used_memory_peak", peak), ("used_memory_scripts", script_bytes as u64)];
     let resident = process.and_then(|process| Some(("used_memory_rss", process.resident_bytes?)));
@@ -105,7 +105,7 @@ fn persistence(facts: &Facts) -> String {
     format!("{loading}\n{}aof_enabled:1\n{}", zeros(&idle), zeros(&rewrites))
 }
 
-fn stats(facts: &Facts, context: &Context<'_>) -> String {
+fn stats(facts: &Facts, context: &ProcessorContext<'_>) -> String {
     let (counts, subscribers) = (&context.shared.counts, &context.shared.subscribers);
     let [keys, items, prefixes] = context.shared.trackers.sizes().map(|size| size as u64);
     let figures = [
@@ -134,12 +134,12 @@ fn stats(facts: &Facts, context: &Context<'_>) -> String {
         ])
 }
 
-fn errors(context: &Context<'_>) -> String {
+fn errors(context: &ProcessorContext<'_>) -> String {
     let counts = COUNTED_ERRORS.iter().zip(context.shared.counts.errors).filter(|(_, count)| *count > 0);
     counts.map(|(code, count)| format!("errorstat_{code}:count={count}\n")).collect()
 }
 
-fn keyspace(context: &Context<'_>) -> String {
+fn keyspace(context: &ProcessorContext<'_>) -> String {
     let counts = context.shared.key_counts.iter().enumerate();
     let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
     shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()

@@ -4,7 +4,7 @@
 //! owns its words only if it arrives in pieces, concerns the connection, or must wait.
 
 use super::transaction::Transaction;
-use super::{Ask, Context, Prepared, Session};
+use super::{Ask, CommandProcessor, Prepared, ProcessorContext};
 use crate::redis::command::table::{self, Spec};
 use crate::redis::command::{Command, ConnectionCommand};
 use crate::redis::error::{self, Error};
@@ -33,9 +33,9 @@ pub(super) enum OwnedItem {
     Other(Item<'static>),
 }
 
-impl Session {
+impl CommandProcessor {
     /// Runs commands from the input until one must wait, or the input has no whole one.
-    pub fn receive(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Ask> {
+    pub fn receive(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         self.reader.is_stranger = context.needs_login();
         self.is_upgraded = Capability::Redis72.is_in(context.node.version());
         let mut ask = None;
@@ -60,7 +60,7 @@ impl Session {
     }
 
     /// Takes the requests that have arrived whole, until one must wait. `None`: there is no such request.
-    fn take_whole(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Option<Ask>> {
+    fn take_whole(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Option<Ask>> {
         if input.is_empty() {
             return None;
         }
@@ -89,7 +89,7 @@ impl Session {
     }
 
     /// Reads any request, as far as it has arrived.
-    fn collect(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<OwnedItem> {
+    fn collect(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<OwnedItem> {
         if input.is_empty() {
             return None;
         }
@@ -110,7 +110,7 @@ impl Session {
         })
     }
 
-    fn parse(&mut self, words: Vec<Bytes>, context: &mut Context<'_>) -> OwnedItem {
+    fn parse(&mut self, words: Vec<Bytes>, context: &mut ProcessorContext<'_>) -> OwnedItem {
         let bytes = request_bytes(&words);
         let item = OwnedItem::of(words);
         self.on_request(item.name(), bytes, context);
@@ -119,7 +119,7 @@ impl Session {
 
     /// A request has been read.
     #[inline]
-    fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut Context<'_>) {
+    fn on_request(&mut self, name: &'static str, bytes: usize, context: &mut ProcessorContext<'_>) {
         context.shared.counts.commands += 1;
         (self.prepared, self.request_bytes) = (Prepared::default(), bytes);
         // CLIENT CACHING holds for one command or transaction.

@@ -1,6 +1,6 @@
 //! One connection: from its bytes to requests to the cluster, and from their outcomes to replies.
 //!
-//! The owner passes the input to [`Session::receive`], and the outcome of each request to [`Session::on_outcome`]. One
+//! The owner passes the input to [`CommandProcessor::receive`], and the outcome of each request to [`CommandProcessor::on_outcome`]. One
 //! request is in flight at a time, so commands run in the order in which they were sent. Consecutive data commands and
 //! transactions run together as one batch.
 //!
@@ -37,7 +37,7 @@ mod upgrade;
 
 pub use super::clients::ClientInfo;
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
-pub use context::{Context, Facts, Node};
+pub use context::{Facts, Node, ProcessorContext};
 
 use super::channels::Topic;
 use super::command::table::LastRow;
@@ -78,20 +78,20 @@ pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// What a session needs in order to go on.
 #[derive(Debug, PartialEq)]
 pub enum Ask {
-    /// The outcome of a request, for [`Session::on_outcome`].
+    /// The outcome of a request, for [`CommandProcessor::on_outcome`].
     Cluster {
         /// What is asked.
         op: RequestOp,
         /// The time for it.
         timeout: Duration,
     },
-    /// The answers of the other members, for [`Session::on_answers`]. Only [`Session::receive`] asks for this.
+    /// The answers of the other members, for [`CommandProcessor::on_answers`]. Only [`CommandProcessor::receive`] asks for this.
     Peers(Question),
 }
 
 /// One connection.
 #[derive(Debug)]
-pub struct Session {
+pub struct CommandProcessor {
     /// Whether the commands of a Sentinel come here.
     pub(super) is_sentinel: bool,
     /// The node's end of the connection, for CLIENT LIST.
@@ -123,7 +123,7 @@ pub struct Session {
     has_failed_watch: bool,
     /// A WATCH has met a collection. So the cluster runs programs, even if this node has not applied the upgrade.
     has_met_collection: bool,
-    /// Whether the cluster has all commands, as of the last [`Session::receive`].
+    /// Whether the cluster has all commands, as of the last [`CommandProcessor::receive`].
     is_upgraded: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
@@ -165,10 +165,10 @@ enum Work {
     Pubsub(pubsub::Wait),
 }
 
-impl Session {
+impl CommandProcessor {
     /// A new connection, with its number and the address of the client.
-    pub fn new(id: u64, address: String, now: Time) -> Session {
-        Session {
+    pub fn new(id: u64, address: String, now: Time) -> CommandProcessor {
+        CommandProcessor {
             is_sentinel: false,
             local_address: None,
             node: 0,
@@ -260,7 +260,7 @@ impl Session {
             + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
     }
 
-    /// Ends every step that may change [`Session::command_bytes`], or finish the request for which the peers were asked.
+    /// Ends every step that may change [`CommandProcessor::command_bytes`], or finish the request for which the peers were asked.
     fn count_commands(&mut self, shared: &mut Shared) {
         self.prepared.learned.take_if(|_| self.ahead.is_none() && self.batch.is_empty());
         let bytes = self.command_bytes();
@@ -289,8 +289,8 @@ impl Session {
     }
 
     /// Handles the outcome of the last request. Returns the next one, if it follows from that. If not, the session goes on
-    /// with [`Session::receive`].
-    pub fn on_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
+    /// with [`CommandProcessor::receive`].
+    pub fn on_outcome(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let ask = match std::mem::take(&mut self.work) {
             Work::Batch => self.on_batch(outcome, context),
             Work::Watch(watching) => self.on_watched(watching, outcome, context),
@@ -310,7 +310,7 @@ impl Session {
     }
 
     /// Handles the answers of the peers that could be reached. `None`: the node has too many open questions.
-    pub fn on_answers(&mut self, answers: Option<&[Bytes]>, context: &mut Context<'_>) {
+    pub fn on_answers(&mut self, answers: Option<&[Bytes]>, context: &mut ProcessorContext<'_>) {
         let Work::Peers(question) = std::mem::take(&mut self.work) else {
             return;
         };
@@ -323,7 +323,7 @@ impl Session {
     }
 
     /// Handles what [`Shared::advance`] has found for this connection.
-    pub fn on_notice(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    pub fn on_notice(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let ask = self.on_verdict(context);
         for signal in context.shared.signals.remove(&self.id).unwrap_or_default() {
             match signal {
@@ -353,7 +353,7 @@ impl Session {
 
     /// Runs a request, or keeps it for later if the batch or its own preparation must end first.
     #[inline]
-    fn take(&mut self, item: Item<'_>, context: &mut Context<'_>) -> Option<Ask> {
+    fn take(&mut self, item: Item<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let preparation = self.preparation(&item, context);
         if !self.batch.is_empty() && (preparation.is_some() || !self.joins_batch(&item)) {
             self.ahead = Some(item.keep());
@@ -408,7 +408,7 @@ impl Session {
 
     /// What must be done before a request can run.
     #[inline]
-    fn preparation(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Work> {
+    fn preparation(&self, item: &Item<'_>, context: &mut ProcessorContext<'_>) -> Option<Work> {
         if self.must_catch_up(item, context) && self.prepared.cluster_position.is_none() {
             Some(Work::CatchUp)
         } else if item.is_plain_data() {
@@ -420,13 +420,13 @@ impl Session {
         }
     }
 
-    fn refuse(&mut self, name: &str, error: Error, context: &mut Context<'_>) {
+    fn refuse(&mut self, name: &str, error: Error, context: &mut ProcessorContext<'_>) {
         self.has_failed_watch |= name == "watch" && self.transaction.is_none();
         self.break_transaction();
         self.reply(&error.into(), context);
     }
 
-    fn run(&mut self, command: Command, context: &mut Context<'_>) -> Option<Ask> {
+    fn run(&mut self, command: Command, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let is_immediate = answers::is_immediate(&command);
         let command = match command {
             Command::Transaction(command) => return self.run_transaction(command, context),
@@ -458,12 +458,12 @@ impl Session {
 
     /// A read of no key finds the end of the log. This node has then applied it, unless it is so far behind that it has
     /// forwarded the read.
-    fn catch_up(&mut self, context: &Context<'_>) -> Ask {
+    fn catch_up(&mut self, context: &ProcessorContext<'_>) -> Ask {
         self.work = Work::CatchUp;
         Ask::Cluster { op: RequestOp::Query(Query::Keys(Vec::new())), timeout: context.shared.timeout() }
     }
 
-    fn on_caught_up(&mut self, outcome: Outcome, context: &mut Context<'_>) {
+    fn on_caught_up(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) {
         match Failure::check(outcome) {
             Ok(done) if self.blocked.is_some() => self.try_last_time(done.revision, context),
             Ok(Done { slot, revision, .. }) => self.prepared.cluster_position = Some(Position { slot, revision }),
@@ -487,14 +487,14 @@ impl Session {
     }
 
     /// Writes a reply after those that are still due.
-    pub(super) fn reply(&mut self, reply: &Reply, context: &mut Context<'_>) {
+    pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
         match self.pending.is_empty() {
             true => self.write(reply, context),
             false => self.pending.push_back(Pending::Ready(reply.clone())),
         }
     }
 
-    fn write(&mut self, reply: &Reply, context: &mut Context<'_>) {
+    fn write(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
         if let Reply::Error(error) = reply {
             self.note_error(error.0.as_bytes(), context);
         }
@@ -504,7 +504,7 @@ impl Session {
     }
 
     /// Counts an error reply, and reports it if it is that of a limit.
-    fn note_error(&mut self, error: &[u8], context: &mut Context<'_>) {
+    fn note_error(&mut self, error: &[u8], context: &mut ProcessorContext<'_>) {
         context.shared.counts.note_error(error);
         let unit = || self.batch.take_refused().unwrap_or_else(|| self.last.0.to_uppercase());
         let refusal = Refusal::of(error, unit, context.user());
@@ -520,7 +520,7 @@ impl Session {
         mode == ReplyMode::On
     }
 
-    fn set_reply_mode(&mut self, mode: ReplyMode, context: &mut Context<'_>) {
+    fn set_reply_mode(&mut self, mode: ReplyMode, context: &mut ProcessorContext<'_>) {
         match (self.reply_mode, mode) {
             (ReplyMode::Off, ReplyMode::Skip) => {}
             _ => self.reply_mode = mode,

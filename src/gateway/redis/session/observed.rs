@@ -8,7 +8,7 @@
 
 use super::data::{Pending, runs_alone};
 use super::transaction::Slot;
-use super::{Context, Session, blocking};
+use super::{CommandProcessor, ProcessorContext, blocking};
 use crate::redis::run::{CommandRef, Queued, RedisCommand, Route};
 use synod_proto::versions::Capability;
 use synod_redis::encoded::Strings;
@@ -22,10 +22,10 @@ pub(super) struct Observed {
     is_cached: bool,
 }
 
-impl Session {
+impl CommandProcessor {
     /// Tracks the keys of a command outside a transaction. Returns whether it has added it to the batch as an observed unit.
     #[cold]
-    pub(super) fn track_command(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) -> bool {
+    pub(super) fn track_command(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> bool {
         if blocking::may_block(command) {
             return false; // each attempt is tracked
         }
@@ -44,7 +44,7 @@ impl Session {
 
     /// Tracks the keys of a transaction. Returns whether it must be observed instead.
     #[cold]
-    pub(super) fn track_transaction(&mut self, commands: &[RedisCommand], context: &mut Context<'_>) -> bool {
+    pub(super) fn track_transaction(&mut self, commands: &[RedisCommand], context: &mut ProcessorContext<'_>) -> bool {
         let is_observed = commands.iter().any(|command| self.must_observe(command, context));
         if let Some(tracking) = self.tracking.as_mut().filter(|_| !is_observed) {
             tracking.on_transaction(commands, self.db, context);
@@ -52,7 +52,7 @@ impl Session {
         is_observed
     }
 
-    fn must_observe(&self, command: &RedisCommand, context: &Context<'_>) -> bool {
+    fn must_observe(&self, command: &RedisCommand, context: &ProcessorContext<'_>) -> bool {
         let Some(tracking) = self.tracking.as_ref().filter(|_| Capability::KeyReports.is_in(context.node.version()))
         else {
             return false;
@@ -78,7 +78,12 @@ impl Session {
 
     /// Tracks the reported keys, and writes the reply that the client expects.
     #[cold]
-    pub(super) fn end_observed(&mut self, observed: Observed, replies: Strings<'_>, context: &mut Context<'_>) {
+    pub(super) fn end_observed(
+        &mut self,
+        observed: Observed,
+        replies: Strings<'_>,
+        context: &mut ProcessorContext<'_>,
+    ) {
         let replies = Vec::from_iter(replies);
         let (replies, report) = match &replies[..] {
             [_, replies @ .., report] => (replies, *report),

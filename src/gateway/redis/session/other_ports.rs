@@ -1,7 +1,7 @@
 //! Connections of a port with commands of its own. It reads requests like the port for keys, and has the same commands
 //! on the connection itself.
 
-use super::{Context, Item, OwnedItem, Session};
+use super::{CommandProcessor, Item, OwnedItem, ProcessorContext};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::Request;
 use bytes::{Bytes, BytesMut};
@@ -9,12 +9,12 @@ use bytes::{Bytes, BytesMut};
 /// The commands on a connection.
 const OWN: [&str; 9] = ["auth", "client", "echo", "hello", "ping", "quit", "reset", "select", "time"];
 
-impl Session {
+impl CommandProcessor {
     /// The words of the next request. Input that is no request gets its error here.
     pub(in crate::redis) fn next_words(
         &mut self,
         input: &mut BytesMut,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Option<Vec<Bytes>> {
         self.reader.is_stranger = context.needs_login();
         while !self.has_ended {
@@ -31,7 +31,7 @@ impl Session {
     }
 
     /// Runs a command on the connection itself. Others are unknown.
-    pub(in crate::redis) fn run_own(&mut self, words: &[Bytes], context: &mut Context<'_>) {
+    pub(in crate::redis) fn run_own(&mut self, words: &[Bytes], context: &mut ProcessorContext<'_>) {
         let is_own = OWN.iter().any(|own| words[0].eq_ignore_ascii_case(own.as_bytes()));
         let item = match is_own {
             true => OwnedItem::of(words.to_vec()),

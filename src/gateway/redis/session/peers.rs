@@ -7,7 +7,7 @@
 //! Not here: the questions (`redis::questions`), and scripts that a node lacks (`scripts`).
 
 use super::pubsub::Wait;
-use super::{Context, Item, Session, Work, overload};
+use super::{CommandProcessor, Item, ProcessorContext, Work, overload};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::count_exchange::Verdict;
 use crate::redis::error::Error;
@@ -37,9 +37,9 @@ impl Learned {
     }
 }
 
-impl Session {
+impl CommandProcessor {
     /// What the next request still needs from the peers.
-    pub(super) fn peer_work(&self, item: &Item, context: &Context<'_>) -> Option<Work> {
+    pub(super) fn peer_work(&self, item: &Item, context: &ProcessorContext<'_>) -> Option<Work> {
         match (item, &self.transaction) {
             (Item::Command(_, Command::Connection(command)), None) if !self.is_sentinel => {
                 self.work_for(command, context)
@@ -54,7 +54,7 @@ impl Session {
         }
     }
 
-    fn work_for(&self, command: &ConnectionCommand, context: &Context<'_>) -> Option<Work> {
+    fn work_for(&self, command: &ConnectionCommand, context: &ProcessorContext<'_>) -> Option<Work> {
         let learned = self.prepared.learned.as_deref();
         let question = match command {
             ConnectionCommand::Pubsub(question) => match learned.and_then(|learned| learned.totals) {
@@ -83,7 +83,11 @@ impl Session {
     }
 
     /// The answers that the peers have given while the current request was prepared.
-    pub(super) fn answers_to(&mut self, question: &Question, context: &Context<'_>) -> Result<Vec<Bytes>, Error> {
+    pub(super) fn answers_to(
+        &mut self,
+        question: &Question,
+        context: &ProcessorContext<'_>,
+    ) -> Result<Vec<Bytes>, Error> {
         let learned = self.prepared.learned.as_deref();
         match learned.and_then(|learned| learned.find(question)).cloned() {
             Some(Some(answers)) => match questions::silent_node(&answers).filter(|_| question.needs_all_answers()) {
@@ -110,7 +114,7 @@ impl Session {
 }
 
 /// The question of a command on the slow log, the scripts or a setting.
-pub(super) fn question_of(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
+pub(super) fn question_of(command: &ConnectionCommand, context: &ProcessorContext<'_>) -> Option<Question> {
     match command {
         ConnectionCommand::SlowLog(command) => Some(Question::SlowLog(*command)),
         // All users share the scripts, and not every client loads one again after NOSCRIPT.

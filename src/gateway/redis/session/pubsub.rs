@@ -8,7 +8,7 @@
 //! Not here: which connections get a message (`redis::subscribers`).
 
 use super::tracking::Tracking;
-use super::{Context, Item, OwnedItem, Session, Work};
+use super::{CommandProcessor, Item, OwnedItem, ProcessorContext, Work};
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Topic;
 use crate::redis::clients::IDS_PER_NODE;
@@ -48,8 +48,8 @@ impl Wait {
     }
 }
 
-impl Session {
-    pub(super) fn subscribe(&mut self, topics: impl Iterator<Item = Topic>, context: &mut Context<'_>) {
+impl CommandProcessor {
+    pub(super) fn subscribe(&mut self, topics: impl Iterator<Item = Topic>, context: &mut ProcessorContext<'_>) {
         let since = context.node.position().max(self.prepared.cluster_position.unwrap_or_default());
         self.change_subscriptions(context, |session, context| {
             for topic in topics {
@@ -63,7 +63,11 @@ impl Session {
 
     /// Holds back what `change` writes until the peers know of it (`subscription-is-counted`). Before the cluster runs
     /// programs, it has no PUBLISH, and subscriptions need no leader.
-    fn change_subscriptions(&mut self, context: &mut Context<'_>, change: impl FnOnce(&mut Self, &mut Context<'_>)) {
+    fn change_subscriptions(
+        &mut self,
+        context: &mut ProcessorContext<'_>,
+        change: impl FnOnce(&mut Self, &mut ProcessorContext<'_>),
+    ) {
         let (version, written) = (context.shared.subscribers.exchange.version(), context.out.len());
         change(self, context);
         if context.node.has_programs() && context.shared.subscribers.exchange.version() != version {
@@ -72,7 +76,7 @@ impl Session {
         }
     }
 
-    pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut Context<'_>) {
+    pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut ProcessorContext<'_>) {
         let subscribers = &mut context.shared.subscribers;
         match wait {
             // The end of the lease closes only connections that have a subscription.
@@ -84,7 +88,7 @@ impl Session {
     }
 
     /// Ends the wait, if the connection has one and it is over.
-    pub(super) fn end_wait(&mut self, context: &mut Context<'_>) {
+    pub(super) fn end_wait(&mut self, context: &mut ProcessorContext<'_>) {
         let Work::Pubsub(wait) = &mut self.work else { return };
         let subscribers = &mut context.shared.subscribers;
         match (wait, subscribers.exchange.take_verdict(self.id)) {
@@ -109,7 +113,7 @@ impl Session {
     }
 
     /// The wait for the messages that must precede the reply to a request.
-    pub(super) fn due_messages(&self, item: &Item, context: &Context<'_>) -> Option<Work> {
+    pub(super) fn due_messages(&self, item: &Item, context: &ProcessorContext<'_>) -> Option<Work> {
         let position = self.prepared.cluster_position?;
         let is_due = matches!(item, Item::Command(_, Command::Connection(command)) if self.ends_subscription(command))
             && !context.shared.subscribers.has_passed(position);
@@ -117,12 +121,12 @@ impl Session {
     }
 
     /// Bytes of output that the client has not read, or that are held back.
-    fn unread_bytes(&self, context: &Context<'_>) -> usize {
+    fn unread_bytes(&self, context: &ProcessorContext<'_>) -> usize {
         context.unread_bytes() + if let Work::Pubsub(wait) = &self.work { wait.held_bytes() } else { 0 }
     }
 
     /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
-    pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, kind: Kind, context: &mut Context<'_>) {
+    pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, kind: Kind, context: &mut ProcessorContext<'_>) {
         let topics: Vec<Topic> = match names.is_empty() {
             true => self.subscriptions.iter().filter(|topic| topic.kind == kind).cloned().collect(),
             false => names.into_iter().map(|name| Topic { kind, name }).collect(),
@@ -139,7 +143,7 @@ impl Session {
     }
 
     /// Writes the messages that are due to this connection.
-    pub(super) fn deliver(&mut self, context: &mut Context<'_>) {
+    pub(super) fn deliver(&mut self, context: &mut ProcessorContext<'_>) {
         let unread_before = self.unread_bytes(context);
         if unread_before == 0 {
             self.burst_bytes = 0;
@@ -158,7 +162,7 @@ impl Session {
     }
 
     /// Whether the connection takes another message. One that is too far behind is closed.
-    fn keeps_up(&mut self, message_bytes: usize, context: &mut Context<'_>) -> bool {
+    fn keeps_up(&mut self, message_bytes: usize, context: &mut ProcessorContext<'_>) -> bool {
         let unread_bytes = self.unread_bytes(context);
         // At the node's memory limit, only clients that keep up get more, and only a little.
         let is_over_budget = context.is_memory_full && unread_bytes + message_bytes > SMALL_ANSWER_BYTES;
@@ -170,7 +174,11 @@ impl Session {
         !self.has_ended
     }
 
-    pub(super) fn track(&mut self, command: TrackingCommand, context: &mut Context<'_>) -> Result<Reply, Error> {
+    pub(super) fn track(
+        &mut self,
+        command: TrackingCommand,
+        context: &mut ProcessorContext<'_>,
+    ) -> Result<Reply, Error> {
         match command {
             TrackingCommand::On(options) => {
                 let find = |id| match self.connection_of(id, context) {
@@ -198,7 +206,7 @@ impl Session {
     }
 
     /// Tells the client which cached keys have changed, unless the reply to a read may still be due.
-    pub(super) fn invalidate(&mut self, context: &mut Context<'_>) {
+    pub(super) fn invalidate(&mut self, context: &mut ProcessorContext<'_>) {
         let may_tell = || self.batch.is_empty() || self.blocked.as_ref().is_some_and(|blocked| blocked.is_write());
         let Some(tracking) = self.tracking.as_mut().filter(|_| may_tell()) else {
             return;
@@ -222,7 +230,7 @@ impl Session {
     }
 
     /// An older client can take one only while it expects messages.
-    pub(super) fn push_invalidation(&mut self, keys: Reply, context: &mut Context<'_>) {
+    pub(super) fn push_invalidation(&mut self, keys: Reply, context: &mut ProcessorContext<'_>) {
         let message = match self.protocol {
             Protocol::Resp3 => vec![Reply::text("invalidate"), keys],
             Protocol::Resp2 if self.subscriptions.is_empty() => return,
@@ -234,7 +242,7 @@ impl Session {
     }
 
     /// Ends the connection if its user has lost the right for a subscription (`permit-by-present-file`).
-    pub(super) fn check_subscriptions(&mut self, context: &mut Context<'_>) {
+    pub(super) fn check_subscriptions(&mut self, context: &mut ProcessorContext<'_>) {
         let is_denied =
             |topic: &Topic| topic.channel().judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
         if context.node.users().is_some() && self.subscriptions.iter().any(is_denied) {
@@ -243,7 +251,7 @@ impl Session {
     }
 
     /// Ends the connection, because it would miss messages or invalidations.
-    pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut Context<'_>) {
+    pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut ProcessorContext<'_>) {
         if matches!(self.work, Work::Pubsub(_)) {
             context.shared.subscribers.forget(self.id);
             (self.work, self.has_ended) = (Work::Nothing, true);
@@ -266,7 +274,7 @@ impl Session {
         }
     }
 
-    fn confirm(&mut self, what: &str, kind: Kind, name: Reply, context: &mut Context<'_>) {
+    fn confirm(&mut self, what: &str, kind: Kind, name: Reply, context: &mut ProcessorContext<'_>) {
         let count = match kind {
             Kind::Channel | Kind::Pattern => {
                 self.subscriptions.count(Kind::Channel) + self.subscriptions.count(Kind::Pattern)
@@ -277,7 +285,7 @@ impl Session {
     }
 
     /// Writes a push message. CLIENT REPLY OFF does not suppress these.
-    fn push(&mut self, reply: &Reply, context: &mut Context<'_>) {
+    fn push(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
         match &mut self.work {
             Work::Pubsub(Wait::Counted(held)) => reply.write(self.protocol, held),
             _ => reply.write(self.protocol, context.out),

@@ -3,7 +3,7 @@
 //! The keys that a command names are checked here, so that a transaction fails before it runs. Programs carry the user's
 //! grants, and check every access again.
 
-use super::{Context, Item, OUTPUT_BYTES_MAX, Session};
+use super::{CommandProcessor, Item, OUTPUT_BYTES_MAX, ProcessorContext};
 use crate::access::{Denied, Grant, Right};
 use crate::redis::channels::Channel;
 use crate::redis::command::table::Needs;
@@ -19,9 +19,9 @@ use synod_redis::rights::User;
 /// The user that Redis has without any configuration.
 pub(super) const DEFAULT_USER: &str = "default";
 
-impl Session {
+impl CommandProcessor {
     #[inline]
-    pub(super) fn refusal(&self, item: &Item<'_>, context: &mut Context<'_>) -> Option<Error> {
+    pub(super) fn refusal(&self, item: &Item<'_>, context: &mut ProcessorContext<'_>) -> Option<Error> {
         let needs = match item {
             Item::Refused(error) => return Some(error.clone()),
             Item::Broken(_) => return None,
@@ -47,7 +47,7 @@ impl Session {
         }
     }
 
-    fn judge(&self, item: &Item<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn judge(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Result<(), String> {
         let judge = |needed: Right<'_>| context.judge(needed);
         judge(Right::User)?;
         let db = self.transaction.as_ref().and_then(|transaction| transaction.db).unwrap_or(self.db);
@@ -81,7 +81,7 @@ impl Session {
     }
 }
 
-fn judge_data(command: &CommandRef<'_>, db: u8, context: &Context<'_>) -> Result<(), String> {
+fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) -> Result<(), String> {
     if command.route == Route::Paged {
         return keyspace::judge(&command.keep(), db, |needed| context.judge(needed));
     }
@@ -93,7 +93,7 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &Context<'_>) -> Result
     if command.spec.is_write() { context.judge(Right::WriteSome) } else { Ok(()) }
 }
 
-impl Context<'_> {
+impl ProcessorContext<'_> {
     /// Checks a right. Without users, everybody has all.
     pub(super) fn judge(&self, needed: Right<'_>) -> Result<(), String> {
         let judged = self.node.users().map(|users| users.judge(self.identity, needed));

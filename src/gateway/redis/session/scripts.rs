@@ -1,6 +1,6 @@
 //! EVAL and SCRIPT: the node keeps the texts, and programs name scripts by their hashes.
 
-use super::context::Context;
+use super::context::ProcessorContext;
 use crate::redis::error::{self, Error};
 use crate::redis::questions;
 use crate::redis::resp::Reply;
@@ -18,8 +18,8 @@ const ASKED_MAX: usize = 64;
 /// Lends `run` the call of a script as one by its hash, with the text attached.
 pub(super) fn resolve<T>(
     call: &CommandRef<'_>,
-    context: &mut Context<'_>,
-    run: impl FnOnce(&CommandRef<'_>, &mut Context<'_>) -> T,
+    context: &mut ProcessorContext<'_>,
+    run: impl FnOnce(&CommandRef<'_>, &mut ProcessorContext<'_>) -> T,
 ) -> Result<T, Error> {
     if context.shared.refuses_scripts {
         return Err(lua::TURNED_OFF);
@@ -44,7 +44,7 @@ fn lower_case(hash: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Keeps a script unless it is known not to compile. Returns its hash.
-pub(super) fn load(text: &[u8], context: &mut Context<'_>) -> Result<Bytes, Error> {
+pub(super) fn load(text: &[u8], context: &mut ProcessorContext<'_>) -> Result<Bytes, Error> {
     let shared = &mut *context.shared;
     if shared.refuses_scripts {
         return Err(lua::TURNED_OFF);

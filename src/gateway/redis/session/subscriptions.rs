@@ -1,6 +1,6 @@
 //! The channels and patterns of one connection, with their limits, and the replies of PUBSUB.
 
-use super::{Context, Session};
+use super::{CommandProcessor, ProcessorContext};
 use crate::access::Right;
 use crate::redis::channels::Topic;
 use crate::redis::count_exchange::Verdict;
@@ -59,7 +59,7 @@ impl Subscriptions {
         connection: u64,
         topic: &Topic,
         since: Position,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Result<(), Error> {
         let bytes = SUBSCRIPTION_BYTES + topic.name.len();
         if self.all.contains(topic) {
@@ -117,9 +117,13 @@ fn starred_bytes(topic: &Topic) -> usize {
     star.map_or(0, |star| topic.name.len() - star)
 }
 
-impl Session {
+impl CommandProcessor {
     /// The reply to PUBSUB.
-    pub(super) fn describe_subscribers(&mut self, question: &Question, context: &Context<'_>) -> Result<Reply, Error> {
+    pub(super) fn describe_subscribers(
+        &mut self,
+        question: &Question,
+        context: &ProcessorContext<'_>,
+    ) -> Result<Reply, Error> {
         let subscribers = &context.shared.subscribers;
         let counts = match self.prepared.learned.as_ref().and_then(|learned| learned.totals) {
             Some(Verdict::Unreachable(node)) => return Err(self.unreachable(node)),

@@ -8,7 +8,7 @@
 //!
 //! Not here: finding the keys that have changed (`redis::trackers`).
 
-use super::context::Context;
+use super::context::ProcessorContext;
 use crate::access::Right;
 use crate::redis::command::TrackingOptions;
 use crate::redis::error::Error;
@@ -53,7 +53,7 @@ impl Tracking {
         tracking: &mut Option<Box<Tracking>>,
         (connection, target): (u64, Option<u64>),
         mut options: TrackingOptions,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Result<(), Error> {
         check_modes(&options, tracking.as_ref().map(|tracking| &tracking.options))?;
         check_prefixes(&options.prefixes, &tracking.as_ref().map_or(Vec::new(), |tracking| tracking.prefixes()))?;
@@ -127,7 +127,7 @@ impl Tracking {
     ///
     /// The keys of a write are invalidated now. So the client hears of its own change right behind the reply, even if this
     /// node applies it later.
-    pub(super) fn on_command(&mut self, command: &RedisCommand, db: u8, context: &mut Context<'_>) {
+    pub(super) fn on_command(&mut self, command: &RedisCommand, db: u8, context: &mut ProcessorContext<'_>) {
         let (is_cached, is_no_loop) = (self.caches_next(), self.options.is_no_loop);
         for named in command.spec.keys(&command.words) {
             // This is a copy, which does not keep the input in memory.
@@ -141,7 +141,7 @@ impl Tracking {
     }
 
     /// The same for the commands of a transaction.
-    pub(super) fn on_transaction(&mut self, commands: &[RedisCommand], mut db: u8, context: &mut Context<'_>) {
+    pub(super) fn on_transaction(&mut self, commands: &[RedisCommand], mut db: u8, context: &mut ProcessorContext<'_>) {
         for command in commands {
             match command.spec.name {
                 "select" => db = database::parse(&command.words[1]).unwrap_or(db),
@@ -151,7 +151,12 @@ impl Tracking {
     }
 
     /// Tracks the keys that an observed unit has read, as of its reply. `None`: they were too many to report.
-    pub(super) fn on_report(&mut self, accesses: Option<Vec<Access<'_>>>, is_cached: bool, context: &mut Context<'_>) {
+    pub(super) fn on_report(
+        &mut self,
+        accesses: Option<Vec<Access<'_>>>,
+        is_cached: bool,
+        context: &mut ProcessorContext<'_>,
+    ) {
         let (connection, revision, is_no_loop) = (self.connection, self.revision_seen, self.options.is_no_loop);
         if accesses.is_none() && is_cached {
             context.shared.trackers.invalidate_all(connection);
@@ -173,7 +178,7 @@ impl Tracking {
         }
     }
 
-    fn add(&mut self, interest: Interest, context: &mut Context<'_>) {
+    fn add(&mut self, interest: Interest, context: &mut ProcessorContext<'_>) {
         if self.interests.contains(&interest) {
             return;
         }
@@ -189,7 +194,7 @@ impl Tracking {
 
     /// Takes the keys that the client must drop: for each message an array, or null for all. They are not tracked any more,
     /// so no reply of a read may be due.
-    pub(super) fn take_stale(&mut self, context: &mut Context<'_>) -> Vec<Reply> {
+    pub(super) fn take_stale(&mut self, context: &mut ProcessorContext<'_>) -> Vec<Reply> {
         let (forgotten, messages): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection) {
             None => return Vec::new(),
             Some(Stale::Everything) if self.options.is_broadcast => (Vec::new(), vec![Reply::Null]),

@@ -2,7 +2,7 @@
 
 use super::data::{self, Pending};
 use super::tracking::Tracking;
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
+use super::{Ask, CommandProcessor, OUTPUT_BYTES_MAX, ProcessorContext, Work, answers};
 use crate::redis::channels::Topic;
 use crate::redis::command::{ConnectionCommand, TrackingCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
@@ -106,7 +106,7 @@ impl Transaction {
     }
 }
 
-impl Session {
+impl CommandProcessor {
     /// A request was refused. If it belongs to a transaction, that will not run.
     pub(super) fn break_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
@@ -115,7 +115,7 @@ impl Session {
     }
 
     /// Whether the last request fits into the transaction's memory. If not, it is refused.
-    fn reserve_in_transaction(&mut self, context: &mut Context<'_>) -> bool {
+    fn reserve_in_transaction(&mut self, context: &mut ProcessorContext<'_>) -> bool {
         let bytes = self.transaction.as_ref().map_or(0, Transaction::bytes) + self.request_bytes;
         let fits = bytes <= self.available_bytes(context.shared);
         if !fits {
@@ -125,7 +125,7 @@ impl Session {
         fits
     }
 
-    pub(super) fn queue_data(&mut self, command: &CommandRef<'_>, context: &mut Context<'_>) {
+    pub(super) fn queue_data(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) {
         if self.reserve_in_transaction(context)
             && let Some(transaction) = &mut self.transaction
         {
@@ -135,7 +135,7 @@ impl Session {
         }
     }
 
-    pub(super) fn queue_local(&mut self, command: ConnectionCommand, context: &mut Context<'_>) {
+    pub(super) fn queue_local(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) {
         let (true, Some(transaction)) = (self.reserve_in_transaction(context), &mut self.transaction) else {
             return;
         };
@@ -193,7 +193,11 @@ impl Session {
         }
     }
 
-    pub(super) fn run_transaction(&mut self, command: TransactionCommand, context: &mut Context<'_>) -> Option<Ask> {
+    pub(super) fn run_transaction(
+        &mut self,
+        command: TransactionCommand,
+        context: &mut ProcessorContext<'_>,
+    ) -> Option<Ask> {
         let is_open = self.transaction.is_some();
         let reply = match command {
             TransactionCommand::Multi if is_open => Error::new("ERR MULTI calls can not be nested").into(),
@@ -238,7 +242,7 @@ impl Session {
     }
 
     /// `None`: all keys are watched already. `self.watched` is sorted by key.
-    fn watch(&mut self, names: &[Bytes], context: &Context<'_>) -> Result<Option<Ask>, Error> {
+    fn watch(&mut self, names: &[Bytes], context: &ProcessorContext<'_>) -> Result<Option<Ask>, Error> {
         let by_revision = self.watches_by_revision(context);
         let prefix = database::prefix(self.db);
         // A key that cannot exist never changes.
@@ -265,7 +269,7 @@ impl Session {
         Ok(Some(self.ask_versions(Box::new(Watching { query, watched, revision: None }), context)))
     }
 
-    fn ask_versions(&mut self, watching: Box<Watching>, context: &Context<'_>) -> Ask {
+    fn ask_versions(&mut self, watching: Box<Watching>, context: &ProcessorContext<'_>) -> Ask {
         let op = RequestOp::Query(watching.query.clone());
         self.work = Work::Watch(watching);
         let timeout = context.shared.timeout();
@@ -277,7 +281,7 @@ impl Session {
         &mut self,
         mut watching: Box<Watching>,
         outcome: Outcome,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Option<Ask> {
         let page = Failure::check(outcome).and_then(|done| match done.answer {
             Answer::Page(page) => Ok((done.revision, page)),
@@ -312,7 +316,7 @@ impl Session {
         None
     }
 
-    fn exec(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+    fn exec(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let Some(transaction) = self.transaction.take() else {
             self.reply(&Error::new("ERR EXEC without MULTI").into(), context);
             return None;
@@ -349,7 +353,7 @@ impl Session {
         &mut self,
         slots: Vec<Slot>,
         mut replies: impl Iterator<Item = &'a [u8]> + Clone,
-        context: &mut Context<'_>,
+        context: &mut ProcessorContext<'_>,
     ) -> Reply {
         let (count, mut items) = (slots.len(), Vec::with_capacity(replies.clone().map(<[u8]>::len).sum()));
         for slot in slots {

@@ -5,7 +5,7 @@
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
-use super::{Context, Item, Session};
+use super::{CommandProcessor, Item, ProcessorContext};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::run::{self, CommandRef, Route};
@@ -22,14 +22,14 @@ fn is_of_version_4(command: &CommandRef<'_>) -> bool {
     }
 }
 
-impl Session {
+impl CommandProcessor {
     /// The error, if a request cannot run before `synod finish-upgrade`.
     #[inline]
-    pub(super) fn upgrade_refusal(&self, item: &Item<'_>, context: &Context<'_>) -> Option<Error> {
+    pub(super) fn upgrade_refusal(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Error> {
         if self.is_upgraded { None } else { self.refusal_before_upgrade(item, context) }
     }
 
-    fn refusal_before_upgrade(&self, item: &Item<'_>, context: &Context<'_>) -> Option<Error> {
+    fn refusal_before_upgrade(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Error> {
         let needs_programs = match item {
             Item::Data(command) if is_of_version_4(command) => return Some(NEEDS_VERSION_4),
             _ if context.node.has_programs() => false,
@@ -44,7 +44,7 @@ impl Session {
 
     /// Whether this node must first apply all that is chosen, for a subscription or to learn the cluster's version.
     #[inline]
-    pub(super) fn must_catch_up(&self, item: &Item<'_>, context: &Context<'_>) -> bool {
+    pub(super) fn must_catch_up(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> bool {
         let has_programs = self.is_upgraded || context.node.has_programs();
         // A node learns the cluster's version from its peers. Until its first leader, it may not have met any. A new
         // cluster changes its version before the first write.
@@ -70,7 +70,7 @@ impl Session {
     }
 
     /// Whether the leader finds the changes of watched keys. Without programs, this node compares their versions.
-    pub(super) fn watches_by_revision(&self, context: &Context<'_>) -> bool {
+    pub(super) fn watches_by_revision(&self, context: &ProcessorContext<'_>) -> bool {
         context.node.has_programs() || self.has_met_collection
     }
 }

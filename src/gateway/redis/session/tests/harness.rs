@@ -1,6 +1,6 @@
 //! A store in memory, and clients whose sessions use it.
 
-use super::super::{Ask, ClientInfo, Context, Facts, Node, Session, Shared};
+use super::super::{Ask, ClientInfo, CommandProcessor, Facts, Node, ProcessorContext, Shared};
 use crate::access::{Identity, Users};
 use crate::redis::subscribers::Position;
 use bytes::BytesMut;
@@ -158,7 +158,7 @@ impl Store {
 }
 
 pub(super) struct Client {
-    pub(super) session: Session,
+    pub(super) session: CommandProcessor,
     pub(super) node: TestNode,
     pub(super) identity: Identity,
     pub(super) now: Time,
@@ -177,7 +177,7 @@ impl Client {
 
     pub(super) fn numbered(id: u64) -> Client {
         Client {
-            session: Session::new(id, "127.0.0.1:9".into(), Time::ZERO),
+            session: CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO),
             node: TestNode::default(),
             identity: Identity::Nobody,
             now: Time::ZERO,
@@ -193,7 +193,7 @@ impl Client {
     pub(super) fn step<T>(
         &mut self,
         store: &mut Store,
-        step: impl FnOnce(&mut Session, &mut BytesMut, &mut Context<'_>) -> T,
+        step: impl FnOnce(&mut CommandProcessor, &mut BytesMut, &mut ProcessorContext<'_>) -> T,
     ) -> T {
         self.node.unix_ms = store.log.unix_ms;
         if !self.node.is_starting {
@@ -201,7 +201,7 @@ impl Client {
             self.node.version = if self.is_behind { 2 } else { store.log.state.version() };
         }
         store.shared.key_counts = *store.log.state.key_counts();
-        let mut context = Context {
+        let mut context = ProcessorContext {
             now: self.now,
             node: &self.node,
             identity: &mut self.identity,
@@ -239,7 +239,7 @@ impl Client {
         loop {
             store.advance();
             let ask = self.step(store, |session, input, context| {
-                let is_over = |session: &Session| session.timeout().is_some_and(|at| at <= context.now);
+                let is_over = |session: &CommandProcessor| session.timeout().is_some_and(|at| at <= context.now);
                 let ask = if is_over(session) { session.on_timeout(context) } else { None };
                 ask.or_else(|| session.on_notice(context)).or_else(|| session.receive(input, context))
             });

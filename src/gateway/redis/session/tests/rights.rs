@@ -65,7 +65,8 @@ fn the_source_of_a_copy_needs_only_to_be_readable() {
 fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
     for (name, is_admin) in [("shop", false), ("ops", true)] {
         let (mut store, mut client) = (Store::new(), user(name));
-        let other = |id, user| Session::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user);
+        let other =
+            |id, user| CommandProcessor::new(id, "127.0.0.1:9".into(), Time::ZERO).client_info(Time::ZERO, user);
         client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
         client.talk(&mut store, "SET cart/a 1");
         let info = client.talk(&mut store, "INFO");
