@@ -17,6 +17,7 @@ pub use notes::Notes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fmt::Display;
 use std::io::{self, Write};
+pub use synod_proto::units::counted;
 
 /// Writes a result to standard output. A closed pipe is not an error.
 ///
@@ -70,11 +71,6 @@ pub fn report(bytes: &[u8]) {
     if let Err(error) = print(bytes) {
         print_error(&format!("standard output cannot be written: {error}; the exit code says what was done"));
     }
-}
-
-/// A number of things with their regular name: `1 key`, `2 keys`.
-pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Writes one or more lines to standard error.

@@ -140,6 +140,11 @@ fn two_digits(number: f64) -> String {
     }
 }
 
+/// A number of things with their regular name: `1 key`, `2 keys`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,10 +8,10 @@ use crate::text;
 use std::fmt;
 use synod_client::End as OperationEnd;
 use synod_engine::machine::Note;
-use synod_node::console::counted;
 use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{self as paxos, Ballot, Entry, EntryKind, Message, Slot};
 use synod_proto::kv::{Command, EntryContent, Op};
+use synod_proto::units::counted;
 use synod_proto::wire::{Frame, Record, RequestOp, body};
 
 /// First word of the text of a heartbeat.

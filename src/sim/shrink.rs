@@ -19,8 +19,8 @@ use super::{PANIC, attempt, narrate, prng::Prng, redis_clients};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
-use synod_node::console::counted;
 use synod_paxos::time::Time;
+use synod_proto::units::counted;
 
 /// Limits of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
