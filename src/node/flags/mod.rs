@@ -1,0 +1,288 @@
+//! The command line of `synodd`: all flags with their environment variables and defaults.
+//!
+//! clap parses [`Arguments`], and `check` converts them to a [`Config`], or returns a [`UsageError`] of one line. The rest of
+//! the node sees only the checked [`Config`].
+
+mod check;
+mod error;
+#[cfg(test)]
+mod tests;
+
+pub use check::{
+    HEARTBEATS_IN_ELECTION_TIMEOUT, HEARTBEATS_IN_LEASE, LEASE_MAX, SEGMENT_BYTES_MIN, SEGMENTS_IN_SNAPSHOT_BYTES,
+};
+pub use error::{UsageError, one_line};
+pub use synod_client::probe::DEBUG_PORT_OFFSET;
+pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};
+
+use crate::cluster_list::{ClusterList, JoinList};
+use crate::environment;
+use crate::own_id::OwnId;
+use clap::Parser;
+use clap::builder::BoolishValueParser;
+use std::path::PathBuf;
+use std::time::Duration;
+use synod_command::AcceptorFailures;
+use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
+use synod_engine::program::UNIT_STEPS;
+use synod_engine::version::VERSION;
+use synod_gateway::redis::session::TIMEOUT_MAX;
+use synod_proto::units;
+
+/// With less, an ordinary sync would make writes uncertain.
+const REDIS_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0    clean shutdown after SIGTERM or SIGINT: leadership was handed over and all data synced
+  1    runtime failure: a write or sync failed, or it was unsafe to continue; see the log
+  2    usage error: an invalid flag, combination of flags or certificate
+  3    unusable data directory: locked, damaged, not writable, in a newer format, or of another node or cluster
+  4    cannot listen on an address, or cannot set up the event loop
+  101  an invariant was violated (a bug)
+  130  immediate stop after a second SIGTERM or SIGINT
+
+Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a unit (64KiB, 8MiB, 1GiB).
+Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.";
+
+/// Run one node of a Synod cluster
+// Other crates can construct `Flags` and `Config`, so a new field in them would break released programs.
+#[derive(Parser, Debug, Clone)]
+#[command(name = "synodd")]
+#[non_exhaustive]
+pub struct Arguments {
+    /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never founds a cluster by
+    /// itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
+    #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES")]
+    pub join: Option<JoinList>,
+
+    /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 10s for job queues such as
+    /// Celery and RQ, and keep it below the time after which clients resend a command
+    #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout)]
+    pub redis_timeout: Duration,
+
+    /// Size limit of one Redis command, transaction or script, from 4MiB to 1GiB: for its request, and for its changes with
+    /// its reply. A script may use four times as much memory. Keep it equal on all nodes
+    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes)]
+    pub redis_bytes: usize,
+
+    /// Memory for replaced and deleted values, which `synod history` and `--at` show; 0 keeps none [default: 32MiB, at
+    /// most 1/32 of the memory]
+    #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub history_bytes: Option<u64>,
+
+    /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+fn redis_bytes(text: &str) -> Result<usize, String> {
+    let bytes = units::parse_size_in_memory(text).map_err(|error| error.to_string())?;
+    (4 << 20..=1 << 30).contains(&bytes).then_some(bytes).ok_or("it must be 4MiB to 1GiB".into())
+}
+
+fn redis_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::parse_positive_duration(text).map_err(|error| error.to_string())?;
+    if timeout < REDIS_TIMEOUT_MIN {
+        return Err(format!("it must be at least {REDIS_TIMEOUT_MIN:?}"));
+    }
+    if timeout > TIMEOUT_MAX {
+        return Err(format!(
+            "it must be at most {TIMEOUT_MAX:?}, because the cluster cannot repeat a write safely for longer"
+        ));
+    }
+    Ok(timeout)
+}
+
+/// Run one node of a Synod cluster
+#[derive(Parser, Debug, Clone)]
+#[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
+pub struct Flags {
+    /// This node's id (1 to 65535). `auto` takes the entry ID=HOST:PORT whose host matches this machine's host name, up to
+    /// the first dot. `ordinal` is the number at the end of that name plus one, for the pods of a StatefulSet
+    #[arg(long, env = "SYNOD_ID", value_name = "ID|auto|ordinal")]
+    pub id: OwnId,
+
+    /// Instead of --join, all nodes: ID=HOST:PORT,ID=HOST:PORT,... Whenever all of them have empty directories, they found
+    /// a new cluster. Later, the list only supplies addresses, and `synod members` changes the members
+    #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST", default_value = "", hide_default_value = true, value_parser = ClusterList::or_none)]
+    pub cluster: ClusterList,
+
+    /// Directory for this node's log, snapshots and identity; created if it does not exist
+    #[arg(long, env = "SYNOD_DATA_DIR", value_name = "DIR")]
+    pub data_dir: PathBuf,
+
+    /// Cluster name; nodes and clients that expect a different name are refused
+    #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod")]
+    pub cluster_name: String,
+
+    /// Address to listen on for peers and clients [default: this node's entry in the list, or --advertise]
+    #[arg(long, env = "SYNOD_LISTEN", value_name = "HOST:PORT")]
+    pub listen: Option<String>,
+
+    /// Address that peers and clients use to reach this node [default: its entry in the list, or --listen, with 0.0.0.0
+    /// replaced by the host name]
+    #[arg(long, env = "SYNOD_ADVERTISE", value_name = "HOST:PORT")]
+    pub advertise: Option<String>,
+
+    /// Address of the debug port, or `off` [default: 127.0.0.1:(this node's port + 100)]
+    #[arg(long, env = "SYNOD_DEBUG_LISTEN", value_name = "HOST:PORT|off")]
+    pub debug_listen: Option<String>,
+
+    /// Allow the debug port to listen on a non-loopback address. Without --users, anyone who can reach it can read,
+    /// write and (with --allow-faults) inject faults
+    #[arg(long, env = "SYNOD_DEBUG_ALLOW_REMOTE", value_parser = BoolishValueParser::new())]
+    pub debug_allow_remote: bool,
+
+    /// Extra address that serves only /metrics, /livez and /readyz, which expose no keys or values. The debug port
+    /// serves them too
+    #[arg(long, env = "SYNOD_HTTP_LISTEN", value_name = "HOST:PORT")]
+    pub http_listen: Option<String>,
+
+    /// Address to listen on for the JSON API over HTTP, which reads and writes keys. The debug port then serves the API
+    /// too, for the key browser [default: none]
+    #[arg(long, env = "SYNOD_API_LISTEN", value_name = "HOST:PORT")]
+    pub api_listen: Option<String>,
+
+    /// Address to listen on for Redis clients, such as redis-cli [default: none]
+    #[arg(long, env = "SYNOD_REDIS_LISTEN", value_name = "HOST:PORT")]
+    pub redis_listen: Option<String>,
+
+    /// Address that Redis clients use to reach this node, as reported by Sentinel ports [default: --redis-listen, with
+    /// 0.0.0.0 or :: replaced by the host of --advertise]
+    #[arg(long, env = "SYNOD_REDIS_ADVERTISE", value_name = "HOST:PORT")]
+    pub redis_advertise: Option<String>,
+
+    /// Address to listen on for Redis Sentinel clients; the service name is the cluster name [default: none]
+    #[arg(long, env = "SYNOD_SENTINEL_LISTEN", value_name = "HOST:PORT")]
+    pub sentinel_listen: Option<String>,
+
+    /// Time limit of one Redis command, transaction or script: 10,000,000 steps allow one second. The node does nothing else
+    /// meanwhile
+    #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", default_value_t = UNIT_STEPS, value_parser = clap::value_parser!(u64).range(100_000..=100_000_000_000))]
+    pub redis_steps: u64,
+
+    /// Whether this node runs Lua scripts, for its own Redis clients and, as the leader, for those of other nodes
+    #[arg(long, env = "SYNOD_REDIS_SCRIPTS", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
+    pub redis_scripts: String,
+
+    /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --join,
+    /// --cluster and --advertise are always accepted
+    #[arg(long, env = "SYNOD_HTTP_HOST", value_name = "NAME", value_delimiter = ',')]
+    pub http_host: Vec<String>,
+
+    /// This node's certificate (PEM). Enables TLS together with --tls-key and --tls-ca; changed files are reloaded
+    /// automatically. In all three paths, {id} stands for this node's id
+    #[arg(long, env = "SYNOD_TLS_CERT", value_name = "FILE")]
+    pub tls_cert: Option<PathBuf>,
+
+    /// Private key for --tls-cert (PEM)
+    #[arg(long, env = "SYNOD_TLS_KEY", value_name = "FILE")]
+    pub tls_key: Option<PathBuf>,
+
+    /// CA certificates that this node trusts (PEM)
+    #[arg(long, env = "SYNOD_TLS_CA", value_name = "FILE")]
+    pub tls_ca: Option<PathBuf>,
+
+    /// `require` TLS, or also `allow` plaintext connections while a cluster migrates; `allow` provides no protection
+    /// [default: require]
+    #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE", hide_possible_values = true)]
+    pub tls_mode: Option<TlsMode>,
+
+    /// File of users and their rights, managed with `synod user`; needs --tls-mode require. Changes are reloaded within
+    /// 10 s [default: no authorization]
+    #[arg(long, env = "SYNOD_USERS", value_name = "FILE")]
+    pub users: Option<PathBuf>,
+
+    /// Interval between the leader's heartbeats
+    #[arg(long, env = "SYNOD_HEARTBEAT", value_name = "DURATION", default_value = "50ms", value_parser = units::parse_positive_duration)]
+    pub heartbeat: Duration,
+
+    /// Start an election after this long without a heartbeat, randomized between one and two times the value; at least
+    /// 3 heartbeats
+    #[arg(long, env = "SYNOD_ELECTION_TIMEOUT", value_name = "DURATION", default_value = "300ms", value_parser = units::parse_positive_duration)]
+    pub election_timeout: Duration,
+
+    /// Let the leader serve reads under a lease of this length instead of asking a quorum; at least 3 heartbeats. Fixed
+    /// when the cluster is founded. After a leader fails, the election waits for its lease to expire [default: no
+    /// leases]
+    #[arg(long, env = "SYNOD_READ_LEASE", value_name = "DURATION", value_parser = units::parse_positive_duration)]
+    pub read_lease: Option<Duration>,
+
+    /// Maximum clock drift of any node, in parts per million; leases are safe only within this bound
+    #[arg(long, env = "SYNOD_CLOCK_RATE_BOUND", value_name = "PPM", default_value_t = CLOCK_RATE_BOUND_PPM, value_parser = clap::value_parser!(u32).range(0..=300_000))]
+    pub clock_rate_bound: u32,
+
+    /// Count time without a leader towards TTLs, as measured by a majority of the wall clocks. With `false`, restarting
+    /// all nodes extends every TTL by the downtime
+    #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
+    pub count_downtime: bool,
+
+    /// Timeout for requests that do not specify one
+    #[arg(long, env = "SYNOD_REQUEST_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = units::parse_positive_duration)]
+    pub request_timeout: Duration,
+
+    /// Maximum number of client connections; reduced if the open file limit is lower
+    #[arg(long, env = "SYNOD_MAX_CONNECTIONS", value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub max_connections: u32,
+
+    /// Size of a write-ahead log segment, at most a quarter of --snapshot-bytes; one spare segment is preallocated
+    #[arg(long, env = "SYNOD_SEGMENT_BYTES", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
+    pub segment_bytes: u64,
+
+    /// Take a snapshot when the log has grown by this size, or by a quarter of the last snapshot if that is larger; the
+    /// older log is kept for a while
+    #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
+    pub snapshot_bytes: u64,
+
+    /// Refuse writes with `no_space` unless a majority of the nodes has this much free disk space. Deletes work down to
+    /// a quarter of it, and votes and reads below that
+    #[arg(long, env = "SYNOD_DISK_RESERVE", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
+    pub disk_reserve: u64,
+
+    /// Read rate limit of the scrub, which repeatedly checks all synced files for damage; 0 disables it
+    #[arg(long, env = "SYNOD_SCRUB_BYTES_PER_SECOND", value_name = "SIZE", default_value = "1MiB", value_parser = units::parse_size)]
+    pub scrub_bytes_per_second: u64,
+
+    /// Memory limit for keys, values and replies kept for retries. Above it, writes fail with `no_space` and deletes
+    /// still work. The lowest quota of all nodes applies [default: half of the memory left after the three limits below
+    /// and 64MiB]
+    #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]
+    pub quota: Option<u64>,
+
+    /// Memory limit for requests waiting to be proposed or forwarded; above it, clients get `busy` [default: 64MiB, at
+    /// most 1/8 of the memory]
+    #[arg(long, env = "SYNOD_QUEUE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub queue_bytes: Option<u64>,
+
+    /// Memory limit for the input and output buffers of all connections; above it, the node stops reading from clients
+    /// [default: 256MiB, at most 1/8 of the memory]
+    #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub buffer_bytes: Option<u64>,
+
+    /// Size of the cache of recent log entries, for peers that are catching up [default: 64MiB, at most 1/8 of the
+    /// memory]
+    #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub cache_bytes: Option<u64>,
+
+    /// Keep running after SIGHUP even without TLS. With TLS, SIGHUP always reloads the certificates and users
+    #[arg(long, env = "SYNOD_IGNORE_SIGHUP", value_parser = BoolishValueParser::new())]
+    pub ignore_sighup: bool,
+
+    /// Enable the `fault` commands, on the debug port and the client port. Without --users, any client can then crash
+    /// this node
+    #[arg(long, env = "SYNOD_ALLOW_FAULTS", value_parser = BoolishValueParser::new())]
+    pub allow_faults: bool,
+
+    /// Make the acceptor fail and restart at random: mtbf=DURATION,mttr=DURATION[,seed=N]
+    #[arg(long, env = "SYNOD_ACCEPTOR_FAILURES", value_name = "SPEC")]
+    pub acceptor_failures: Option<AcceptorFailures>,
+
+    /// Ends the node, as SIGTERM would, when its standard input (a pipe from its launcher) is closed
+    #[arg(long, env = "SYNOD_EXIT_WITH_PARENT", value_parser = BoolishValueParser::new(), hide = true)]
+    pub exit_with_parent: bool,
+
+    /// Syncs run on the event loop while their median is below this time. For profilers, under which any disk looks slow
+    #[arg(long, env = "SYNOD_FAST_SYNC", value_parser = units::parse_positive_duration, hide = true)]
+    pub fast_sync: Option<Duration>,
+}
