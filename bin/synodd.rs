@@ -19,18 +19,18 @@ fn main() -> ExitCode {
         Err(asked) if !asked.use_stderr() => asked.exit(),
         Err(error) => return fail(EXIT_USAGE, &flags::one_line(&error)),
     };
-    let config = match arguments.check() {
+    let config = match arguments.into_config() {
         Ok(config) => config,
         Err(error) => return fail(EXIT_USAGE, &error),
     };
-    let reloads = arguments.flags.ignore_sighup || config.has_files_to_reload();
-    let signals = match Signals::install(reloads).and_then(|signals| logging::start().map(|()| signals)) {
-        Ok(signals) => signals,
-        Err(error) => {
-            return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
-        }
-    };
-    let mut node = match Node::start_when_there_is_space(&config, arguments.history_bytes) {
+    let signals =
+        match Signals::install(config.survives_sighup()).and_then(|signals| logging::start().map(|()| signals)) {
+            Ok(signals) => signals,
+            Err(error) => {
+                return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
+            }
+        };
+    let mut node = match Node::open_when_there_is_space(&config) {
         Ok(Some(node)) => node,
         Ok(None) => {
             log::logger().flush();
@@ -38,9 +38,6 @@ fn main() -> ExitCode {
         }
         Err(error) => return fail(error.exit_code(), &error),
     };
-    node.set_redis_timeout(arguments.redis_timeout);
-    node.set_redis_bytes(arguments.redis_bytes);
-    node.set_join(arguments.join.map(|join| join.addresses).unwrap_or_default());
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }

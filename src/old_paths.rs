@@ -2,7 +2,8 @@
 //! (`tests/released_paths.rs`). New code names the package that has the item.
 //!
 //! Each item is listed by name, never by a glob or with its whole module, so a new public item of a package is not released.
-//! When an item moves or gets another name, only its source changes here.
+//! When an item moves or gets another name, only its source changes here. When a type must change, its released form and the
+//! functions that take it go into a `released.rs` of its package, as adapters for the new type.
 
 #![allow(missing_docs, reason = "each item is documented at its home")]
 
@@ -132,7 +133,8 @@ pub(crate) mod modules {
         pub mod faults { pub use synod_gateway::faults::{Delivery, FAULTS_MAX, Faults, TooManyFaults}; }
         pub mod file_replace { pub use synod_node::file_replace::{Replacement, directory_of}; }
         pub mod flags {
-            pub use synod_node::flags::{Arguments, Config, DEBUG_PORT_OFFSET, DebugListen, Flags,
+            pub use synod_gateway::released::ReleasedConfig as Config;
+            pub use synod_node::flags::{Arguments, DEBUG_PORT_OFFSET, DebugListen, Flags,
                 HEARTBEATS_IN_ELECTION_TIMEOUT, HEARTBEATS_IN_LEASE, LEASE_MAX, SEGMENTS_IN_SNAPSHOT_BYTES,
                 SEGMENT_BYTES_MIN, TlsConfig, TlsMode, UsageError, one_line};
         }
@@ -145,7 +147,7 @@ pub(crate) mod modules {
         pub mod logging { pub use synod_node::logging::{start, write_last_message}; }
         pub mod metrics {
             pub use synod_gateway::monitor::metrics::{Arrival, Gauges, Histogram, Metrics, RequestKind, outcome_name};
-            pub mod prometheus { pub use synod_gateway::monitor::metrics::prometheus::{Observation, render}; }
+            pub mod prometheus { pub use synod_gateway::released::{ReleasedObservation as Observation, render}; }
         }
         pub mod own_id { pub use synod_node::own_id::{IdError, OwnId, is_per_node}; }
         pub mod readiness { pub use synod_gateway::monitor::readiness::{Part, Readiness}; }

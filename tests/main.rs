@@ -41,6 +41,7 @@ mod read_leases;
 mod ready;
 mod recipes;
 mod redis;
+mod released_config;
 mod released_paths;
 mod remote;
 mod salvage;

@@ -1,6 +1,9 @@
 //! The checked configuration of a node.
 //!
-//! Not here: the flags that it comes from, with their defaults (`synod_node::flags`).
+//! Every flag of `synodd` reaches the node through [`Config`]. The type is not released, so a new flag adds a field to it.
+//!
+//! Not here: the flags that it comes from, with their defaults (`synod_node::flags`), and the configuration that earlier
+//! releases exported ([`released`](crate::released)).
 
 pub use synod_proto::wire::members::split_port;
 
@@ -11,8 +14,12 @@ use synod_client::tls::Files;
 use synod_command::AcceptorFailures;
 use synod_engine::connections::Security;
 use synod_engine::machine::{Quota, Settings};
+use synod_engine::memory_shares::Share;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::RedisAddresses;
+
+/// The default of `--redis-timeout`. Some clients send a command again after two seconds without an answer.
+pub const REDIS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What a node with a certificate asks of its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -48,6 +55,8 @@ pub struct Config {
     pub node: NodeId,
     /// All founders, ascending, with the addresses of `--cluster`. Empty: the node has `--join`.
     pub members: Vec<Member>,
+    /// The addresses of `--join`. Empty: the node has `--cluster`.
+    pub join: Vec<String>,
     pub cluster_name: String,
     pub data_dir: PathBuf,
     /// `host:port`.
@@ -66,6 +75,8 @@ pub struct Config {
     pub sentinel_listen: Option<String>,
     /// Where clients reach the two.
     pub redis_advertise: RedisAddresses,
+    pub redis_timeout: Duration,
+    pub redis_bytes: usize,
     pub redis_steps: u64,
     pub redis_scripts: bool,
     /// The names of `--http-host`.
@@ -91,6 +102,8 @@ pub struct Config {
     pub queue_bytes: usize,
     pub buffer_bytes: usize,
     pub cache_bytes: usize,
+    pub history_bytes: usize,
+    pub ignore_sighup: bool,
     pub allow_faults: bool,
     pub acceptor_failures: Option<AcceptorFailures>,
     pub exit_with_parent: bool,
@@ -120,6 +133,7 @@ impl Config {
         Config {
             node,
             members,
+            join: Vec::new(),
             cluster_name: "test".into(),
             data_dir: PathBuf::new(),
             listen: String::new(),
@@ -131,6 +145,8 @@ impl Config {
             redis_listen: None,
             sentinel_listen: None,
             redis_advertise: RedisAddresses::default(),
+            redis_timeout: REDIS_TIMEOUT,
+            redis_bytes: synod_engine::program::UNIT_BYTES,
             redis_steps: synod_engine::program::UNIT_STEPS,
             redis_scripts: true,
             http_hosts: Vec::new(),
@@ -151,6 +167,8 @@ impl Config {
             queue_bytes: 64 << 20,
             buffer_bytes: 8 << 20,
             cache_bytes: 64 << 20,
+            history_bytes: Share::History.bytes(None),
+            ignore_sighup: false,
             allow_faults: false,
             acceptor_failures: None,
             exit_with_parent: false,
@@ -167,9 +185,9 @@ impl Config {
         }
     }
 
-    /// Whether SIGHUP makes the node read files again. Otherwise it ends the node.
-    pub fn has_files_to_reload(&self) -> bool {
-        self.tls.is_some()
+    /// Whether SIGHUP makes the node read its files again, if it has any. Otherwise the signal ends the node.
+    pub fn survives_sighup(&self) -> bool {
+        self.ignore_sighup || self.tls.is_some()
     }
 
     /// The machine's settings that come from flags. The data directory provides identity, seed and starts.

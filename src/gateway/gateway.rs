@@ -44,7 +44,7 @@ const FIRST_COMMAND: u64 = 1 << 40;
 #[derive(Debug)]
 pub struct Gateway {
     table: Table,
-    shared: Shared,
+    pub(crate) shared: Shared,
     /// The unsent bytes of all connections when a watch last waited for room in this turn.
     watch_waits_at: Option<usize>,
 }
@@ -73,24 +73,15 @@ impl Gateway {
         Box::new(self.shared.redis.shared.executor(clocks))
     }
 
-    /// Sets how long a Redis command waits for a majority and for its result.
+    /// Changes `--redis-timeout` in a running gateway, as simulated scenarios do.
     pub fn set_redis_timeout(&mut self, timeout: Duration) {
+        self.shared.config.redis_timeout = timeout;
         self.shared.redis.shared.timeout = Some(timeout);
-    }
-
-    /// Sets the size limit of a Redis command, transaction or script.
-    pub fn set_redis_bytes(&mut self, bytes: usize) {
-        self.shared.redis.shared.unit_bytes = Some(bytes);
     }
 
     /// Sets how INFO reads the figures of the process.
     pub fn set_process(&mut self, read: fn() -> crate::redis::shared::Process) {
         self.shared.redis.shared.process = Some(read);
-    }
-
-    /// Sets the addresses of `--join`, for `config` and for the host names that HTTP requests may use.
-    pub fn set_join(&mut self, addresses: Vec<String>) {
-        self.shared.join = addresses;
     }
 
     /// Reports the address that a port listens on.

@@ -58,7 +58,7 @@
 //! | [`redis`], `local_client` | Redis connections; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`] | the web UI |
-//! | [`config`], [`first_line`] | the node's settings; clients on the wrong port |
+//! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
 //! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
 //! ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
@@ -76,6 +76,7 @@ pub mod limits;
 pub mod monitor;
 pub mod page;
 pub mod redis;
+pub mod released;
 pub mod timers;
 pub mod trace;
 

@@ -30,7 +30,7 @@ impl Port {
     pub(crate) const ALL: [Port; 6] = [Port::Binary, Port::Debug, Port::Http, Port::Api, Port::Redis, Port::Sentinel];
 
     /// The ports that a node listens on, with their addresses.
-    pub fn enabled(config: &Config) -> impl Iterator<Item = (Port, &str)> {
+    pub fn configured(config: &Config) -> impl Iterator<Item = (Port, &str)> {
         let address = |port| match (port, &config.debug) {
             (Port::Binary, _) => Some(&config.listen),
             (Port::Debug, DebugListen::At(address)) => Some(address),
@@ -49,7 +49,7 @@ impl Port {
     }
 
     /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data.
-    pub fn check_address(self, given: &str, address: SocketAddr, config: &Config) -> Result<(), NotLoopback> {
+    pub fn check_exposure(self, given: &str, address: SocketAddr, config: &Config) -> Result<(), NotLoopback> {
         let requires_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
         match self {
             _ if address.ip().is_loopback() => {}

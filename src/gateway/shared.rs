@@ -25,8 +25,6 @@ use synod_paxos::time::Time;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) config: Config,
-    /// The addresses of `--join`.
-    pub(crate) join: Vec<String>,
     /// `None`: authorization is off.
     pub(crate) users: Option<Users>,
     pub(crate) budget: Budget,
@@ -85,8 +83,9 @@ impl Shared {
             seed,
             ids: 0,
             config,
-            join: Vec::new(),
         };
+        shared.redis.shared.timeout = Some(shared.config.redis_timeout);
+        shared.redis.shared.unit_bytes = Some(shared.config.redis_bytes);
         shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
         shared.redis.shared.runner.unit_steps = shared.config.redis_steps;
         shared.redis.shared.burst_bytes_max = shared.config.buffer_bytes / 2;

@@ -361,8 +361,7 @@ fn is_busy(frames: &[(u64, Frame)]) -> bool {
 
 #[test]
 fn the_time_that_a_redis_command_waits_does_not_count_against_the_next_request() {
-    let mut bench = Bench::new(None);
-    bench.gateway.set_redis_timeout(2 * FRAME_TIMEOUT);
+    let mut bench = Bench::with(None, |config| config.redis_timeout = 2 * FRAME_TIMEOUT);
     let id = bench.connect(Port::Redis, "alice");
     bench.get(id, Port::Redis);
     let [(asked, _)] = bench.requests().try_into().expect("one request");

@@ -195,7 +195,7 @@ fn warn_of_exposed_keys(files: &Files) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::Flags;
+    use crate::flags::Arguments;
     use crate::limits::FILES_LOOKED_AT_EVERY;
     use crate::test_ca::Authority;
     use clap::Parser;
@@ -210,7 +210,7 @@ mod tests {
             ["synodd", "--id", "1", "--cluster", "1=127.0.0.1:7001", "--data-dir", "d", "--cluster-name", "test"];
         let [ca, certificate, key] = &files;
         let tls = ["--tls-ca", ca, "--tls-cert", certificate, "--tls-key", key];
-        Flags::try_parse_from(words.into_iter().chain(tls)).unwrap().check().unwrap()
+        Arguments::try_parse_from(words.into_iter().chain(tls)).unwrap().into_config().unwrap()
     }
 
     #[test]

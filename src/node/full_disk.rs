@@ -23,15 +23,15 @@ const MORE_BYTES: u64 = 1 << 20;
 const CHECKS_MAX: u32 = 30;
 
 impl Node {
-    /// Like [`Node::start`], but waits as long as the disk is full. `None`: the launcher has gone meanwhile.
+    /// Like [`Node::open`], but waits as long as the disk is full. `None`: the launcher has gone meanwhile.
     ///
     /// # Errors
     /// [`StartError`], except for a full disk.
-    pub fn start_when_there_is_space(config: &Config, history_bytes: Option<u64>) -> Result<Option<Node>, StartError> {
+    pub fn open_when_there_is_space(config: &Config) -> Result<Option<Node>, StartError> {
         let disk = Disk::new(&config.data_dir);
         let mut checks = 1;
         loop {
-            match Node::start_with_history(config.clone(), history_bytes) {
+            match Node::open(config.clone()) {
                 Err(StartError::Directory(error)) if error.is_no_space() => log::error!(
                     "{error}; waiting for disk space, and starting by itself then: free up to {} outside the data \
                      directory, or enlarge the disk or its quota",

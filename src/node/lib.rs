@@ -1,7 +1,7 @@
 //! A Synod node as a process: one thread around one `mio::Poll`.
 //!
 //! The packages below this one make all decisions, but touch no socket and read no clock. This package connects them to
-//! the operating system. [`Node::start`] opens the listeners and the data directory, and [`Node::run`] repeats one *turn*
+//! the operating system. [`Node::open`] opens the listeners and the data directory, and [`Node::run`] repeats one *turn*
 //! until the node is asked to stop: read all input, decide, send, sync the log, answer.
 //!
 //! ```text
@@ -36,6 +36,7 @@
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
 //! | `address`, `resolver` | where peers are |
 //! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
+//! | `released` | the functions of earlier releases that take their configuration |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`rlimit`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
@@ -67,6 +68,7 @@ pub mod own_id;
 mod ownership;
 mod peer_addresses;
 mod pending_ids;
+mod released;
 mod resolver;
 pub mod rlimit;
 mod run;

@@ -28,8 +28,8 @@ const LAST_REPLIES_PAUSE: Duration = Duration::from_millis(5);
 
 /// One node in this process.
 pub struct Node {
-    turn: Turn<Disk>,
-    server: Server,
+    pub(super) turn: Turn<Disk>,
+    pub(super) server: Server,
 }
 
 /// Why a node could not start.
@@ -63,7 +63,7 @@ fn log_quota(machine: &Machine) {
 
 /// One line with the node's addresses, and whether TLS and users are on.
 fn describe_ports(config: &Config, server: &Server) -> String {
-    let ports = Port::enabled(config).filter_map(|(port, _)| Some(format!("{} ({port})", server.address(port)?)));
+    let ports = Port::configured(config).filter_map(|(port, _)| Some(format!("{} ({port})", server.address(port)?)));
     let tls = match config.tls.as_ref().map(|tls| tls.mode) {
         None => "off",
         Some(TlsMode::Allow) => "optional",
@@ -85,12 +85,7 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`]: nothing is left running.
-    pub fn start(config: Config) -> Result<Node, StartError> {
-        Node::start_with_history(config, None)
-    }
-
-    /// The same with `--history-bytes`.
-    pub(super) fn start_with_history(mut config: Config, history_bytes: Option<u64>) -> Result<Node, StartError> {
+    pub fn open(mut config: Config) -> Result<Node, StartError> {
         let wanted = config.max_connections;
         let room = rlimit::raise(wanted);
         config.max_connections = room.clients;
@@ -101,10 +96,10 @@ impl Node {
         // The addresses come first: a node that cannot listen must not use up a start of its directory.
         let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(StartError::Randomness)?;
-        let mut server = Server::new(&config, room.sockets, secret).map_err(StartError::Server)?;
+        let mut server = Server::open(&config, room.sockets, secret).map_err(StartError::Server)?;
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
-        let history_bytes = crate::memory::history_bytes(history_bytes, synod_platform::memory_limit());
-        let mut turn = open_directory(&config, seed, history_bytes)?;
+        let mut turn = open_directory(&config, seed)?;
+        turn.set_unit_bytes(config.redis_bytes);
         turn.set_executor(server.executor());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
@@ -121,22 +116,6 @@ impl Node {
     /// Handles the signals of this process. For `synodd`, not for tests.
     pub fn take_signals(&mut self, signals: Signals) -> Result<(), StartError> {
         self.server.take_signals(signals).map_err(StartError::Server)
-    }
-
-    /// Sets `--redis-timeout`.
-    pub fn set_redis_timeout(&mut self, timeout: Duration) {
-        self.server.set_redis_timeout(timeout);
-    }
-
-    /// Sets `--redis-bytes`.
-    pub fn set_redis_bytes(&mut self, bytes: usize) {
-        self.turn.set_unit_bytes(bytes);
-        self.server.set_redis_bytes(bytes);
-    }
-
-    /// Sets the addresses of `--join`, before the first turn. [`Config::members`] is empty then.
-    pub fn set_join(&mut self, addresses: Vec<String>) {
-        self.server.set_join(addresses);
     }
 
     /// The address for peers and clients.
@@ -207,7 +186,7 @@ impl Node {
 
 /// Opens the directory and recovers a machine from it.
 #[expect(clippy::disallowed_methods, reason = "the duration of a start is logged")]
-fn open_directory(config: &Config, seed: u64, history_bytes: usize) -> Result<Turn<Disk>, StartError> {
+fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> {
     let options = Options {
         segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
         snapshot_bytes: config.snapshot_bytes,
@@ -221,10 +200,11 @@ fn open_directory(config: &Config, seed: u64, history_bytes: usize) -> Result<Tu
         ..config.settings()
     };
     let (mut records, began): (u64, _) = (0, Instant::now());
-    let opened = recover::recover_with_history(disk, &options, settings, history_bytes, |reading| match reading {
-        Progress::Record(_) => records += 1,
-        Progress::LogLost => records = 0,
-    });
+    let opened =
+        recover::recover_with_history(disk, &options, settings, config.history_bytes, |reading| match reading {
+            Progress::Record(_) => records += 1,
+            Progress::LogLost => records = 0,
+        });
     let (turn, identity) = opened.map_err(|why| match why {
         RecoverError::Directory(error) => match ownership::advice(&error, &config.data_dir) {
             Some(advice) => StartError::OtherOwner(error, advice),

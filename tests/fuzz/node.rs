@@ -19,7 +19,7 @@ use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{Base, FEATURES, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod::wire::{Frame, FrameType, Hello, HelloKind};
 use synod_node::Node;
-use synod_node::flags::{DebugListen, Flags};
+use synod_node::flags::{Arguments, DebugListen};
 
 /// A node that neither replies nor closes for this time hangs.
 const PATIENCE_MAX: Duration = Duration::from_secs(15);
@@ -68,8 +68,8 @@ impl Fixture {
         let flags = format!(
             "synodd --id 1 --cluster {cluster} --data-dir {data_dir} --request-timeout 200ms --segment-bytes 8MiB --cache-bytes 8MiB"
         );
-        let flags = Flags::try_parse_from(flags.split_whitespace()).expect("good flags");
-        let mut config = flags.check().expect("flags that fit each other");
+        let flags = Arguments::try_parse_from(flags.split_whitespace()).expect("good flags");
+        let mut config = flags.into_config().expect("flags that fit each other");
         // Flags do not allow port 0, so the free ports are requested here.
         config.listen = "127.0.0.1:0".into();
         config.debug = DebugListen::At("127.0.0.1:0".into());
@@ -77,7 +77,7 @@ impl Fixture {
         let ends = Arc::clone(&is_over);
         let (started, addresses) = std::sync::mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let mut node = Node::start(config).expect("the node starts");
+            let mut node = Node::open(config).expect("the node starts");
             let address = node.local_address().expect("it listens");
             let debug = node.server().address(synod_gateway::Port::Debug).expect("it listens");
             started.send((address, debug)).expect("the test waits");

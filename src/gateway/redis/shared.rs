@@ -12,6 +12,7 @@ use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
 use super::trackers::Trackers;
 use super::waiters::Waiters;
+pub use crate::config::REDIS_TIMEOUT as TIMEOUT;
 use crate::monitor::unit_limits::Refusal;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +26,6 @@ use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
 use synod_redis::slow_log::SlowLog;
-
-/// Default time for a request. Some clients send a command again after two seconds without an answer.
-pub const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The error codes that are counted. The others count as `ERR`.
 pub const COUNTED_ERRORS: [&str; 10] =

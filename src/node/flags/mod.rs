@@ -1,7 +1,7 @@
 //! The command line of `synodd`: all flags with their environment variables and defaults.
 //!
-//! clap parses [`Arguments`], and `check` converts them to a [`Config`], or returns a [`UsageError`] of one line. The rest of
-//! the node sees only the checked [`Config`].
+//! clap parses [`Arguments`], and [`Arguments::into_config`] converts them to a [`Config`], or returns a [`UsageError`] of
+//! one line. The rest of the node sees only the checked [`Config`].
 
 mod check;
 mod error;
@@ -46,7 +46,7 @@ Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a uni
 Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.";
 
 /// Run one node of a Synod cluster
-// Other crates can construct `Flags` and `Config`, so a new field in them would break released programs.
+// A new flag goes here, and gets a field in `Config`. `Flags` is released with all its fields, so it cannot grow.
 #[derive(Parser, Debug, Clone)]
 #[command(name = "synodd")]
 #[non_exhaustive]

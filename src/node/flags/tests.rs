@@ -4,8 +4,8 @@ use crate::own_id;
 fn config(extra: &[&str]) -> Result<Config, String> {
     let mut words = vec!["synodd", "--data-dir", "d"];
     words.extend(extra);
-    let flags = Flags::try_parse_from(words).map_err(|error| one_line(&error))?;
-    flags.check().map_err(|error| error.to_string())
+    let flags = Arguments::try_parse_from(words).map_err(|error| one_line(&error))?;
+    flags.into_config().map_err(|error| error.to_string())
 }
 
 #[test]
@@ -14,7 +14,7 @@ fn a_data_directory_with_a_carriage_return_is_used_but_not_made() {
     let name = directory.path().join("data\r");
     let check = || {
         let words = ["synodd", "--id", "1", "--cluster", THREE, "--data-dir", name.to_str().unwrap()];
-        Flags::try_parse_from(words).unwrap().check()
+        Arguments::try_parse_from(words).unwrap().into_config()
     };
     let error = check().unwrap_err().to_string();
     assert!(error.contains("data\\r") && !error.contains('\r'), "{error}");
@@ -27,7 +27,7 @@ fn with_join_the_own_address_comes_from_an_entry_or_from_either_flag() {
     let addresses = |line: &str| {
         let words = ["synodd", "--data-dir", "d"].into_iter().chain(line.split(' '));
         let arguments = Arguments::try_parse_from(words).map_err(|error| one_line(&error))?;
-        let config = arguments.check().map_err(|error| error.to_string())?;
+        let config = arguments.into_config().map_err(|error| error.to_string())?;
         assert!(config.members.is_empty(), "it founds nothing");
         Ok::<_, String>(format!("{} {}", config.listen, config.advertise))
     };
@@ -135,7 +135,7 @@ fn the_redis_timeout_has_a_default_and_bounds() {
     let timeout = |extra: &[&str]| {
         let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
         let parsed = Arguments::try_parse_from(words.iter().chain(extra));
-        parsed.map(|parsed| parsed.redis_timeout).map_err(|error| one_line(&error))
+        parsed.map(|parsed| parsed.into_config().unwrap().redis_timeout).map_err(|error| one_line(&error))
     };
     assert_eq!(timeout(&[]), Ok(synod_gateway::redis::session::TIMEOUT));
     assert_eq!(timeout(&["--redis-timeout", "59s"]), Ok(Duration::from_secs(59)));
@@ -149,7 +149,9 @@ fn the_redis_timeout_has_a_default_and_bounds() {
 fn the_size_limit_of_a_redis_unit_has_a_default_and_bounds() {
     let parse = |extra: &[&str]| {
         let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
-        Arguments::try_parse_from(words.iter().chain(extra)).map(|parsed| parsed.redis_bytes).ok()
+        Arguments::try_parse_from(words.iter().chain(extra))
+            .map(|parsed| parsed.into_config().unwrap().redis_bytes)
+            .ok()
     };
     assert_eq!(parse(&[]), Some(synod_engine::program::UNIT_BYTES));
     for (given, bytes) in [("4095KiB", None), ("4MiB", Some(4 << 20)), ("1GiB", Some(1 << 30)), ("1025MiB", None)] {
@@ -207,4 +209,13 @@ fn the_debug_port_can_be_off_and_the_failures_have_a_spec() {
     assert_eq!(config.debug, DebugListen::Off);
     let failures = config.acceptor_failures.unwrap();
     assert_eq!((failures.mtbf, failures.mttr, failures.seed), (Duration::from_secs(10), Duration::from_secs(2), 7));
+}
+
+#[test]
+fn the_configuration_has_the_join_list_the_history_and_the_answer_to_sighup() {
+    let flags = "--id 1 --join 1=a:1,b:2 --history-bytes 3MiB --ignore-sighup";
+    let given = config(&Vec::from_iter(flags.split(' '))).unwrap();
+    assert_eq!(given.join, ["a:1", "b:2"]);
+    assert_eq!((given.history_bytes, given.survives_sighup()), (3 << 20, true));
+    assert!(!config(&["--id", "1", "--cluster", THREE]).unwrap().survives_sighup());
 }

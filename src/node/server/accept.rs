@@ -38,9 +38,9 @@ impl Listeners {
     /// Binds all listeners.
     pub(super) fn open(config: &Config, registry: &Registry) -> Result<Listeners, ServerError> {
         let mut open = Vec::new();
-        for (port, given) in Port::enabled(config) {
+        for (port, given) in Port::configured(config) {
             let (mut socket, address) = bind(given)?;
-            port.check_address(given, address, config).map_err(ServerError::NotLoopback)?;
+            port.check_exposure(given, address, config).map_err(ServerError::NotLoopback)?;
             let token = Token(FIRST_LISTENER + open.len());
             let registered = registry.register(&mut socket, token, Interest::READABLE);
             registered.map_err(ServerError::System)?;

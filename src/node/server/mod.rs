@@ -95,7 +95,7 @@ pub struct Server {
     /// Every read from a socket goes here first.
     scratch: Box<[u8]>,
     /// The sessions of clients, with the memory budget and the metrics of the whole node.
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
     /// Reused memory for the actions of the gateway.
     actions: Vec<Action>,
     /// Connections to read in this turn, or in the next one, which then does not wait.
@@ -114,7 +114,7 @@ pub struct Server {
     /// Addresses of the peers.
     addresses: BTreeMap<NodeId, PeerAddresses>,
     /// The addresses of `--join`.
-    join: Vec<Address>,
+    pub(super) join: Vec<Address>,
     /// Until when the next survey waits for their look-ups.
     look_ups_until: Option<Time>,
     resolver: Resolver,
@@ -160,7 +160,7 @@ impl Server {
     /// Listens; dialling begins with the first turn. At most `sockets_max` connections of all kinds are accepted.
     /// `seed` is random and secret.
     #[expect(clippy::disallowed_methods, reason = "the loop reads the clock, so that the machine need not")]
-    pub fn new(config: &Config, sockets_max: usize, seed: [u8; 32]) -> Result<Server, ServerError> {
+    pub fn open(config: &Config, sockets_max: usize, seed: [u8; 32]) -> Result<Server, ServerError> {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
         let (users_file, users) = users.transpose().map_err(ServerError::Users)?.unzip();
@@ -198,7 +198,7 @@ impl Server {
             timers: Timers::default(),
             connections,
             addresses: BTreeMap::new(),
-            join: Vec::new(),
+            join: config.join.iter().map(|text| Address::new(text)).collect(),
             look_ups_until: None,
             resolver: Resolver::new(waker),
             inputs: Vec::new(),
@@ -242,14 +242,6 @@ impl Server {
             self.ending_since = Some(self.read_clock());
             self.inputs.push(Input::Shutdown.into());
         }
-    }
-
-    pub(crate) fn set_redis_bytes(&mut self, bytes: usize) {
-        self.gateway.set_redis_bytes(bytes);
-    }
-
-    pub(crate) fn set_redis_timeout(&mut self, timeout: Duration) {
-        self.gateway.set_redis_timeout(timeout);
     }
 
     /// The executor for the machine, with this computer's clocks.

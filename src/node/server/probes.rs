@@ -14,12 +14,6 @@ use synod_gateway::Port;
 use synod_paxos::time::Time;
 
 impl Server {
-    /// Sets the addresses of `--join`.
-    pub(crate) fn set_join(&mut self, addresses: Vec<String>) {
-        self.join = addresses.iter().map(|text| Address::new(text)).collect();
-        self.gateway.set_join(addresses);
-    }
-
     /// Begins a survey, if one is due. It uses the results of earlier look-ups, so a slow name server delays no other
     /// address. Only a survey for `synod init` waits for new ones.
     pub(super) fn survey(&mut self, machine: &Machine, now: Time) {

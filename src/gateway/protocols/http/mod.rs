@@ -181,7 +181,7 @@ impl HttpSession {
 pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let listed = config.members.iter().map(|member| member.address.as_str());
-    let listed = listed.chain(context.shared.join.iter().map(String::as_str));
+    let listed = listed.chain(config.join.iter().map(String::as_str));
     let members = members.iter().map(|member| member.advertise.as_str());
     Hosts::of_addresses(
         listed.chain(members).chain([&config.advertise[..]]),

@@ -86,7 +86,7 @@ impl OneNode {
         let (started, addresses) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let (is_alone, election_timeout) = (config.members.len() == 1, config.election_timeout);
-            let mut node = Node::start(config).unwrap();
+            let mut node = Node::open(config).unwrap();
             let server = node.server_mut();
             server.elapsed = clock::elapsed;
             server.read_clock();

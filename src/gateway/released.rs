@@ -1,0 +1,164 @@
+//! The configuration of release 0.4.0, and the functions of this package that took it. A node does not use them.
+//!
+//! Other programs may construct [`ReleasedConfig`], so it can never get another field. Each function here converts it to a
+//! [`Config`], in which later settings have their defaults. `src/old_paths.rs` exports the items under their released names.
+
+#![expect(missing_docs, reason = "the fields are those of `Config` and `Observation`")]
+
+use crate::config::{Config, DebugListen, Member, TlsConfig};
+use crate::gateway::Gateway;
+use crate::monitor::metrics::prometheus::{self, Observation};
+use crate::monitor::metrics::{Gauges, Metrics};
+use crate::monitor::status::SecurityStatus;
+use crate::port::{NotLoopback, Port};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use synod_command::AcceptorFailures;
+use synod_engine::connections::Security;
+use synod_engine::env::StorageStatus;
+use synod_engine::machine::{Quota, Settings, Status};
+use synod_paxos::NodeId;
+use synod_proto::wire::hello::RedisAddresses;
+
+/// Defines the struct and both conversions from one list, so that neither can miss a field.
+macro_rules! released_config {
+    ($($field:ident: $type:ty,)*) => {
+        /// The fields that [`Config`] had in release 0.4.0.
+        #[derive(Clone, Debug)]
+        pub struct ReleasedConfig {
+            $(pub $field: $type,)*
+        }
+
+        impl From<ReleasedConfig> for Config {
+            fn from(released: ReleasedConfig) -> Config {
+                Config { $($field: released.$field,)* ..Config::new(released.node, Vec::new()) }
+            }
+        }
+
+        impl From<Config> for ReleasedConfig {
+            fn from(config: Config) -> ReleasedConfig {
+                ReleasedConfig { $($field: config.$field,)* }
+            }
+        }
+    };
+}
+
+released_config! {
+    node: NodeId,
+    members: Vec<Member>,
+    cluster_name: String,
+    data_dir: PathBuf,
+    listen: String,
+    advertise: String,
+    debug: DebugListen,
+    debug_allow_remote: bool,
+    http_listen: Option<String>,
+    api_listen: Option<String>,
+    redis_listen: Option<String>,
+    sentinel_listen: Option<String>,
+    redis_advertise: RedisAddresses,
+    redis_steps: u64,
+    redis_scripts: bool,
+    http_hosts: Vec<String>,
+    tls: Option<TlsConfig>,
+    users: Option<PathBuf>,
+    heartbeat: Duration,
+    election_timeout: Duration,
+    read_lease: Duration,
+    clock_rate_bound_ppm: u32,
+    count_downtime: bool,
+    request_timeout: Duration,
+    max_connections: usize,
+    segment_bytes: u64,
+    snapshot_bytes: u64,
+    disk_reserve: u64,
+    scrub_bytes_per_second: u64,
+    quota: Quota,
+    queue_bytes: usize,
+    buffer_bytes: usize,
+    cache_bytes: usize,
+    allow_faults: bool,
+    acceptor_failures: Option<AcceptorFailures>,
+    exit_with_parent: bool,
+    fast_sync: Option<Duration>,
+}
+
+impl ReleasedConfig {
+    /// See [`Config::new`].
+    pub fn new(node: NodeId, members: Vec<Member>) -> ReleasedConfig {
+        Config::new(node, members).into()
+    }
+
+    /// See [`Config::security`].
+    pub fn security(&self) -> Security {
+        Config::from(self.clone()).security()
+    }
+
+    /// Whether SIGHUP makes the node read files again.
+    pub fn has_files_to_reload(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// See [`Config::settings`].
+    pub fn settings(&self) -> Settings {
+        Config::from(self.clone()).settings()
+    }
+}
+
+impl Port {
+    /// See [`Port::configured`]. The addresses are borrowed from `config`, so this cannot convert it.
+    pub fn enabled(config: &ReleasedConfig) -> impl Iterator<Item = (Port, &str)> {
+        let debug = match &config.debug {
+            DebugListen::At(address) => Some(address),
+            DebugListen::Off => None,
+        };
+        let addresses = [
+            (Port::Binary, Some(&config.listen)),
+            (Port::Debug, debug),
+            (Port::Http, config.http_listen.as_ref()),
+            (Port::Api, config.api_listen.as_ref()),
+            (Port::Redis, config.redis_listen.as_ref()),
+            (Port::Sentinel, config.sentinel_listen.as_ref()),
+        ];
+        addresses.into_iter().filter_map(|(port, address)| Some((port, address?.as_str())))
+    }
+
+    /// See [`Port::check_exposure`].
+    pub fn check_address(self, given: &str, address: SocketAddr, config: &ReleasedConfig) -> Result<(), NotLoopback> {
+        self.check_exposure(given, address, &config.clone().into())
+    }
+}
+
+/// For the released setters of a node, which are called after its start.
+impl Gateway {
+    /// Changes `--redis-bytes`.
+    pub fn set_redis_bytes(&mut self, bytes: usize) {
+        self.shared.config.redis_bytes = bytes;
+        self.shared.redis.shared.unit_bytes = Some(bytes);
+    }
+
+    /// Changes the addresses of `--join`.
+    pub fn set_join(&mut self, addresses: Vec<String>) {
+        self.shared.config.join = addresses;
+    }
+}
+
+/// An [`Observation`] with a [`ReleasedConfig`].
+pub struct ReleasedObservation<'a> {
+    pub config: &'a ReleasedConfig,
+    pub status: &'a Status,
+    pub storage: &'a StorageStatus,
+    pub metrics: &'a Metrics,
+    pub gauges: &'a Gauges,
+    pub security: &'a SecurityStatus,
+    pub is_ready: bool,
+    pub started_unix_ms: u64,
+}
+
+/// See [`prometheus::render`].
+pub fn render(now: &ReleasedObservation<'_>) -> String {
+    let ReleasedObservation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms } = *now;
+    let config = &config.clone().into();
+    prometheus::render(&Observation { config, status, storage, metrics, gauges, security, is_ready, started_unix_ms })
+}
