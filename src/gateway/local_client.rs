@@ -240,8 +240,8 @@ impl LocalClient {
         }
     }
 
-    /// Takes back the attempt of a write that [`LocalStep::Ask`] has asked for, and makes no further one. If an earlier attempt is
-    /// in doubt, the write is settled.
+    /// Takes back the attempt of a write that [`LocalStep::Ask`] has asked for, and makes no further one. If an earlier
+    /// attempt is in doubt, the write is settled.
     fn withhold(&mut self, now: Now, request_id: u64) -> LocalStep {
         let outcome = not_done(Code::Busy, "slow commands or scripts have paused the cluster for too long".into());
         let next = self.on_reply(now, request_id, Reply { outcome, leader: None });

@@ -60,7 +60,8 @@ pub(crate) trait ProtocolSession: Debug + Send {
     /// Some output was written.
     fn on_written(&mut self, _: &mut Context<'_>) {}
 
-    /// Whether a write can concern the session: by [`ProtocolSession::on_written`], or because it has quit. If not, that saves a step.
+    /// Whether a write can concern the session: by [`ProtocolSession::on_written`], or because it has quit. If not, that
+    /// saves a step.
     fn follows_output(&self) -> bool {
         true
     }

@@ -159,7 +159,8 @@ impl Shared {
     }
 
     /// Distributes messages and tries blocked commands. `scratch` makes a view of `state` whose changes are
-    /// thrown away. Each connection in the result must get [`CommandProcessor::on_notice`](super::session::CommandProcessor::on_notice).
+    /// thrown away. Each connection in the result must get
+    /// [`CommandProcessor::on_notice`](super::session::CommandProcessor::on_notice).
     pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
         let has_programs = super::has_programs(state.version());
         if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {

@@ -1,8 +1,8 @@
 //! One connection: from its bytes to requests to the cluster, and from their outcomes to replies.
 //!
-//! The owner passes the input to [`CommandProcessor::receive`], and the outcome of each request to [`CommandProcessor::on_outcome`]. One
-//! request is in flight at a time, so commands run in the order in which they were sent. Consecutive data commands and
-//! transactions run together as one batch.
+//! The owner passes the input to [`CommandProcessor::receive`], and the outcome of each request to
+//! [`CommandProcessor::on_outcome`]. One request is in flight at a time, so commands run in the order in which they were
+//! sent. Consecutive data commands and transactions run together as one batch.
 //!
 //! * `input`: from bytes to requests.
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
