@@ -17,11 +17,11 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),
-        Err(error) => return fail(EXIT_USAGE, &flags::one_line(&error)),
+        Err(error) => return fail_usage(&flags::one_line(&error)),
     };
     let config = match arguments.into_config() {
         Ok(config) => config,
-        Err(error) => return fail(EXIT_USAGE, &error),
+        Err(error) => return fail_usage(&error),
     };
     let signals =
         match Signals::install(config.survives_sighup()).and_then(|signals| logging::start().map(|()| signals)) {
@@ -30,6 +30,7 @@ fn main() -> ExitCode {
                 return fail(EXIT_SYSTEM, &format!("the system gives no thread or descriptor: {error}"));
             }
         };
+    flags::unknown_variables(std::env::vars_os()).iter().for_each(|warning| log::warn!("{warning}"));
     let mut node = match Node::open_when_there_is_space(&config) {
         Ok(Some(node)) => node,
         Ok(None) => {
@@ -49,6 +50,14 @@ fn main() -> ExitCode {
         }
         Err(error) => fail(EXIT_FATAL, &error),
     }
+}
+
+/// A misspelled variable may be why a setting is missing, so those are named first.
+fn fail_usage(error: &dyn std::fmt::Display) -> ExitCode {
+    flags::unknown_variables(std::env::vars_os())
+        .iter()
+        .for_each(|warning| console::print_note(format!("synodd: {warning}")));
+    fail(EXIT_USAGE, error)
 }
 
 /// Prints one line on standard error, independent of the log level.

@@ -57,6 +57,7 @@ mod tour;
 mod two_clusters;
 mod undo;
 mod users;
+mod variables;
 mod watch;
 mod workloads;
 

@@ -7,6 +7,7 @@ mod check;
 mod error;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 pub use check::{
     HEARTBEATS_IN_ELECTION_TIMEOUT, HEARTBEATS_IN_LEASE, LEASE_MAX, SEGMENT_BYTES_MIN, SEGMENTS_IN_SNAPSHOT_BYTES,
@@ -14,6 +15,7 @@ pub use check::{
 pub use error::{UsageError, one_line};
 pub use synod_client::probe::DEBUG_PORT_OFFSET;
 pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};
+pub use variables::unknown_variables;
 
 use crate::cluster_list::{ClusterList, JoinList};
 use crate::environment;
@@ -43,7 +45,8 @@ Exit codes:
   130  immediate stop after a second SIGTERM or SIGINT
 
 Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a unit (64KiB, 8MiB, 1GiB).
-Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.";
+Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.
+An unknown SYNOD_ variable is ignored, with a warning in the log.";
 
 /// Run one node of a Synod cluster
 // A new flag goes here, and gets a field in `Config`. `Flags` is released with all its fields, so it cannot grow.
