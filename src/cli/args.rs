@@ -388,6 +388,33 @@ mod tests {
     }
 
     #[test]
+    fn a_harmless_word_never_leads_to_a_destructive_command() {
+        for (line, absent, present) in [
+            ("lease renew 7", "revoke", "`synod lease keep-alive ID`"),
+            ("lease review 7", "revoke", ""),
+            ("members rename 3", "remove", ""),
+            ("members replica 3", "replace", ""),
+            ("user remote bob", "remove", ""),
+            ("restart", "restore", ""),
+            ("exprot", "expire", "'export'"),
+            ("touch k", "expire", "redis-cli"),
+            ("undo --forward", "--force", ""),
+            ("--forward undo", "--force", ""),
+            ("backup f --for", "--force", ""),
+            ("del a b --predix", "--prefix'", ""),
+            ("lease delete 7", "similar", "`synod lease revoke ID`, which also deletes"),
+        ] {
+            let error = parse(&words(&format!("synod {line}"))).expect_err(line).to_string();
+            let tips = error.split("Usage:").next().unwrap();
+            assert!(!tips.contains(absent) && tips.contains(present), "{line}: {error}");
+        }
+        assert_eq!(
+            mistakes::meant_flag(definition, "del", b"--prefer-x").filter(|hint| hint.contains("--prefix")),
+            None
+        );
+    }
+
+    #[test]
     fn the_advice_for_habits_parses() {
         for advice in habits::suggested() {
             let line = if advice.starts_with("--") { format!("synod status {advice}") } else { advice.into() };

@@ -1,6 +1,7 @@
 //! Hints for command lines that are invalid, or valid but probably not meant so.
 
 use super::habits;
+use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
 use std::borrow::Cow;
@@ -10,6 +11,13 @@ use synod_command::Verb;
 use synod_command::render::quote;
 
 pub(super) const LITERAL: &str = "--literal";
+
+/// Commands that delete or overwrite data, remove members or users, or cannot be undone. Similar spelling is no reason to
+/// suggest one: `renew` resembles `revoke`, and `restart` resembles `restore`. Only `habits` does, for words of that meaning.
+const DESTRUCTIVE_COMMANDS: &str =
+    "bench cancel del expire finish-upgrade import init remove replace restore revoke undo";
+/// The same for flags that override a safety check.
+const DESTRUCTIVE_FLAGS: &str = "--force --skip --skip-unsupported --yes";
 
 /// The words of a line before `--`, sorted without any check.
 struct Line<'a> {
@@ -148,7 +156,41 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
     {
         error.insert(ContextKind::SuggestedArg, ContextValue::String(flag));
     }
+    remove_destructive_guesses(&mut error, &line.name());
     error
+}
+
+/// Whether a guessed subcommand or flag of `command` can destroy something.
+fn is_destructive(command: &str, guess: &str) -> bool {
+    DESTRUCTIVE_COMMANDS.split(' ').chain(DESTRUCTIVE_FLAGS.split(' ')).any(|name| name == guess)
+        || (command, guess) == ("del", "--prefix")
+}
+
+/// Keeps only the harmless ones among the commands and flags that clap has found by similar spelling.
+fn remove_destructive_guesses(error: &mut clap::Error, command: &str) {
+    // The guess for a flag before its command is a sentence: 'del --prefix' exists.
+    let is_about_destructive = |tip: &StyledStr| {
+        let guess = tip.to_string();
+        let guess = guess.strip_suffix("' exists").and_then(|guess| guess.rsplit_once(' '));
+        guess.is_some_and(|(_, flag)| is_destructive(command, flag))
+    };
+    for kind in [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::Suggested] {
+        let kept = match error.remove(kind) {
+            Some(ContextValue::String(guess)) if is_destructive(command, &guess) => None,
+            Some(ContextValue::Strings(mut guesses)) => {
+                guesses.retain(|guess| !is_destructive(command, guess));
+                (!guesses.is_empty()).then_some(ContextValue::Strings(guesses))
+            }
+            Some(ContextValue::StyledStrs(mut tips)) => {
+                tips.retain(|tip| !is_about_destructive(tip));
+                (!tips.is_empty()).then_some(ContextValue::StyledStrs(tips))
+            }
+            other => other,
+        };
+        if let Some(value) = kept {
+            error.insert(kind, value);
+        }
+    }
 }
 
 /// The environment variable that set the value of a flag such as `--timeout <TIMEOUT>`; `None` if the command line did.
@@ -180,7 +222,7 @@ fn nearest_flag(command: &Command, word: &OsStr) -> Option<String> {
     let strict = command.clone().mut_args(|arg| arg.allow_hyphen_values(false));
     let error = strict.try_get_matches_from([OsStr::new(command.get_name()), word]).err()?;
     match error.get(ContextKind::SuggestedArg) {
-        Some(ContextValue::String(flag)) => Some(flag.clone()),
+        Some(ContextValue::String(flag)) if !is_destructive(command.get_name(), flag) => Some(flag.clone()),
         _ => None,
     }
 }
