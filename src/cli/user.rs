@@ -224,7 +224,8 @@ fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     }
 }
 
-/// Confirms a new user and its rights. A prefix that ends within a word covers more than it seems to.
+/// Confirms a new user and its rights. A prefix that ends within a word covers more than it seems to, and
+/// one that looks like a pattern covers less.
 fn added_note(user: &User) -> String {
     let mut words = match user.grants.is_empty() {
         true => format!("added user {}, who may only see the status of nodes", user.name),
@@ -234,7 +235,9 @@ fn added_note(user: &User) -> String {
         }
     };
     for grant in &user.grants {
-        if let Grant::Read(keys) | Grant::Write(keys) = grant
+        if let Some(warning) = grant.pattern_warning() {
+            words += &format!("\n{warning}. To change it, remove the user and add it again");
+        } else if let Grant::Read(keys) | Grant::Write(keys) = grant
             && keys.start.last().is_some_and(u8::is_ascii_alphanumeric)
         {
             let prefix = String::from_utf8_lossy(&keys.start);
@@ -307,13 +310,14 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_that_ends_within_a_word_is_pointed_out() {
+    fn a_prefix_that_ends_within_a_word_or_looks_like_a_pattern_is_pointed_out() {
         let words = |rights: &[&str]| added_note(&User::new("bob".into(), None, grants(rights)).unwrap());
         assert_eq!(words(&["read=app/", "write"]), "added user bob, with the rights: read=app/, write");
         assert_eq!(
             words(&["read=app"]),
             "added user bob, with the rights: read=app\nread=app also covers appx; app/ would not"
         );
+        assert!(words(&["write=app/*"]).contains("not a pattern"));
     }
 
     #[test]

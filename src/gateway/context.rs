@@ -3,7 +3,8 @@
 //! [`Context::admit`] is the only way from a client to the machine (`one-admission`). So every protocol has the same
 //! authorization, memory limit, load shedding, log and metrics.
 
-use crate::access::{Denied, Right};
+use crate::access::right::shown;
+use crate::access::{Denied, Right, User};
 use crate::client::{Client, State};
 use crate::cluster::collector::Purpose;
 use crate::host::{Action, Node};
@@ -181,7 +182,21 @@ impl Context<'_> {
             _ if self.shared.users.is_none() => Ok(()),
             // A client that has logged out must still be able to end its watches.
             RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
-            _ => rights::of_request(op, &mut |needed| self.authorize(needed)),
+            _ => rights::of_request(op, &mut |needed| self.authorize(needed)).map_err(|denied| self.advise(op, denied)),
+        }
+    }
+
+    /// Adds the remedy to the denial of a new lease, whose id is random unless the client has chosen a prefix for it.
+    #[cold]
+    fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
+        let user = self.shared.users.as_ref().and_then(|users| users.user(&self.client.identity));
+        match user.filter(|_| rights::is_lease_grant(op)).and_then(User::writable_prefix) {
+            Some(prefix) => Denied(format!(
+                "{denied}, the id of the new lease: begin the id with a prefix that this user may write, such as {} \
+                 (--prefix of `synod lease`, or \"prefix\" in the HTTP API)",
+                shown(prefix)
+            )),
+            None => denied,
         }
     }
 

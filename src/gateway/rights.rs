@@ -30,6 +30,12 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
     }
 }
 
+/// Whether a request only creates a lease, so that the right to write its id is all that it needs.
+pub(crate) fn is_lease_grant(op: &RequestOp) -> bool {
+    let Some(Op::Txn(txn)) = op.write() else { return false };
+    matches!((&txn.conditions[..], &txn.then[..], &txn.otherwise[..]), ([], [Action::Grant { .. }], []))
+}
+
 fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
     match query {
         Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {

@@ -38,6 +38,7 @@ impl UsersFile {
     pub fn open(path: &Path, now: Time) -> Result<(UsersFile, Users), String> {
         let watch = FileWatch::new(vec![path.to_owned()], now);
         let (users, hash) = parse(path, read(path)?)?;
+        warn_about_patterns(path, &users);
         let file = UsersFile { path: path.to_owned(), hash, problem: None, watch };
         Ok((file, users))
     }
@@ -82,9 +83,23 @@ impl UsersFile {
                     self.path.display(),
                     crate::console::counted(users.iter().count() as u64, "user")
                 );
+                warn_about_patterns(&self.path, &users);
                 Some(users)
             }
         }
+    }
+}
+
+/// Names the first right that looks like a pattern. One line is enough, however many users the file has.
+fn warn_about_patterns(path: &Path, users: &Users) {
+    let rights = users.iter().flat_map(|user| user.grants.iter().map(move |grant| (&user.name, grant)));
+    let mut warnings = rights.filter_map(|(name, grant)| Some((name, grant.pattern_warning()?)));
+    if let Some((name, warning)) = warnings.next() {
+        let more = match warnings.count() {
+            0 => String::new(),
+            count => format!(" (and {count} more like it)"),
+        };
+        log::warn!("users file {}: user {name}: {warning}{more}", path.display());
     }
 }
 

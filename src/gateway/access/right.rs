@@ -51,6 +51,24 @@ impl Grant {
             (Grant::Read(_), Right::Write(_) | Right::WriteSome) | (_, Right::Admin) => false,
         }
     }
+
+    /// A warning if the prefix looks like a pattern of a Redis ACL. It is valid all the same, since keys may have any bytes.
+    pub fn pattern_warning(&self) -> Option<String> {
+        let text = self.to_string();
+        let (verb, prefix) = text.split_once('=')?;
+        let first = prefix.find(['*', '?', '['])?;
+        // Only a pattern that ends with its only * means the same as a prefix.
+        let advice = match (prefix[..first].trim_start_matches('~'), &prefix[first..]) {
+            ("", "*") => format!("for all keys, use {verb} alone"),
+            (meant, "*") => format!("you probably mean {}", shown(format!("{verb}={meant}").as_bytes())),
+            _ => "give each prefix a right of its own".into(),
+        };
+        Some(format!(
+            "{} covers only keys that begin with exactly {}, because a right has a prefix and not a pattern; {advice}",
+            shown(text.as_bytes()),
+            shown(prefix.as_bytes())
+        ))
+    }
 }
 
 /// Whether all keys of `range` are in `granted`.
@@ -114,7 +132,7 @@ impl fmt::Display for Right<'_> {
 }
 
 /// A key in quotes, shortened so that refusals stay small.
-fn shown(key: &[u8]) -> String {
+pub(crate) fn shown(key: &[u8]) -> String {
     match key.get(..SHOWN_BYTES) {
         Some(beginning) if key.len() > SHOWN_BYTES => format!("{}…", quote(beginning)),
         _ => quote(key),
@@ -190,6 +208,21 @@ mod tests {
             let error = text.parse::<Grant>().unwrap_err();
             assert!(error.contains(part), "{error}");
         }
+    }
+
+    #[test]
+    fn a_prefix_that_looks_like_a_pattern_gets_a_warning() {
+        for (text, advice) in [
+            ("write=app/*", "you probably mean \"write=app/\""),
+            ("read=~app:*", "you probably mean \"read=app:\""),
+            ("read=*", "use read alone"),
+            ("write=*/logs", "a right of its own"),
+            ("write=app/[ab]?", "a right of its own"),
+        ] {
+            let warning = grant(text).pattern_warning().expect(text);
+            assert!(warning.ends_with(advice), "{warning}");
+        }
+        assert_eq!(["admin", "read", "write=app/"].map(|text| grant(text).pattern_warning()), [None, None, None]);
     }
 
     #[test]

@@ -189,6 +189,14 @@ impl User {
         Ok(User { name, secret, grants })
     }
 
+    /// The first prefix that the user may write.
+    pub(crate) fn writable_prefix(&self) -> Option<&[u8]> {
+        self.grants.iter().find_map(|grant| match grant {
+            Grant::Write(keys) => Some(&keys.start[..]),
+            Grant::Read(_) | Grant::Admin => None,
+        })
+    }
+
     /// Whether the user has this right.
     pub fn may(&self, needed: Right<'_>) -> bool {
         matches!(needed, Right::Nothing | Right::User) || self.grants.iter().any(|grant| grant.permits(needed))
