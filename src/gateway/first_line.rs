@@ -20,6 +20,8 @@ pub enum Foreign {
         /// Whether the method is HEAD, whose response has no body.
         is_head: bool,
     },
+    /// A command of a Redis client.
+    Redis,
     /// Anything else that cannot be a command.
     Other,
 }
@@ -41,6 +43,11 @@ pub fn is_tls(first: &[u8]) -> bool {
     first.first() == Some(&TLS_HANDSHAKE)
 }
 
+/// Whether the first bytes begin a Redis command, which is an array: `*2\r\n`.
+pub(crate) fn is_redis(first: &[u8]) -> bool {
+    matches!(first, [b'*', b'0'..=b'9', ..])
+}
+
 /// The protocol of `line`, the first line of a connection. `None`: the line may be a command, or is blank.
 pub(crate) fn foreign(line: &[u8]) -> Option<Foreign> {
     if is_tls(line) {
@@ -50,6 +57,9 @@ pub(crate) fn foreign(line: &[u8]) -> Option<Foreign> {
     if line.ends_with(b"HTTP/1.1") || line.ends_with(b"HTTP/1.0") {
         let is_head = line.starts_with(b"HEAD ");
         return Some(Foreign::Http { is_head });
+    }
+    if is_redis(line) {
+        return Some(Foreign::Redis);
     }
     let is_header = line.split(|byte| *byte == b' ').next().is_some_and(|word| word.ends_with(b":"));
     (is_header || !may_begin_command(line)).then_some(Foreign::Other)
@@ -61,8 +71,11 @@ pub(crate) fn foreign_beginning(part: &[u8]) -> Option<Foreign> {
         return Some(Foreign::Tls);
     }
     let line = part.trim_ascii_start();
-    if may_begin_command(line) {
+    if may_begin_command(line) || part == b"*" {
         return None;
+    }
+    if is_redis(line) {
+        return Some(Foreign::Redis);
     }
     // A line that begins with a capital letter may be an HTTP request. Its end shows that, or its length.
     if !line.first().is_some_and(u8::is_ascii_uppercase) {
@@ -102,6 +115,7 @@ mod tests {
             ("Host: 127.0.0.1", Some(Foreign::Other)),
             ("host: 127.0.0.1", Some(Foreign::Other)),
             ("{\"put\": 1}", Some(Foreign::Other)),
+            ("*1\r", Some(Foreign::Redis)),
             ("\x16\x03\x01", Some(Foreign::Tls)),
             // TURN, which WebRTC uses.
             ("\0\x03\0\x08", Some(Foreign::Other)),
@@ -112,11 +126,12 @@ mod tests {
 
     #[test]
     fn the_beginning_of_a_line_decides_as_soon_as_it_can() {
-        for part in ["", "p", "POST /long", " ", "\n"] {
+        for part in ["", "p", "POST /long", " ", "\n", "*"] {
             assert_eq!(foreign_beginning(part.as_bytes()), None, "{part:?}");
         }
         assert_eq!(foreign_beginning(b"\x16"), Some(Foreign::Tls));
         assert_eq!(foreign_beginning(b"\0\x03"), Some(Foreign::Other));
+        assert_eq!(foreign_beginning(b"*2"), Some(Foreign::Redis));
         let endless = [b"GET /", &[b'a'; FOREIGN_LINE_BYTES_MAX][..]].concat();
         assert_eq!(foreign_beginning(&endless), Some(Foreign::Http { is_head: false }));
     }

@@ -40,6 +40,7 @@ pub use routes::check_request;
 
 use super::http::request::Hosts;
 use super::http::{HttpSession, known_hosts};
+use super::wrong_port::dismiss_redis_client;
 use crate::access::{Identity, Right};
 use crate::audit;
 use crate::budget::Pressure;
@@ -269,6 +270,9 @@ impl ApiSession {
     fn read_head(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if context.client.buffers.input.is_empty() {
             return self.await_rest(context, 0);
+        }
+        if dismiss_redis_client(context, Port::Api) {
+            return Step::NeedsInput;
         }
         let input = std::mem::take(&mut context.client.buffers.input);
         let hosts = self.hosts.get_or_insert_with(|| known_hosts(context, node));

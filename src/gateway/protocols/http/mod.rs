@@ -8,6 +8,7 @@ pub(super) mod head;
 pub mod request;
 
 use super::debug;
+use super::wrong_port::dismiss_redis_client;
 use crate::access::{Identity, SecretHash};
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
@@ -21,6 +22,7 @@ use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::readiness::Readiness;
 use crate::page;
+use crate::port::Port;
 use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
@@ -53,7 +55,7 @@ impl ProtocolSession for HttpSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if self.waiting.is_some() {
             context.client.buffers.discard_input();
-        } else {
+        } else if !dismiss_redis_client(context, Port::Http) {
             self.read_request(context, node, context.client.has_input_ended);
         }
         Step::NeedsInput

@@ -125,6 +125,8 @@ fn text_on_the_binary_port_is_told_where_the_debug_port_is() {
         assert_eq!(answer.starts_with("HTTP/1.1 400 "), text.contains("HTTP"), "{answer:?}");
         assert_eq!(answer.contains("no TLS"), text.starts_with('\x16'), "{answer:?}");
     }
+    let answer = say(node.address, &[b"*1\r\n$4\r\nPING\r\n"]);
+    assert!(answer.starts_with("-ERR this is the binary port") && answer.ends_with("\r\n"), "{answer:?}");
     node.assert_serves();
 }
 
