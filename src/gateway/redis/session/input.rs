@@ -13,7 +13,6 @@ use crate::redis::resp::{ProtocolError, Request};
 use crate::redis::run::{CommandRef, RedisCommand, Route, request_bytes};
 use bytes::{Buf, Bytes, BytesMut};
 use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
-use synod_proto::versions::Capability;
 
 /// A request that was read.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ impl CommandProcessor {
     /// Runs commands from the input until one must wait, or the input has no whole one.
     pub fn receive(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         self.reader.is_stranger = context.needs_login();
-        self.is_upgraded = Capability::Redis72.is_in(context.node.version());
+        self.is_upgraded = super::upgrade::has_all_commands(context.node.version());
         let mut ask = None;
         while ask.is_none() && !self.has_ended && !self.is_waiting() {
             // A full batch runs first, so that a connection holds only one large request.

@@ -1,20 +1,37 @@
 //! What a connection does differently until `synod finish-upgrade` has run.
 //!
-//! Below version 4, the leader may lack some commands. Below version 3, the cluster runs no programs. The port decides once
+//! The leader may lack the commands of [`GATES`]. Below version 3, the cluster runs no programs. The port decides once
 //! per turn which kind of cluster it serves ([`Node::version`](super::Node::version)).
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
 use super::{CommandProcessor, Item, ProcessorContext};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
-use crate::redis::error::{self, Error};
+use crate::redis::error::Error;
 use crate::redis::run::{self, CommandRef, Route};
+use synod_proto::versions::Capability;
 
-const NEEDS_VERSION_4: Error =
-    error::fixed("ERR this command needs protocol version 4: upgrade all nodes, then run synod finish-upgrade");
+/// Whether a command, with its arguments, belongs to a capability.
+type Belongs = fn(&CommandRef<'_>) -> bool;
 
-/// Whether a leader of version 3 lacks the command. It would run the rest of a transaction without it.
-fn is_of_version_4(command: &CommandRef<'_>) -> bool {
+/// The commands that an older leader lacks, by the capability that added them. They are refused until the cluster has it,
+/// because that leader would run the rest of a transaction without them.
+const GATES: &[(Capability, Belongs)] = &[(Capability::Redis72, is_of_redis_7_2)];
+
+/// Whether a cluster of this version runs every command.
+pub(super) fn has_all_commands(version: u16) -> bool {
+    GATES.iter().all(|(capability, _)| capability.is_in(version))
+}
+
+fn gate_refusal(command: &CommandRef<'_>, version: u16) -> Option<Error> {
+    let (lacking, _) = GATES.iter().rfind(|(capability, belongs)| !capability.is_in(version) && belongs(command))?;
+    Some(Error::new(format!(
+        "ERR this command needs protocol version {}: upgrade all nodes, then run synod finish-upgrade",
+        lacking.version()
+    )))
+}
+
+fn is_of_redis_7_2(command: &CommandRef<'_>) -> bool {
     match command.spec.name {
         "pfadd" | "pfcount" | "pfmerge" | "spublish" => true,
         "zrank" | "zrevrank" => command.words.len() > 3,
@@ -30,8 +47,12 @@ impl CommandProcessor {
     }
 
     fn refusal_before_upgrade(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Error> {
+        if let Item::Data(command) = item
+            && let Some(refusal) = gate_refusal(command, context.node.version())
+        {
+            return Some(refusal);
+        }
         let needs_programs = match item {
-            Item::Data(command) if is_of_version_4(command) => return Some(NEEDS_VERSION_4),
             _ if context.node.has_programs() => false,
             Item::Data(command) => {
                 !run::has_support(command.spec) || self.transaction.is_some() && command.route == Route::Paged
