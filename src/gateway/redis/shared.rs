@@ -12,6 +12,7 @@ use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
 use super::trackers::Trackers;
 use super::waiters::Waiters;
+pub use crate::config::REDIS_TIMEOUT as TIMEOUT;
 use crate::monitor::unit_limits::Refusal;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +26,6 @@ use synod_redis::Executor;
 use synod_redis::lua::Clocks;
 use synod_redis::options::Options;
 use synod_redis::slow_log::SlowLog;
-
-/// Default time for a request. Some clients send a command again after two seconds without an answer.
-pub const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The error codes that are counted. The others count as `ERR`.
 pub const COUNTED_ERRORS: [&str; 10] =
@@ -161,7 +159,8 @@ impl Shared {
     }
 
     /// Distributes messages and tries blocked commands. `scratch` makes a view of `state` whose changes are
-    /// thrown away. Each connection in the result must get [`Session::on_notice`](super::session::Session::on_notice).
+    /// thrown away. Each connection in the result must get
+    /// [`CommandProcessor::on_notice`](super::session::CommandProcessor::on_notice).
     pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
         let has_programs = super::has_programs(state.version());
         if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {

@@ -8,6 +8,7 @@ pub(super) mod head;
 pub mod request;
 
 use super::debug;
+use super::wrong_port::dismiss_redis_client;
 use crate::access::{Identity, SecretHash};
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
@@ -21,7 +22,8 @@ use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::readiness::Readiness;
 use crate::page;
-use crate::session::{Session, Step};
+use crate::port::Port;
+use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
 use date::DateHeader;
@@ -49,11 +51,11 @@ pub(super) struct HttpSession {
     waiting: Option<HttpRequest>,
 }
 
-impl Session for HttpSession {
+impl ProtocolSession for HttpSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if self.waiting.is_some() {
             context.client.buffers.discard_input();
-        } else {
+        } else if !dismiss_redis_client(context, Port::Http) {
             self.read_request(context, node, context.client.has_input_ended);
         }
         Step::NeedsInput
@@ -181,7 +183,7 @@ impl HttpSession {
 pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let listed = config.members.iter().map(|member| member.address.as_str());
-    let listed = listed.chain(context.shared.join.iter().map(String::as_str));
+    let listed = listed.chain(config.join.iter().map(String::as_str));
     let members = members.iter().map(|member| member.advertise.as_str());
     Hosts::of_addresses(
         listed.chain(members).chain([&config.advertise[..]]),
