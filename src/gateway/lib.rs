@@ -7,10 +7,10 @@
 //!
 //! ```text
 //!               bytes                          TurnInput
-//! sockets ───▶ Buffers ──▶ Session ──▶ admit ───────────▶ Machine
+//! sockets ───▶ Buffers ──▶ session ──▶ admit ───────────▶ Machine
 //!    ▲                    binary, Redis,  │ rights, memory,   │
 //!    │                    debug, HTTP     │ age of request    │ Reply
-//!    └─────── Buffers ◀── Session ◀───────┴── refusal ────────┘
+//!    └─────── Buffers ◀── session ◀───────┴── refusal ────────┘
 //!   Action
 //! ```
 //!
@@ -41,7 +41,7 @@
 //!
 //! # Adding a protocol
 //!
-//! Write one module in `protocols` that implements `Session`. It needs four methods: parse the next request, say when to
+//! Write one module in `protocols` that implements `ProtocolSession`. It needs four methods: parse the next request, say when to
 //! pause, say whether a reply is due, and word a refusal. Then add a variant to [`Port`] with its listen address; the
 //! compiler points to the matches in `protocols/mod.rs`. Neither the event loop nor the simulator's host changes.
 //!
@@ -58,7 +58,7 @@
 //! | [`redis`], `local_client` | Redis connections; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`] | the web UI |
-//! | [`config`], [`first_line`] | the node's settings; clients on the wrong port |
+//! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
 //!
 //! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
 //! ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
@@ -76,6 +76,7 @@ pub mod limits;
 pub mod monitor;
 pub mod page;
 pub mod redis;
+pub mod released;
 pub mod timers;
 pub mod trace;
 

@@ -21,7 +21,7 @@ use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::readiness::Readiness;
 use crate::page;
-use crate::session::{Session, Step};
+use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
 use date::DateHeader;
@@ -49,7 +49,7 @@ pub(super) struct HttpSession {
     waiting: Option<HttpRequest>,
 }
 
-impl Session for HttpSession {
+impl ProtocolSession for HttpSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if self.waiting.is_some() {
             context.client.buffers.discard_input();
@@ -181,7 +181,7 @@ impl HttpSession {
 pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let listed = config.members.iter().map(|member| member.address.as_str());
-    let listed = listed.chain(context.shared.join.iter().map(String::as_str));
+    let listed = listed.chain(config.join.iter().map(String::as_str));
     let members = members.iter().map(|member| member.advertise.as_str());
     Hosts::of_addresses(
         listed.chain(members).chain([&config.advertise[..]]),
