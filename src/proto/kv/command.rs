@@ -1,5 +1,7 @@
 //! Commands of clients, and their answers.
 
+pub use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX, ValueRef, Versioned};
+
 use super::author::Author;
 use super::effect::Effects;
 use super::elements::{ElementPage, Load};
@@ -14,12 +16,6 @@ use synod_paxos::ids::{LogTime, Slot};
 
 /// The first version of the protocol whose entries carry a ballot and dates.
 pub const TIMELINE_VERSION: u16 = Capability::Timeline.version();
-/// Longest key, bytes. The shortest is one byte.
-pub const KEY_BYTES_MAX: usize = 1024;
-/// Longest value, bytes. The empty value is a value.
-pub const VALUE_BYTES_MAX: usize = 16 << 20;
-/// Longest value before version 4. A longer one is *large*.
-pub const SMALL_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Most numbers of one client between its lowest outstanding and its newest. Beyond it: [`Refusal::Busy`].
 pub const IN_FLIGHT_MAX: u64 = 256;
 /// A session expires after this time without a command, in milliseconds of log time.
@@ -221,28 +217,6 @@ pub enum Expect<B = Bytes> {
     Version(u64),
 }
 
-/// A value with the revisions of its key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Versioned {
-    /// The value.
-    pub value: Bytes,
-    /// Revision that created the key.
-    pub created: u64,
-    /// Revision of the key's last change: its version for `cas`.
-    pub version: u64,
-}
-
-/// A borrowed value with the revisions of its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValueRef<'a> {
-    /// The value.
-    pub value: &'a [u8],
-    /// Revision that created the key.
-    pub created: u64,
-    /// Revision of the key's last change: its version for `cas`.
-    pub version: u64,
-}
-
 /// The value before a write, if the client asked for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Previous {
@@ -354,20 +328,6 @@ impl Writer {
             Writer::Session(session) => session.id,
             Writer::Client { id, .. } => *id,
         }
-    }
-}
-
-impl Versioned {
-    /// Borrows the value with its revisions.
-    pub fn view(&self) -> ValueRef<'_> {
-        ValueRef { value: &self.value, created: self.created, version: self.version }
-    }
-}
-
-impl ValueRef<'_> {
-    /// A copy for an answer.
-    pub fn to_versioned(self) -> Versioned {
-        Versioned { value: Bytes::copy_from_slice(self.value), created: self.created, version: self.version }
     }
 }
 

@@ -6,9 +6,9 @@
 //! Not here: how a node keeps them (`synod_engine::kv`).
 
 use super::author::USER_NAME_BYTES_MAX;
-use super::command::{KEY_BYTES_MAX, Versioned};
 use super::history::Transition;
 use super::query::{Entry, KeyChange, Range, RangeContent};
+use super::value::{KEY_BYTES_MAX, Versioned};
 use bytes::{Buf, BufMut, Bytes};
 use std::time::{Duration, SystemTime};
 

@@ -5,8 +5,8 @@
 //!
 //! Not here: their layout (`wire::effect`), and what they do to the map (`synod_engine::kv`).
 
-use super::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use super::txn::ANSWER_BYTES_MAX;
+use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::{LogTime, Slot};

@@ -2,9 +2,9 @@
 //!
 //! Not here: what a node keeps for them (`synod_engine::kv`).
 
-use super::command::{ValueRef, Versioned};
 use super::query::{Entry, KeyChange, Query, Range, RangeContent};
 use super::typed::push_tagged;
+use super::value::{ValueRef, Versioned};
 use bytes::{Buf, BufMut, Bytes};
 
 /// Bytes of the three revisions and the length that an encoded transition begins with.

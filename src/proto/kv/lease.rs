@@ -5,8 +5,8 @@
 //!
 //! Not here: the actions on leases ([`Action`](super::Action)), and what they do (`synod_engine::kv`).
 
-use super::command::Versioned;
 use super::query::{Entry, Page, Query, Range};
+use super::value::Versioned;
 use bytes::Bytes;
 
 /// Maximum keys of a lease. Their removal is one revision, which must fit one reply of a watch.

@@ -21,6 +21,7 @@ pub mod moment;
 pub mod query;
 pub mod txn;
 pub mod typed;
+mod value;
 
 pub use author::{Author, UserNumber};
 pub use command::{

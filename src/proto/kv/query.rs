@@ -2,10 +2,10 @@
 //!
 //! Not here: how a node answers them (`pages`).
 
-use super::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
 use super::details::DETAILS_BYTES_MAX;
 use super::lease::LeaseQuery;
 use super::moment::Moment;
+use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
 use bytes::Bytes;
 
 /// Most keys in one [`Query::Keys`].

@@ -5,7 +5,7 @@
 //!
 //! Not here: what an action does to the map (`synod_engine::kv::actions`).
 
-use super::command::{VALUE_BYTES_MAX, Versioned};
+use super::value::{VALUE_BYTES_MAX, Versioned};
 use crate::versions::Capability;
 use bytes::Bytes;
 use std::fmt;
