@@ -5,10 +5,11 @@
 //!
 //! Not here: when a lease may end (`leases`).
 
-use super::leases::{self, Event};
-use super::steps::{Step, by_key};
+use super::leases;
+use super::order::{Contradiction, Ordered, place_text};
+use super::steps::{Event, Step, by_key};
 use super::worlds::Limits;
-use super::{Contradiction, Ordered, Replay, pages, place_text, watches};
+use super::{Replay, pages, watches};
 use crate::history::Function;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

@@ -343,7 +343,7 @@ fn the_store_passes_whatever_its_clients_do_with_leases() {
         let deeds = history.operations.iter().filter_map(steps::deed);
         let sightings = deeds.flat_map(|(deed, ..)| deed.sightings);
         revoked_keys +=
-            sightings.filter(|sighting| matches!(sighting.event, leases::Event::Revoked { keys: 1.. })).count();
+            sightings.filter(|sighting| matches!(sighting.event, steps::Event::Revoked { keys: 1.. })).count();
     }
     assert!(revoked_keys > 30, "only {revoked_keys} revokes have removed keys");
 }

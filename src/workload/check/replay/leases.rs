@@ -6,30 +6,12 @@
 //! Not here: the keys of a lease (`attached`).
 
 use super::cell::earliest_end;
-use super::{Ordered, is_tie};
+use super::order::{Ordered, is_tie};
+use super::steps::{Event, Sighting};
 use crate::history::{Function, History, forms};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_proto::kv::Action;
-
-/// What an answer shows of a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Event {
-    Absent,
-    Granted { ttl_ms: u64 },
-    Alive,
-    Renewed { ttl_ms: u64 },
-    Revoked { keys: u64 },
-}
-
-/// An event within an operation.
-#[derive(Clone, Debug)]
-pub(super) struct Sighting {
-    pub(super) lease: Bytes,
-    pub(super) event: Event,
-    /// Number of the operation's steps on keys that come before it.
-    pub(super) after_steps: usize,
-}
 
 /// All leases that a history names, by id.
 pub(super) type Leases = BTreeMap<Bytes, Lease>;

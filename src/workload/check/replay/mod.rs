@@ -12,6 +12,7 @@
 //! The order is fixed, so the time is nearly linear. What the replay passes, the search passes, too: the replay has
 //! found an order for it.
 //!
+//! * `order`: the place of each operation, and the first two checks.
 //! * `steps`: what an operation did and saw at each key. `pages`: the same for reads of several keys. `watches`: what
 //!   watches have reported, and left out.
 //! * `leases`: when a lease exists. `attached`: its keys end with it.
@@ -21,6 +22,7 @@ mod cell;
 #[cfg(test)]
 mod lease_tests;
 mod leases;
+mod order;
 mod pages;
 mod pins;
 mod steps;
@@ -29,12 +31,15 @@ mod tests;
 mod watches;
 mod worlds;
 
+pub(super) use order::Contradiction;
+
 use crate::history::{End, Function, History, Operation, Place, forms};
 use attached::Endings;
 use bytes::Bytes;
 use leases::Leases;
+use order::{Ordered, bounds, check_real_time, check_revisions, is_tie, place_text};
 use std::collections::BTreeMap;
-use steps::{Deed, Step};
+use steps::Step;
 use synod_command::render::quote;
 use synod_proto::kv::{Condition, Query};
 use worlds::{Attempt, KeyState, Limits};
@@ -51,30 +56,6 @@ pub(super) enum Outcome {
     Contradiction(Contradiction),
     /// There was no time left, or these keys have too many possible contents.
     Undecided(Vec<Bytes>),
-}
-
-/// Why the claimed order is wrong.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Contradiction {
-    /// The key with the contradiction, if it is about one.
-    pub key: Option<Bytes>,
-    /// Number of operations on this key, or in the history.
-    pub operations: usize,
-    /// One sentence.
-    pub why: String,
-    /// Indexes of the operations that contradict each other.
-    pub origins: Vec<usize>,
-}
-
-/// An operation with its place in the order.
-#[derive(Debug)]
-struct Ordered {
-    origin: usize,
-    call: u64,
-    /// `None`: an operation with an unknown outcome, whose revision an answer shows.
-    end: Option<u64>,
-    place: Place,
-    deed: Deed,
 }
 
 /// Whether every operation that was done has a place in the order.
@@ -330,77 +311,4 @@ fn alternatives_by_key(alternatives: &[Vec<Step>]) -> BTreeMap<Bytes, Vec<Vec<St
         }
     }
     keys
-}
-
-/// Whether two neighbors are operations on leases whose order the store does not report.
-fn is_tie(one: &Ordered, next: &Ordered) -> bool {
-    let is_open = |ordered: &Ordered| !ordered.deed.has_changed && !ordered.deed.sightings.is_empty();
-    (one.place.slot, one.place.revision) == (next.place.slot, next.place.revision) && is_open(one) && is_open(next)
-}
-
-/// The revisions of all changes, ascending.
-fn check_revisions(order: &[Ordered]) -> Result<Vec<u64>, Contradiction> {
-    let mut claimed: Vec<u64> = Vec::new();
-    let mut before: Option<&Ordered> = None;
-    for ordered in order {
-        let last = before.map_or(0, |before| before.place.revision);
-        let is_taken = ordered.deed.has_changed && claimed.last() == Some(&ordered.place.revision);
-        if ordered.place.revision < last || is_taken {
-            let why = if is_taken {
-                "two changes have the same revision"
-            } else {
-                "the revision falls from one slot to a later one"
-            };
-            return Err(two(order.len(), why, before, ordered));
-        }
-        if ordered.deed.has_changed {
-            claimed.push(ordered.place.revision);
-        }
-        before = Some(ordered);
-    }
-    Ok(claimed)
-}
-
-/// Compares the order with real time. Operations that touch at the same instant count as concurrent.
-fn check_real_time(order: &[Ordered]) -> Result<(), Contradiction> {
-    let mut latest: Option<&Ordered> = None;
-    for ordered in order {
-        if latest.is_some_and(|latest| ordered.end.is_some_and(|end| end < latest.call)) {
-            let why = "in the order that the store reports, an operation comes after one that began when it had ended";
-            return Err(two(order.len(), why, latest, ordered));
-        }
-        if latest.is_none_or(|latest| latest.call < ordered.call) {
-            latest = Some(ordered);
-        }
-    }
-    Ok(())
-}
-
-fn two(operations: usize, why: &str, first: Option<&Ordered>, second: &Ordered) -> Contradiction {
-    Contradiction {
-        key: None,
-        operations,
-        why: why.to_owned(),
-        origins: first.into_iter().chain([second]).map(|ordered| ordered.origin).collect(),
-    }
-}
-
-/// For each operation, the earliest end of it and all later ones: what was called after that cannot have run before it.
-fn bounds(order: &[Ordered]) -> Vec<u64> {
-    let mut bounds: Vec<u64> = Vec::with_capacity(order.len());
-    let mut earliest = u64::MAX;
-    for ordered in order.iter().rev() {
-        earliest = earliest.min(ordered.end.unwrap_or(u64::MAX));
-        bounds.push(earliest);
-    }
-    bounds.reverse();
-    bounds
-}
-
-fn place_text(ordered: &Ordered) -> String {
-    let Place { slot, revision, .. } = ordered.place;
-    match slot {
-        0 => format!("the operation of revision {revision}"),
-        _ => format!("the operation of slot {slot} and revision {revision}"),
-    }
 }

@@ -4,8 +4,9 @@
 //! can have written the value, it certainly ran, at this revision, and on all of its keys. This is how a transaction
 //! that ran only in part is found.
 
+use super::order::{Contradiction, Ordered};
+use super::pages;
 use super::steps::{Deed, Shown, Step};
-use super::{Contradiction, Ordered, pages};
 use crate::history::{End, Function, History, Place, forms};
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! What an operation of a history did and saw, as steps on single keys.
 
-use super::leases::{Event, Sighting};
 use crate::check::model::canonical;
 use crate::history::forms::{self, NO_VERSION};
 use crate::history::{End, Function, Operation, Place};
@@ -34,6 +33,25 @@ pub(super) struct Shown {
     pub(super) version: Option<u64>,
     /// The remaining time to live. `Some(None)`: the key does not expire.
     pub(super) ttl_ms: Option<Option<u64>>,
+}
+
+/// What an answer shows of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Absent,
+    Granted { ttl_ms: u64 },
+    Alive,
+    Renewed { ttl_ms: u64 },
+    Revoked { keys: u64 },
+}
+
+/// An event within an operation.
+#[derive(Clone, Debug)]
+pub(super) struct Sighting {
+    pub(super) lease: Bytes,
+    pub(super) event: Event,
+    /// Number of the operation's steps on keys that come before it.
+    pub(super) after_steps: usize,
 }
 
 /// An operation that was done.

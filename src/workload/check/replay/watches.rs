@@ -3,9 +3,8 @@
 //! Each change that a watch reports shows a key at one revision, and takes part in the replay as a read there. A change
 //! that a watch leaves out, or reports twice, is found before.
 
-use super::leases::Event;
-use super::steps::{Deed, Shown, Step, has_changed};
-use super::{Contradiction, Ordered};
+use super::order::{Contradiction, Ordered};
+use super::steps::{Deed, Event, Shown, Step, has_changed};
 use crate::history::{End, Function, History, Operation, Place, forms};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

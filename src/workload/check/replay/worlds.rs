@@ -7,9 +7,9 @@
 //! As in the search (`search`), a read that fits a world needs no unknown operation before it, because
 //! the unknown operation can as well run later. The same holds for an operation that overwrites the key.
 
-use super::Ordered;
 use super::cell::{Content, Moment, lease_of};
 use super::leases::Leases;
+use super::order::Ordered;
 use super::steps::Step;
 use crate::history::History;
 use bytes::Bytes;
