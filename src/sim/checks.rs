@@ -23,6 +23,8 @@
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
 //!
+//! They share `verdict`, the result of a check, and `write_names`, which identifies a write.
+//!
 //! Not here: linearizability of all replies, and liveness (`liveness`).
 
 mod chains;
@@ -45,7 +47,9 @@ mod salvage;
 mod tests;
 mod time;
 mod upgrades;
+mod verdict;
 mod watches;
+mod write_names;
 
 pub(super) use expected::Contents;
 pub(super) use outcomes::name_of;
@@ -78,8 +82,8 @@ use synod_proto::kv::{Done, EntryContent, Stamp};
 use synod_proto::wire::{Record, body};
 use time::TimeCheck;
 use upgrades::Builds;
+use verdict::{CheckResult, fail};
 
-pub(super) type CheckResult = Result<(), Violation>;
 type FirstResults = BTreeMap<(u128, u64, u64), Done>;
 
 /// The checker's records of one cluster.
@@ -247,10 +251,6 @@ fn record_bytes(record: &Record) -> u64 {
         }
 }
 
-fn fail(rule: &'static str, text: String) -> CheckResult {
-    Err(Violation { rule, text })
-}
-
 impl Checks {
     /// The checker of a new cluster.
     pub(super) fn new(nodes: usize) -> Checks {
@@ -288,6 +288,11 @@ impl Checks {
             found: None,
             events: None,
         }
+    }
+
+    /// Every node has this room for kept replies from now on.
+    pub(super) fn limit_reply_room(&mut self, bytes: u64) {
+        self.reply_room.limit(bytes, &self.reference);
     }
 
     /// Collects events for a transcript.

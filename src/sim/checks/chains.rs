@@ -1,7 +1,8 @@
 //! Which chains take effect (`chain-is-atomic`), judged from the chosen log alone, and where snapshots may end
 //! (`snapshot-precedes-chain`).
 
-use super::{CheckResult, Checks, fail};
+use super::Checks;
+use super::verdict::{CheckResult, fail};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::{EntryContent, Part};
 use synod_proto::wire::body;

@@ -1,6 +1,7 @@
 //! The configurations in the chosen log, computed a second time, and the checks of who votes in which slot.
 
-use super::{CheckResult, Checks, fail};
+use super::Checks;
+use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use synod_paxos::configuration::ALPHA;

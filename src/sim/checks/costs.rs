@@ -2,7 +2,7 @@
 //!
 //! The costs are read after each turn. That misses only the entries of a single node that syncs within its turn.
 
-use super::{CheckResult, fail};
+use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
 use synod_engine::kv::{State, WriteCost};
 use synod_engine::machine::Machine;

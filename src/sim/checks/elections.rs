@@ -11,8 +11,8 @@
 //!
 //! Not here: whether ballots are used once, and which entries are chosen ([`super`]).
 
-use super::CheckResult;
 use super::configurations::Configurations;
+use super::verdict::CheckResult;
 use crate::narrate;
 use crate::report::Violation;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! Checks of messages and notes: each claim must be proven by the sender's disk.
 
-use super::{CheckResult, Checks, fail};
+use super::Checks;
+use super::verdict::{CheckResult, fail};
 use crate::narrate;
 use synod_engine::machine::Note;
 use synod_paxos::message::RecoverAnswer;

@@ -4,8 +4,9 @@
 //! alone do not show that an operation ran twice. Each simulated operation has a name of its own in its bytes
 //! ([`name_of`]).
 
-use super::replies::name_of as name_of_write;
-use super::{CheckResult, Checks, fail};
+use super::Checks;
+use super::verdict::{CheckResult, fail};
+use super::write_names::name_of as name_of_write;
 use crate::narrate;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

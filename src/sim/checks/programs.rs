@@ -4,8 +4,8 @@
 //! The microseconds of TIME are not in the log, so no simulated program may depend on them.
 
 use super::expected::{Expected, PlainView};
-use super::replies::name_of;
-use super::{CheckResult, fail};
+use super::verdict::{CheckResult, fail};
+use super::write_names::name_of;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Terms;

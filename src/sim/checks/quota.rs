@@ -3,7 +3,8 @@
 //! `quota-fits-memory`: no node applies or reports a quota that its real memory cannot hold.
 
 use super::programs::Programs;
-use super::{CheckResult, Violation, fail};
+use super::verdict::{CheckResult, fail};
+use crate::report::Violation;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! grants in real time.
 
 use super::super::node::SimNode;
-use super::{CheckResult, fail};
+use super::verdict::{CheckResult, fail};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId, Replica, Role};

@@ -1,7 +1,9 @@
 //! Checks of replies: "done" is reported only for chosen commands, always with the same result, and reads include
 //! everything acknowledged before.
 
-use super::{CheckResult, Checks, FirstResults, fail};
+use super::verdict::{CheckResult, fail};
+use super::write_names::name_of;
+use super::{Checks, FirstResults};
 use crate::narrate;
 use crate::report::Violation;
 use std::collections::btree_map::Entry;
@@ -70,15 +72,6 @@ fn sender(writer: Writer, is_keyed: bool) -> Writer {
     match writer {
         Writer::Client { id, .. } if is_keyed => Writer::Client { id, valid_until: LogTime(0) },
         _ => writer,
-    }
-}
-
-/// What identifies a write: the id of its sender, the slot of the session or the time until which it may run, and its
-/// number.
-pub(super) fn name_of(writer: Writer, number: u64) -> (u128, u64, u64) {
-    match writer {
-        Writer::Session(session) => (session.id, session.opened.0, number),
-        Writer::Client { id, valid_until } => (id, valid_until.0, number),
     }
 }
 

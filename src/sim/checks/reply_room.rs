@@ -1,7 +1,7 @@
 //! `replies-fit-their-room`, `one-user-leaves-room`: no chosen entry makes the kept replies grow beyond their room, or those of
 //! one user beyond eleven sixteenths of it.
 
-use super::{CheckResult, Checks, fail};
+use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
 use synod_engine::kv::State;
 use synod_paxos::Slot;
@@ -27,16 +27,14 @@ fn kept_in(state: &State) -> Vec<u64> {
     [state.kept_reply_bytes()].into_iter().chain(state.kept_reply_bytes_by_user()).collect()
 }
 
-impl Checks {
-    /// Every node has this room from now on.
-    pub(crate) fn limit_reply_room(&mut self, bytes: u64) {
-        (self.reply_room.bytes, self.reply_room.kept) = (bytes, kept_in(&self.reference));
-    }
-}
-
 impl ReplyRoomCheck {
     pub(super) fn new() -> ReplyRoomCheck {
         ReplyRoomCheck { bytes: u64::MAX, kept: Vec::new(), most_of_client: BTreeMap::new(), large_shares: 0 }
+    }
+
+    /// Changes the room. `state` is the one after the chosen prefix.
+    pub(super) fn limit(&mut self, bytes: u64, state: &State) {
+        (self.bytes, self.kept) = (bytes, kept_in(state));
     }
 
     /// `state` has applied these commands in `slot`.

@@ -9,9 +9,10 @@
 //! * `log-time-never-falls`: An entry that takes effect is not stamped before the entries that precede it.
 
 use super::expected::Expected;
-use super::replies::name_of;
-use super::{CheckResult, fail};
+use super::verdict::{CheckResult, fail};
+use super::write_names::name_of;
 use crate::clock::{WALL_CLOCK_ERROR_MS, true_unix_ms};
+use crate::report::Violation;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +126,7 @@ impl TimeCheck {
         before: &State,
         (entry, stamp): (&Entry, Stamp),
         content: &EntryContent,
-    ) -> Result<Option<Time>, super::Violation> {
+    ) -> Result<Option<Time>, Violation> {
         let slot = before.applied().next();
         let created = self.created.get(&(slot, entry.crc)).copied();
         let Some(created) = created.filter(|_| stamp.ballot != Ballot::ZERO) else {

@@ -1,6 +1,7 @@
 //! Checks the change to another version of the protocol: every member must know the new one.
 
-use super::{CheckResult, Checks};
+use super::Checks;
+use super::verdict::CheckResult;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::Time;

@@ -1,8 +1,9 @@
 //! Checks of watches: each change of a range once, in the order of the revisions, and all changes of one revision in one
 //! list.
 
+use super::Checks;
 use super::expected::Expected;
-use super::{CheckResult, Checks, fail};
+use super::verdict::{CheckResult, fail};
 use synod_paxos::NodeId;
 use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent};
 
