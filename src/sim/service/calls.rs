@@ -1,8 +1,9 @@
 //! The calls of the HTTP API that take several operations: a lock with its queue, a watch that begins with the current
 //! values, and deleting a prefix. Each request goes to a random member.
 
+use super::connections::{MOMENT, REPLY_TIMEOUT, connect, disconnect};
 use super::dialect::Dialect;
-use super::{MOMENT, ORDINARY, REPLY_TIMEOUT, Service, connect, disconnect, require};
+use super::phase::{ORDINARY, Service, require};
 use crate::network::Host;
 use crate::operations::KEY_PREFIX;
 use crate::report::Violation;

@@ -1,7 +1,8 @@
 //! Redis commands that the phase sends one by one.
 
+use super::connections::{MOMENT, connect};
 use super::dialect::resp;
-use super::{MOMENT, Service, connect, require};
+use super::phase::{Service, key, require};
 use crate::network::Host;
 use crate::redis::{ParseError, Reply};
 use crate::report::Violation;
@@ -36,7 +37,7 @@ impl Service<'_> {
 
     /// Small commands of each kind must succeed.
     pub(super) fn ask_small_commands(&mut self, connection: u64, rule: &'static str) -> Result<(), Violation> {
-        let counter = super::key("count");
+        let counter = key("count");
         let commands: [&[&str]; 3] = [&["PING"], &["INCR", &counter], &["GET", &counter]];
         commands.into_iter().try_for_each(|words| self.ask(connection, words, rule).map(drop))
     }

@@ -1,7 +1,7 @@
 //! Requests and replies as the bytes of each text port.
 
-use super::FREE_BYTES;
-use super::refusals::Refusal;
+use super::limits::FREE_BYTES;
+use super::refusals::{Cause, Refusal};
 use crate::operations::KEY_PREFIX;
 use synod_gateway::Port;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -56,7 +56,7 @@ impl Dialect {
             (Request::Refused(refusal), _) => refusal.request(self),
         };
         // Only the refusals of a healthy cluster use the key that is checked: any other may turn out to be a write.
-        let is_apart = matches!(request, Request::Refused(refusal) if refusal.cause != super::Cause::Request);
+        let is_apart = matches!(request, Request::Refused(refusal) if refusal.cause != Cause::Request);
         let key = format!("{KEY_PREFIX}-service/{name}{}", if is_apart { "-apart" } else { "" });
         let word = |word: &str| match (word, request) {
             ("VALUE", Request::Put(number)) => format!("{VALUE_PREFIX}{number}-of-{name}"),

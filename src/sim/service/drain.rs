@@ -2,7 +2,7 @@
 
 use super::export::Export;
 use super::limits::LARGE_BYTES;
-use super::{ORDINARY, STEADY, Service, await_health, key, require};
+use super::phase::{ORDINARY, STEADY, Service, await_health, key, require};
 use crate::node::StopCause;
 use crate::redis::Reply;
 use crate::report::Violation;

@@ -2,8 +2,9 @@
 //!
 //! Not here: the JSON between the two commands.
 
+use super::connections::REPLY_TIMEOUT;
 use super::drain::RULE;
-use super::{REPLY_TIMEOUT, Service};
+use super::phase::Service;
 use crate::checks::Contents;
 use crate::narrate;
 use crate::report::Violation;

@@ -3,7 +3,8 @@
 //!
 //! Not here: the sums after each entry (`checks::reply_room`).
 
-use super::{MOMENT, ORDINARY, REPLY_TIMEOUT, Service, connect, key, require};
+use super::connections::{MOMENT, REPLY_TIMEOUT, connect};
+use super::phase::{ORDINARY, Service, key, require};
 use crate::network::Host;
 use crate::report::Violation;
 use serde_json::json;

@@ -11,6 +11,8 @@ const SEGMENT_BYTES: usize = 16 << 20;
 const SNAPSHOT_BYTES: usize = 64 << 20;
 /// With a lower factor, copying large values would take too long.
 const SCALE_MIN: usize = 256;
+/// Space that the quota leaves, bytes. It is not scaled.
+pub(super) const FREE_BYTES: u64 = 512 << 10;
 
 /// The number of real bytes that a byte stands for.
 #[derive(Clone, Copy, Debug)]

@@ -6,9 +6,10 @@
 //!   a single voter.
 //! * `copying-counts-as-work`: After many renewals of a large value's TTL, a start replays less than a second of copying.
 
+use super::connections::{MOMENT, connect, disconnect};
 use super::dialect::{Dialect, resp};
 use super::limits::LARGE_BYTES;
-use super::{MOMENT, ORDINARY, Service, connect, disconnect, key, require};
+use super::phase::{ORDINARY, Service, key, require};
 use crate::network::Host;
 use crate::node::SimNode;
 use crate::report::Violation;

@@ -7,6 +7,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `phase`, `connections` | the state and the helpers that all steps share |
 //! | `limits` | the limits of the nodes |
 //! | `refusals`, `resident` | kinds of refusals; a long-lived connection that meets them, and the check of its replies |
 //! | `neighbour` | a client that misbehaves meanwhile |
@@ -19,6 +20,7 @@
 
 mod calls;
 mod commands;
+mod connections;
 mod dialect;
 mod drain;
 mod export;
@@ -26,6 +28,7 @@ mod kept_replies;
 mod limits;
 mod load;
 mod neighbour;
+mod phase;
 mod refusals;
 mod resident;
 mod subscribers;
@@ -33,55 +36,31 @@ mod workers;
 
 use super::checks::data_bytes;
 use super::client::{Mix, SimClient};
-use super::cluster::Cluster;
 use super::env::Arrival;
 use super::network::Host;
 use super::node::StopCause;
-use super::operations::KEY_PREFIX;
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
+use connections::{MOMENT, REPLY_TIMEOUT};
 use dialect::{Dialect, Request};
 use fastrand::Rng;
-use limits::Scale;
+use limits::{FREE_BYTES, Scale};
+use phase::{PATIENCE, STEADY, Service, await_health};
 use refusals::{Cause, REFUSALS, Refusal};
 use resident::Resident;
 use std::time::Duration;
 use synod_engine::machine::{Machine, Quota};
-use synod_gateway::Port;
 use synod_paxos::time::Time;
 use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::{self, Frame, RequestOp, frame};
 
-const ORDINARY: &str = "ordinary-requests-succeed";
-/// Every run meets the limits. The refusals take longer, so a run meets only one in this number, unless it has `--service true`.
-const RARITY: u8 = 4;
 /// The number of the first host of this phase, which selects its random streams.
 const FIRST_NAME: usize = 300;
-/// Space that the quota leaves, bytes.
-const FREE_BYTES: u64 = 512 << 10;
-/// The least memory of a node, bytes. It does not lower that quota.
+/// The least memory of a node, bytes. It does not lower the quota of this phase.
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
-/// A cluster is healthy once its nodes have followed one leader for this time, which outlasts their reports and redials.
-const STEADY: Duration = Duration::from_millis(2_500);
-/// Longest time until it is.
-const PATIENCE: Duration = Duration::from_secs(40);
 /// It outlasts the phase. A planned handover to a preferred voter would look like a leadership lost to overload.
 const PREFER_AFTER: Duration = Duration::from_secs(3_600);
-/// Longest time for one request. It exceeds the timeout of every port.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longer than a dial, or than a change of the users takes to reach a node.
-const MOMENT: Duration = Duration::from_millis(5);
-
-struct Service<'a> {
-    world: &'a mut World,
-    /// The host, and so the user, of all residents. The neighbour's is the next one, and the exporter's the one after.
-    host: usize,
-    residents: Vec<Resident>,
-    scale: Scale,
-    rng: Rng,
-}
 
 /// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
 /// written, one for each kind of misbehaviour, and those of the later steps.
@@ -103,15 +82,6 @@ pub(super) fn check(world: &mut World) -> Result<(), Violation> {
     world.cluster.shared.checks.borrow().unless_ignored(checked)
 }
 
-fn require(is_so: bool, rule: &'static str, text: impl FnOnce() -> String) -> Result<(), Violation> {
-    if is_so { Ok(()) } else { Err(Violation { rule, text: text() }) }
-}
-
-/// A key of this phase.
-fn key(name: &str) -> String {
-    format!("{KEY_PREFIX}-service/{name}")
-}
-
 /// Silences all clients, ends all cuts, and adds three hosts. Returns the first of them.
 fn replace_clients(world: &mut World, rng: &mut Rng) -> Result<usize, Violation> {
     let host = world.cluster.clients.len();
@@ -123,47 +93,6 @@ fn replace_clients(world: &mut World, rng: &mut Rng) -> Result<usize, Violation>
     }
     world.cluster.network.renew(world.cluster.clients.len(), world.cluster.prng);
     Ok(host)
-}
-
-/// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
-fn await_health(world: &mut World, version: u16) -> Result<(), Violation> {
-    let (begun, mut steady) = (world.cluster.now, (None, world.cluster.now));
-    while world.cluster.now.since(steady.1) < STEADY {
-        let members = world.cluster.majority();
-        let leader_of = |node: &usize| {
-            let machine = world.cluster.nodes[*node].machine()?;
-            machine.replica().leader().filter(|_| machine.state().version() >= version)
-        };
-        let leader = leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
-        if leader.is_none() || leader != steady.0 {
-            steady = (leader, world.cluster.now);
-        }
-        if world.cluster.now.since(begun) > PATIENCE {
-            let text = format!("the cluster is not healthy after {PATIENCE:?}: {}", world.cluster.describe_nodes());
-            return Err(Violation { rule: "liveness", text });
-        }
-        if world.cluster.shared.checks.borrow().version() < version {
-            let request = Frame::Request(wire::Request::without_session(RequestOp::FinishUpgrade));
-            world.cluster.send_as_operator(members[0], "a request", frame::encode_to_bytes(&request, 1))?;
-        }
-        world.run_for(STEADY / 10)?;
-    }
-    Ok(())
-}
-
-/// Opens a connection. It can be used after a [`MOMENT`].
-fn connect(cluster: &mut Cluster, host: usize, node: usize, port: Port) -> u64 {
-    let endpoint = cluster.shared.numbers.get() as usize; // no other connection has it
-    let connection = cluster.connect(host, endpoint, (node, port));
-    cluster.sockets.insert(connection, Vec::new());
-    connection
-}
-
-fn disconnect(cluster: &mut Cluster, host: usize, connection: u64) {
-    cluster.sockets.remove(&connection);
-    if let Some(endpoint) = cluster.clients[host].endpoint_of(connection) {
-        cluster.disconnect(host, endpoint);
-    }
 }
 
 impl Service<'_> {
@@ -216,30 +145,6 @@ impl Service<'_> {
         [self.host, self.host + 1].into_iter().for_each(|host| self.world.cluster.disconnect_all(host));
         self.world.cluster.sockets.clear();
         step(self)
-    }
-
-    /// Whether this run takes a costly step that one in `runs` of those with `--service true` takes.
-    fn is_rare(&mut self, runs: u8) -> bool {
-        self.rng.u8(..runs * if self.world.cluster.options.service.is_some() { 1 } else { RARITY }) == 0
-    }
-
-    fn any_member(&mut self) -> usize {
-        self.rng.choice(self.world.cluster.majority()).expect("a cluster has members")
-    }
-
-    /// `None`: the leader is the only member.
-    fn any_follower(&mut self) -> Option<usize> {
-        let (mut members, leader) = (self.world.cluster.majority(), self.world.cluster.leader());
-        members.retain(|node| Some(*node) != leader);
-        self.rng.choice(members)
-    }
-
-    fn mark(&self, event: &'static str) {
-        self.world.cluster.shared.counts.borrow_mut().mark(event);
-    }
-
-    fn marked(&self, event: &str) -> u64 {
-        self.world.cluster.shared.counts.borrow().marked(event)
     }
 
     /// Meets the refusals of this run, and leaves the cluster with the newest version.

@@ -1,8 +1,8 @@
 //! Another user, whose connections misbehave while the residents make their ordinary requests.
 
+use super::connections::{MOMENT, connect, disconnect};
 use super::dialect::resp;
 use super::limits::Scale;
-use super::{MOMENT, connect, disconnect};
 use crate::network::Host;
 use crate::operations::KEY_PREFIX;
 use crate::report::Violation;

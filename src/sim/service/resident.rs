@@ -1,5 +1,6 @@
 //! A client with one long-lived connection and a key of its own, and the check of its replies.
 
+use super::connections::{connect, disconnect};
 use super::dialect::{Dialect, Reply, Request};
 use super::refusals::Refusal;
 use crate::cluster::Cluster;
@@ -57,9 +58,9 @@ impl Resident {
     /// Replaces the connection.
     pub(super) fn connect(&mut self, cluster: &mut Cluster, host: usize) {
         if let Some((old, _)) = self.connection {
-            super::disconnect(cluster, host, old);
+            disconnect(cluster, host, old);
         }
-        let connection = super::connect(cluster, host, self.node, self.dialect.port());
+        let connection = connect(cluster, host, self.node, self.dialect.port());
         (self.connection, self.met) = (Some((connection, cluster.nodes[self.node].start)), None);
     }
 

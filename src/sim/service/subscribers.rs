@@ -2,7 +2,8 @@
 //! * `subscription-is-counted`: PUBLISH and PUBSUB give the exact number.
 //! * `acknowledged-message-arrives`: A subscriber has all messages before the reply to its UNSUBSCRIBE.
 
-use super::{MOMENT, ORDINARY, Service, connect, require};
+use super::connections::{MOMENT, connect};
+use super::phase::{ORDINARY, Service, require};
 use crate::redis::Reply;
 use crate::report::Violation;
 use synod_gateway::Port;

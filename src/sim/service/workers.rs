@@ -7,7 +7,7 @@
 //! At two nodes, they wait for small jobs.
 //! * `waiters-take-turns`: Both get some, although the leader learns of each job first.
 
-use super::{ORDINARY, Service, key, require};
+use super::phase::{ORDINARY, Service, key, require};
 use crate::env::Arrival;
 use crate::redis::Reply;
 use crate::report::Violation;
