@@ -4,7 +4,8 @@
 
 use super::catalog;
 use super::script::{Run, Script, ScriptError};
-use crate::stage::journal::{Fate, Journal, MessageRecord, NoteRecord, Tone};
+use crate::stage::journal::Journal;
+use crate::stage::records::{Fate, MessageRecord, NoteRecord, Tone};
 use std::collections::BTreeSet;
 use synod_sim::diagram::Diagram;
 use synod_sim::lessons::{LESSONS, Lesson};

@@ -2,7 +2,8 @@
 //! within a step.
 
 use crate::stage::Stage;
-use crate::stage::journal::{Fate, Journal, MessageRecord, Tone};
+use crate::stage::journal::Journal;
+use crate::stage::records::{Fate, MessageRecord, Tone};
 use serde_json::{Value, json};
 
 pub(super) fn of(stage: &Stage) -> Value {

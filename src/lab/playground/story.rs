@@ -10,7 +10,8 @@
 use super::recording;
 use super::script::Script;
 use crate::stage::Stage;
-use crate::stage::journal::{Fate, Journal, MessageRecord};
+use crate::stage::journal::Journal;
+use crate::stage::records::{Fate, MessageRecord};
 use crate::stage::roles::{FIRST_SLOT, Progress, Roles};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

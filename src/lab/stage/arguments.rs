@@ -1,7 +1,6 @@
 //! The arguments of commands: nodes, numbers, durations and options. A script may come from a user's file, so each has a
 //! bound.
 
-use super::{Stage, StageResult};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use synod_engine::machine::{Quota, Settings};
@@ -13,48 +12,30 @@ use synod_proto::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
 const NODES_MAX: u64 = 9;
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-impl Stage {
-    /// A node of this script.
-    pub(super) fn known(&self, word: &str) -> StageResult<NodeId> {
-        let id = node(word)?;
-        self.nodes.get(&id).map(|_| id).ok_or(format!("there is no {id}"))
-    }
-
-    pub(super) fn running(&self, word: &str) -> StageResult<NodeId> {
-        let id = self.known(word)?;
-        self.is_up(id).then_some(id).ok_or(format!("{id} is down"))
-    }
-
-    pub(super) fn stopped(&self, word: &str) -> StageResult<NodeId> {
-        let id = self.known(word)?;
-        (!self.is_up(id)).then_some(id).ok_or(format!("{id} is running"))
-    }
-}
-
-pub(super) fn node(word: &str) -> StageResult<NodeId> {
+pub(super) fn node(word: &str) -> Result<NodeId, String> {
     let id = word.strip_prefix('n').and_then(|id| node_count(id).ok());
     id.map(NodeId).ok_or(format!("{word:?} is not a node from n1 to n{NODES_MAX}"))
 }
 
-pub(super) fn nodes(words: &[&str]) -> StageResult<Vec<NodeId>> {
+pub(super) fn nodes(words: &[&str]) -> Result<Vec<NodeId>, String> {
     words.iter().map(|word| node(word)).collect()
 }
 
 /// The nodes 1 to `count`.
-pub(super) fn first_nodes(count: &str) -> StageResult<Vec<NodeId>> {
+pub(super) fn first_nodes(count: &str) -> Result<Vec<NodeId>, String> {
     Ok((1..=node_count(count)?).map(NodeId).collect())
 }
 
-fn node_count(word: &str) -> StageResult<u16> {
+fn node_count(word: &str) -> Result<u16, String> {
     Ok(number(word, 1..=NODES_MAX)? as u16)
 }
 
-pub(super) fn number(word: &str, range: RangeInclusive<u64>) -> StageResult<u64> {
+pub(super) fn number(word: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
     let number = word.parse().ok().filter(|number| range.contains(number));
     number.ok_or(format!("{word:?} is not a number from {} to {}", range.start(), range.end()))
 }
 
-pub(super) fn duration(word: &str) -> StageResult<Duration> {
+pub(super) fn duration(word: &str) -> Result<Duration, String> {
     match parse_duration(word) {
         Ok(span) if span <= DURATION_MAX => Ok(span),
         Ok(_) => Err(format!("{word} is longer than a day")),
@@ -62,7 +43,7 @@ pub(super) fn duration(word: &str) -> StageResult<Duration> {
     }
 }
 
-pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> StageResult<Settings> {
+pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Result<Settings, String> {
     let mut settings = Settings::new(id, listed);
     settings.features &= !FEATURE_PROGRESS; // its timer would change what `wait n1` waits for
     settings.start.counter = 0;
@@ -71,7 +52,7 @@ pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Sta
     Ok(settings)
 }
 
-pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageResult {
+pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(), String> {
     for option in options {
         match option.split_once('=').unwrap_or((option, "")) {
             ("confirmation", "off") => settings.features &= !FEATURE_READ_CONFIRMATION,
@@ -101,7 +82,7 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageRes
     Ok(())
 }
 
-fn enable_changes(settings: &mut Settings, alpha: &str) -> StageResult {
+fn enable_changes(settings: &mut Settings, alpha: &str) -> Result<(), String> {
     (settings.alpha, settings.version) = (number(alpha, 1..=1_024)? as _, 3);
     settings.features |= FEATURE_PROGRESS;
     settings.advertise = format!("{}:7001", settings.node);

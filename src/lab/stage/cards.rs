@@ -1,7 +1,7 @@
 //! The state of each node in a learner's terms: its promise, its accepted values with their ballots, its votes and its data.
 
+use super::entries::value_of;
 use super::why::listed;
-use super::words::value_of;
 use super::{Node, Stage};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::Op;

@@ -1,6 +1,6 @@
 //! The only client of a script: its requests and their replies.
 
-use super::journal::Tone;
+use super::records::Tone;
 use super::{Stage, StageResult, facts};
 use synod_command::{TxnLines, parse_line};
 use synod_engine::kv::{Answer, Done, Op};

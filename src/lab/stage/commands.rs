@@ -73,8 +73,8 @@
 //! ```
 
 use super::arguments::{duration, first_nodes, node, nodes, number, set_options, settings};
-use super::journal::Tone;
 use super::network::{MessageFilter, SentMessage};
+use super::records::Tone;
 use super::{Stage, StageResult, words};
 use std::time::Duration;
 use synod_engine::kv::{Op, Range};

@@ -1,7 +1,8 @@
 //! Processes that compete for one lock, with the client library's [`Claim`]. Each asks once and never renews. It reads its
 //! answer only when the script wakes it, and goes by the clock of the node that it has asked.
 
-use super::journal::{OUTSIDE, Tone};
+use super::journal::OUTSIDE;
+use super::records::Tone;
 use super::{Stage, StageResult};
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};

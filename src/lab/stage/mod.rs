@@ -6,9 +6,9 @@
 //! back. Nothing is random, so a script always has the same output.
 //!
 //! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `locks`, `members`,
-//!   `programs` and `snapshots`. `words` and `facts` format the output, and `never` checks it.
-//! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` and `roles`
-//!   describe the nodes, and `moves` lists what can happen next.
+//!   `programs` and `snapshots`. `words`, `entries` and `facts` format the output, and `never` checks it.
+//! * For the [playground](crate::playground), `journal` keeps `records` of what happened, and `why` explains it.
+//!   `cards` and `roles` describe the nodes, and `moves` lists what can happen next.
 //!
 //! Not here: the scripts themselves (`tests/scripts`).
 
@@ -17,6 +17,7 @@ pub(crate) mod cards;
 mod client;
 mod commands;
 mod disk;
+mod entries;
 mod facts;
 pub mod handshake;
 pub(crate) mod journal;
@@ -26,6 +27,7 @@ pub(crate) mod moves;
 mod network;
 mod never;
 mod programs;
+pub(crate) mod records;
 pub(crate) mod roles;
 mod snapshots;
 mod time;
@@ -33,8 +35,9 @@ mod why;
 mod words;
 
 use disk::Disk;
-use journal::{Journal, Tone};
+use journal::Journal;
 use network::{MessageFilter, SentMessage};
+use records::Tone;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
@@ -179,6 +182,22 @@ impl Stage {
 
     fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()
+    }
+
+    /// A node of this script.
+    fn known(&self, word: &str) -> StageResult<NodeId> {
+        let id = arguments::node(word)?;
+        self.nodes.get(&id).map(|_| id).ok_or(format!("there is no {id}"))
+    }
+
+    fn running(&self, word: &str) -> StageResult<NodeId> {
+        let id = self.known(word)?;
+        self.is_up(id).then_some(id).ok_or(format!("{id} is down"))
+    }
+
+    fn stopped(&self, word: &str) -> StageResult<NodeId> {
+        let id = self.known(word)?;
+        (!self.is_up(id)).then_some(id).ok_or(format!("{id} is running"))
     }
 
     fn is_up(&self, id: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! The first slot as the proposer, the acceptor and the learner of each node see it, for the playground's story.
 
-use super::words::value_of;
+use super::entries::value_of;
 use super::{Node, Stage};
 use synod_paxos::rules::Basics;
 use synod_paxos::{Ballot, NodeId, Replica, Role, Slot};

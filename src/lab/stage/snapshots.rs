@@ -1,7 +1,7 @@
 //! Snapshots in scripts: one command writes a whole snapshot and truncates the log. The node's own [`SnapshotTransfer`]
 //! fetches them piece by piece, as the script delivers the messages.
 
-use super::journal::Tone;
+use super::records::Tone;
 use super::{Stage, StageResult};
 use synod_engine::input::TurnInput;
 use synod_engine::kv::State;

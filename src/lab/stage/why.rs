@@ -5,8 +5,8 @@
 //!
 //! Not here: what each kind of message means (`synod_gateway::trace::words`).
 
-use super::journal::{Fate, MessageRecord, Tone};
-use super::words::value_of;
+use super::entries::value_of;
+use super::records::{Fate, MessageRecord, Tone};
 use std::cmp::Ordering;
 use synod_paxos::message::AcceptedEntry;
 use synod_paxos::rules::{Basics, Rules};

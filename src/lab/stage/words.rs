@@ -3,14 +3,15 @@
 //!
 //! Not here: operations and replies (`text`).
 
+use super::entries::decoded;
 use super::{Node, Stage};
 use std::fmt;
 use synod_engine::input::TurnInput;
-use synod_engine::kv::{EntryContent, Part, Stamp};
+use synod_engine::kv::{EntryContent, Part};
 use synod_engine::machine::{Input, Note};
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Slot};
-use synod_proto::wire::{Record, body};
+use synod_proto::wire::Record;
 use synod_sim::text::{of_op, of_reply, of_request};
 
 /// A line of output.
@@ -135,10 +136,6 @@ fn of_part(slot: Slot, part: &Part) -> String {
     format!("part {} of {}", slot.0 + 1 - part.first.0, part.last.0 + 1 - part.first.0)
 }
 
-fn decoded(entry: &Entry) -> (Stamp, EntryContent) {
-    body::decode(entry).expect("the machines of this script made it")
-}
-
 impl Stage {
     pub(super) fn of_input(&self, kind: &str, input: &TurnInput) -> String {
         let input = match input {
@@ -229,21 +226,6 @@ impl Stage {
                 format!("{name} slot={slot} promised={promised} used={used} chosen_upto={chosen_upto}")
             }
             Record::Installed { slot } => format!("{name} slot={slot}"),
-        }
-    }
-}
-
-/// An entry as a learner reads it: `x=1`, `no-op`.
-pub(super) fn value_of(entry: &Entry) -> String {
-    match decoded(entry).1 {
-        EntryContent::Version(_) => "setup".into(),
-        EntryContent::Part(_) => "a part".into(),
-        EntryContent::Config(next) => format!("members {}", next.number),
-        EntryContent::Commands { commands, .. } if commands.is_empty() => "no-op".into(),
-        EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
-            let commands = commands.iter().map(|command| of_op(&command.op));
-            let short = commands.map(|text| text.strip_prefix("put ").unwrap_or(&text).to_owned());
-            Vec::from_iter(short).join(", ")
         }
     }
 }
