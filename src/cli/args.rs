@@ -242,8 +242,8 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
 /// A watch of the wrong key would wait in silence.
 fn meant_prefix_of_watch(command: &DataCommand) -> Option<String> {
     let hint = match command {
-        DataCommand::Watch { prefix: Some(prefix), .. } => data::pattern_hint(prefix),
-        DataCommand::Watch { .. } => data::prefix_hint(command),
+        DataCommand::Watch { prefix: Some(prefix), .. } => data::hints::pattern_hint(prefix),
+        DataCommand::Watch { .. } => data::hints::prefix_hint(command),
         _ => None,
     };
     hint.map(|hint| format!("{hint} ({LITERAL} silences this)"))

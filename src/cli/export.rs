@@ -9,8 +9,9 @@
 mod collections;
 
 use super::collection_lines::Lines;
+use super::data::history;
+use super::data::show::{show_error, show_failure};
 use super::data::spool::Spool;
-use super::data::{history, show_error, show_failure};
 use super::progress::Progress;
 use super::{Global, exit, restore};
 use bytes::Bytes;

@@ -1,6 +1,7 @@
 //! A change as `history` and `watch` show it, with its time and user.
 
-use super::{line, text};
+use super::show::line;
+use super::text;
 use crate::cli::Output;
 use serde_json::Value;
 use std::io;

@@ -1,7 +1,9 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
 use super::changes::Change;
-use super::{pattern_hint, prefix_hint, refuse, run_pages, show_error, show_reply};
+use super::hints::{pattern_hint, prefix_hint};
+use super::requests::run_pages;
+use super::show::{refuse, show_error, show_reply};
 use crate::cli::{Global, exit};
 use bytes::Bytes;
 use clap::Args;

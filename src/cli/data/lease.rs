@@ -1,6 +1,6 @@
 //! The `lease` commands that last: `keep-alive` until the lease is gone, and `run`.
 
-use super::{refuse, show_error, show_failure, show_reply};
+use super::show::{refuse, show_error, show_failure, show_reply};
 use crate::cli::job::Guarded;
 use crate::cli::{Global, exit};
 use bytes::Bytes;

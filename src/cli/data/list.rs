@@ -1,8 +1,11 @@
 //! `synod list`: the keys of a range as of one revision, whatever their number. Or one level of them.
 
 use super::flags::MoreFlags;
+use super::hints::explain_no_key;
+use super::requests::run_all;
+use super::show::{line, refuse, show_failure};
 use super::spool::Spool;
-use super::{explain_no_key, refuse, run_all, show_failure, text};
+use super::text;
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
@@ -87,7 +90,7 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand, 
             let output = match global.output {
                 Output::Json => {
                     let object = json!({ "outcome": "done", "answer": "page", "count": keys, "revision": revision });
-                    super::line(&object)
+                    line(&object)
                 }
                 Output::Text => format!("{keys}\n").into_bytes(),
             };

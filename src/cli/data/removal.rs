@@ -1,7 +1,9 @@
 //! `synod del --prefix`: removes many keys, after asking.
 
+use super::hints::explain_no_key;
+use super::requests::run_all;
+use super::show::{confirm, line, show_failure};
 use super::undo::Revisions;
-use super::{confirm, explain_no_key, run_all, show_failure};
 use crate::cli::global::cluster_flags;
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
@@ -60,7 +62,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     let code = match ended {
         Ok(Ok(())) => {
             let output = match global.output {
-                Output::Json => super::line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
+                Output::Json => line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
                 Output::Text if io::stdout().is_terminal() => format!("removed {}\n", counted(removed, "key")).into(),
                 // Also for one key: scripts match this line.
                 Output::Text => format!("removed {removed} keys\n").into_bytes(),

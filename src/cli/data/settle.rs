@@ -3,7 +3,7 @@
 //! The exit code takes the place of the write's own: 0 or 1 if it was done, 3 if it never will be, 4 if that is still
 //! open.
 
-use super::{line, refuse, show_reply};
+use super::show::{line, refuse, show_reply};
 use crate::cli::{Global, Output, exit};
 use serde_json::json;
 use std::io;

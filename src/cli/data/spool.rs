@@ -3,7 +3,7 @@
 //! The pages of a range are read one after another, and changes of earlier pages follow. So nothing can be printed before
 //! all is read. The text is kept in memory up to [`MEMORY_BYTES`], then in a temporary file. Only changes stay in memory.
 
-use super::run_all;
+use super::requests::run_all;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};

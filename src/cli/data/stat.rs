@@ -1,7 +1,7 @@
 //! `synod stat`: all that is known of a key, except its value.
 
 use super::changes::{malformed, with_provenance};
-use super::{line, refuse, show_error, show_reply};
+use super::show::{line, refuse, show_error, show_reply};
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use clap::Args;

@@ -16,10 +16,10 @@ mod input;
 mod rdb;
 mod writer;
 
-use super::data::show_failure;
 use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
+use crate::cli::data::show::show_failure;
 use clap::Args;
 use input::Input;
 use serde_json::json;

@@ -189,7 +189,7 @@ fn refuse(global: &Global, error: Error) -> u8 {
             return exit::NOT_DONE;
         }
     };
-    data::show_failure(global, &end);
+    data::show::show_failure(global, &end);
     match end.failure().map(|failure| failure.cause) {
         Some(Cause::Code(Code::BadRequest | Code::TooLarge)) => exit::USAGE,
         _ => exit::of(&end),

@@ -4,8 +4,8 @@
 
 mod show;
 
-use super::data::show_failure;
 use super::{Global, Output, diagnosis, exit};
+use crate::cli::data::show::show_failure;
 use clap::{Args, Subcommand};
 use std::io;
 use std::time::{Duration, Instant};

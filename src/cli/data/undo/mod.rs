@@ -8,7 +8,7 @@ mod revisions;
 pub(super) use revisions::Revisions;
 
 use super::history::{each_change, revision_of};
-use super::{line, refuse, show_error};
+use crate::cli::data::show::{confirm, line, refuse, show_error};
 use crate::cli::{Global, Output, exit};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
@@ -117,7 +117,7 @@ pub(in crate::cli) fn run(global: &Global, args: &UndoArgs) -> io::Result<u8> {
     if batches.len() > 1 {
         print_note(format_args!("this takes {} transactions, so others may see a part of it", batches.len()));
     }
-    if asks && !writes.is_empty() && !super::confirm(&format!("Change {}?", counted(writes.len() as u64, "key")))? {
+    if asks && !writes.is_empty() && !confirm(&format!("Change {}?", counted(writes.len() as u64, "key")))? {
         print_error("nothing was changed");
         return Ok(exit::NO);
     }

@@ -10,8 +10,9 @@ mod burst;
 mod hook;
 mod present;
 
+use super::MoreFlags;
 use super::changes::Change;
-use super::{MoreFlags, refuse, show_error};
+use crate::cli::data::show::{refuse, show_error};
 use crate::cli::{Global, Output, exit, inherit};
 use backlog::Backlog;
 use burst::Burst;

@@ -1,0 +1,26 @@
+//! Hints for keys that look like prefixes, and for prefixes that look like patterns.
+
+use synod_command::{DataCommand, render};
+use synod_node::console::print_error;
+
+/// A hint for a command whose only key looks like a prefix or a pattern.
+pub(in crate::cli) fn prefix_hint(command: &DataCommand) -> Option<String> {
+    let (key, instead) = match command {
+        DataCommand::Get { key, more, .. } if more.is_empty() => (key, "list PREFIX --values"),
+        DataCommand::Del { key: Some(key), more, .. } if more.is_empty() => (key, "del --prefix PREFIX"),
+        DataCommand::Watch { key: Some(key), .. } => (key, "watch --prefix PREFIX"),
+        _ => return None,
+    };
+    let hint = || format!("{} names one key; for all keys with a prefix, use `synod {instead}`", render::quote(key));
+    matches!(key.last(), Some(b'/' | b'*')).then(hint)
+}
+
+/// A hint for a prefix that looks like a pattern.
+pub(in crate::cli) fn pattern_hint(prefix: &[u8]) -> Option<String> {
+    prefix.contains(&b'*').then(|| format!("{} is a prefix, not a pattern, so leave out the *", render::quote(prefix)))
+}
+
+/// Explains why no key was found, if the prefix looks like a pattern.
+pub(super) fn explain_no_key(prefix: &[u8]) {
+    pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
+}

@@ -1,0 +1,97 @@
+//! What the data commands print: replies, failures, usage errors and questions.
+//!
+//! Not here: the text of each kind of reply (`text`).
+
+use super::text;
+use crate::cli::global::cluster_flags;
+use crate::cli::{Global, Output, exit};
+use serde_json::{Value, json};
+use std::io::{self, BufRead, Write};
+use synod_client::blocking::Error;
+use synod_client::{Cause, End, WriteId};
+use synod_command::text::escape;
+use synod_command::{ParseError, Reply, render};
+use synod_node::console::{print, print_error};
+use synod_proto::wire::{Code, RefusalCause};
+
+/// The reply for standard output, and the exit code. Everything else goes to standard error.
+pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, u8) {
+    let output = match global.output {
+        Output::Json => line(&render::reply_json(reply)),
+        Output::Text => text::reply(reply, global.raw),
+    };
+    (output, if reply.no.is_some() { exit::NO } else { exit::DONE })
+}
+
+/// What standard output shows of an operation that is not done or unknown. The reason goes to standard error.
+pub(in crate::cli) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
+    show_undone(global, end, None)
+}
+
+/// Shows why a call of the library has failed, and returns the exit code.
+pub(in crate::cli) fn show_error(global: &Global, error: Error) -> io::Result<u8> {
+    let end = match error {
+        Error::NotDone(failure) => End::NotDone(failure),
+        Error::Unknown(failure) => End::Unknown(failure),
+        Error::Io(error) => return Err(error),
+    };
+    print(&show_failure(global, &end))?;
+    Ok(exit::of(&end))
+}
+
+/// As [`show_failure`], with the command that decides an unknown write.
+pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
+    let Some(failure) = end.failure() else {
+        return Vec::new();
+    };
+    if global.output == Output::Json {
+        let mut object = json!({
+            "outcome": end.class(),
+            "code": failure.cause.name(),
+            "reason": failure.to_string(),
+            "attempts": failure.tries,
+            "retryable": end.is_retryable(),
+        });
+        if let Some(write) = write {
+            object["token"] = write.to_string().into();
+        }
+        return line(&object);
+    }
+    print_error(&end.to_string());
+    if let Some(write) = write {
+        // Scripts take the token from the end of the line, so the flags come before the command.
+        let flags = match cluster_flags(global).join(" ") {
+            flags if flags.is_empty() => flags,
+            flags => format!(" (add {flags})"),
+        };
+        print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
+    }
+    match failure.cause {
+        Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
+        // The detail of a known cause names the remedy itself.
+        Cause::Code(code @ Code::NotSupported) if RefusalCause::of(code, &failure.detail).is_none() => {
+            print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
+        }
+        _ => {}
+    }
+    Vec::new()
+}
+
+pub(super) fn line(value: &Value) -> Vec<u8> {
+    escape::json_line(value).into_bytes()
+}
+
+pub(super) fn refuse(error: &ParseError) -> io::Result<u8> {
+    print_error(&error.to_string());
+    Ok(exit::USAGE)
+}
+
+/// Asks at the terminal.
+pub(super) fn confirm(question: &str) -> io::Result<bool> {
+    let mut stderr = io::stderr().lock();
+    write!(stderr, "{question} [y/N] ")?;
+    stderr.flush()?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
