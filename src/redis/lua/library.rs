@@ -3,6 +3,7 @@
 //! Each returns `true` and its results, or `false` and a message, which `base.lua` raises. An error raised from Rust
 //! would reach the script as userdata, where scripts expect a string.
 
+use super::hash::sha1_hex;
 use super::meter::{Halt, Meter};
 use super::{json, msgpack};
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
@@ -137,7 +138,7 @@ const NATIVES: [(&str, Native); 7] = [
     ("sha1hex", |env, arguments| {
         let text = text(arguments, 0);
         env.meter.spend(text.len() as u64 / 2)?;
-        Ok(vec![env.string(super::sha1_hex(&text).as_bytes())?])
+        Ok(vec![env.string(sha1_hex(&text).as_bytes())?])
     }),
     ("find", find),
     ("halt", |_, arguments| {

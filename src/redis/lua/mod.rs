@@ -6,12 +6,13 @@
 //! * `lexer`, `syntax`: the dialect, and the checkpoints. `meter`: the budget. `vm`: the interpreter.
 //! * `base.lua`, `libraries.lua`, `struct.lua`, `redis.lua`: the sandbox. `library`, `json`, `msgpack`: its Rust parts.
 //! * `host`: commands that a script calls. `convert`: their replies, and the script's own.
-//! * `cache`: what a node keeps between scripts.
+//! * `cache`: what a node keeps between scripts. `hash`: their names.
 //!
 //! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the gateway).
 
 pub(crate) mod cache;
 mod convert;
+mod hash;
 mod host;
 mod json;
 mod lexer;
@@ -23,6 +24,7 @@ mod syntax;
 mod tests;
 mod vm;
 
+pub use hash::sha1_hex;
 pub use synod_engine::program::Clocks;
 
 use crate::context::{self, CommandContext};
@@ -35,7 +37,6 @@ use cache::{AtQuota, Flags, Script};
 use host::Host;
 use library::Failure;
 use meter::Halt;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use synod_engine::program::BYTES_PER_STEP;
 use vm::{Ended, Vm};
 
@@ -57,12 +58,6 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("evalsha", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, false), "Runs a Lua script by its hash."),
     spec("evalsha_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, true), "Runs a Lua script that only reads, by its hash."),
 ];
-
-/// The name of a script: its SHA-1, in lower case.
-pub fn sha1_hex(text: &[u8]) -> String {
-    let digits = |byte: &u8| [byte / 16, byte % 16].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref().iter().flat_map(digits).collect()
-}
 
 /// Checks that a script compiles.
 pub fn check(text: &[u8]) -> Result<(), Error> {
