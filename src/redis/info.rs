@@ -2,7 +2,6 @@
 //!
 //! Not here: the figures of a node (`synod-gateway`).
 
-use crate::spec::is;
 use bytes::Bytes;
 
 /// The version of Redis that clients and scripts see. They use the features of that version, and no later ones.
@@ -31,7 +30,8 @@ pub fn server() -> String {
 /// The text of these sections, or of those with the wanted names.
 pub fn chosen_sections(sections: &[(&str, String)], wanted: &[Bytes]) -> String {
     let is_wanted = |name: &str| {
-        let names_it = |section: &Bytes| ["all", "default", "everything", name].iter().any(|word| is(section, word));
+        let names = ["all", "default", "everything", name].map(str::as_bytes);
+        let names_it = |section: &Bytes| names.iter().any(|word| section.eq_ignore_ascii_case(word));
         wanted.is_empty() || wanted.iter().any(names_it)
     };
     let shown = sections.iter().filter(|(name, _)| is_wanted(name));
