@@ -1,7 +1,9 @@
 //! What the node answers without the cluster, so also without a leader.
 
+use super::context::ProcessorContext;
+use super::processor::CommandProcessor;
 use super::rights::DEFAULT_USER;
-use super::{CommandProcessor, ProcessorContext, info, peers, scripts};
+use super::{info, peers, scripts};
 use crate::access::{Identity, SecretHash, Users};
 use crate::redis::command::table::ENCODING_SETTINGS;
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode, catalog};

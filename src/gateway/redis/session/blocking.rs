@@ -7,8 +7,11 @@
 //!
 //! Not here: when an attempt is worth making (`redis::waiters`).
 
-use super::data::Pending;
-use super::{Ask, CommandProcessor, ProcessorContext, Work};
+use super::blocked::{Blocked, Phase};
+use super::context::ProcessorContext;
+use super::pending::Pending;
+use super::processor::CommandProcessor;
+use super::work::{Ask, Work};
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
 use crate::redis::run::{CommandRef, RedisCommand, Route};
@@ -17,7 +20,6 @@ use crate::redis::waiters::{self, Trial, Verdict};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Outcome, Served};
 use synod_redis::database;
 use synod_redis::layout::Kind;
 use synod_redis::program::{Body, Program, RedisUnit};
@@ -26,54 +28,11 @@ use synod_redis::spec::is;
 /// A longer timeout is as good as none, and might overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// The blocked command of a connection.
-#[derive(Debug)]
-pub(super) struct Blocked {
-    command: RedisCommand,
-    ticket: u64,
-    since: Time,
-    /// When it times out; `None`: never.
-    until: Option<Time>,
-    phase: Phase,
-    /// It has found nothing, or no memory for its reply, at least once.
-    has_waited: bool,
-    /// The revision at which its last attempt ended; 0: unknown.
-    revision: u64,
-    /// The reply that CLIENT UNBLOCK has asked for during an attempt.
-    unblocked: Option<Reply>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// Its first trial is due.
-    New,
-    Waiting,
-    Attempting,
-    /// Its time is over. The node catches up, and then tries it a last time.
-    Ending,
-}
-
 /// Whether a command may wait if it runs on its own.
 #[inline]
 pub(super) fn may_block(command: &CommandRef<'_>) -> bool {
     let has_option = || command.words.iter().any(|word| is(word, "BLOCK"));
     command.route == Route::Blocking && (!command.spec.name.starts_with("xread") || has_option())
-}
-
-impl Blocked {
-    pub(super) fn held_bytes(&self) -> usize {
-        2 * self.command.bytes()
-    }
-
-    pub(super) fn is_write(&self) -> bool {
-        self.command.spec.is_write()
-    }
-
-    pub(super) fn note_revision(&mut self, outcome: &Outcome) {
-        if let Outcome::Done(Served::Done(done)) = outcome {
-            self.revision = done.revision;
-        }
-    }
 }
 
 impl CommandProcessor {

@@ -2,8 +2,10 @@
 //!
 //! They reach all nodes, except for a CLIENT KILL without ID or ADDR. The Sentinel port asks no other node.
 
-use super::transaction::Transaction;
-use super::{ClientInfo, CommandProcessor, ProcessorContext};
+use super::ClientInfo;
+use super::context::ProcessorContext;
+use super::processor::CommandProcessor;
+use super::queue::Transaction;
 use crate::redis::clients::{Action, ClientQuestion, IDS_PER_NODE, MORE, field};
 use crate::redis::command::{ConnectionCommand, KillFilter};
 use crate::redis::error::Error;

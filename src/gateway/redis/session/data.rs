@@ -1,10 +1,10 @@
 //! Data commands: how they form batches, and how their replies are written in order.
 
-use super::observed::Observed;
-use super::transaction::Slot;
-use super::{
-    Ask, CommandProcessor, OUTPUT_BYTES_MAX, ProcessorContext, TIMEOUT_MAX, Work, blocking, overload, scripts,
-};
+use super::context::ProcessorContext;
+use super::pending::Pending;
+use super::processor::{CommandProcessor, OUTPUT_BYTES_MAX, TIMEOUT_MAX};
+use super::work::{Ask, Work, overload};
+use super::{blocking, scripts};
 use crate::redis::channels::Topic;
 use crate::redis::command::ConnectionCommand;
 use crate::redis::error::{self, Error};
@@ -21,32 +21,6 @@ use synod_redis::subscribers::Kind;
 const PENDING_MAX: usize = 8192;
 
 const WRONG_REPLY: Error = error::fixed("ERR the leader sent the reply to another request");
-
-/// A reply that is not written yet, because its unit or an earlier one has not ended.
-#[derive(Debug)]
-pub(super) enum Pending {
-    Ready(Reply),
-    Command,
-    /// PUBLISH on this channel. See [`receivers`].
-    Publish(Topic),
-    /// EXEC, with the source of each reply.
-    Transaction(Vec<Slot>),
-    /// A command or transaction that reports its keys.
-    Observed(Box<Observed>),
-    /// A command that runs as several units.
-    Split(Box<Split>),
-    /// An attempt of the blocked command.
-    Attempt,
-}
-
-impl Pending {
-    pub(super) fn held_bytes(&self) -> usize {
-        match self {
-            Pending::Split(split) => split.held_bytes(),
-            _ => 0,
-        }
-    }
-}
 
 /// The channel, if the command is PUBLISH or SPUBLISH.
 #[inline]

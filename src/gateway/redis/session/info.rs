@@ -2,7 +2,8 @@
 //!
 //! As in the status, only admins see how much data there is.
 
-use super::{COUNTED_ERRORS, Facts, ProcessorContext};
+use super::context::ProcessorContext;
+use super::{COUNTED_ERRORS, Facts};
 use crate::redis::resp::Reply;
 use crate::redis::shared::Process;
 use bytes::Bytes;

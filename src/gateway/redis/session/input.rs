@@ -3,35 +3,17 @@
 //! A data command that has arrived whole is lent from the input, so that its words are copied only into the batch. A request
 //! owns its words only if it arrives in pieces, concerns the connection, or must wait.
 
-use super::transaction::Transaction;
-use super::{Ask, CommandProcessor, Prepared, ProcessorContext};
-use crate::redis::command::table::{self, Spec};
-use crate::redis::command::{Command, ConnectionCommand};
-use crate::redis::error::{self, Error};
+use super::context::ProcessorContext;
+use super::item::{Item, OwnedItem};
+use super::processor::CommandProcessor;
+use super::queue::Transaction;
+use super::work::{Ask, Prepared};
+use crate::redis::error;
+use crate::redis::resp::Request;
 use crate::redis::resp::reader::WHOLE_WORDS_MAX;
-use crate::redis::resp::{ProtocolError, Request};
-use crate::redis::run::{CommandRef, RedisCommand, Route, request_bytes};
+use crate::redis::run::request_bytes;
 use bytes::{Buf, Bytes, BytesMut};
-use synod_proto::kv::command::SMALL_VALUE_BYTES_MAX;
 use synod_proto::versions::Capability;
-
-/// A request that was read.
-#[derive(Debug)]
-pub(super) enum Item<'a> {
-    Command(&'static Spec, Command),
-    Data(&'a CommandRef<'a>),
-    /// It is answered with this error.
-    Refused(Error),
-    /// The connection ends.
-    Broken(ProtocolError),
-}
-
-/// An [`Item`] that does not depend on the input.
-#[derive(Debug)]
-pub(super) enum OwnedItem {
-    Data(RedisCommand),
-    Other(Item<'static>),
-}
 
 impl CommandProcessor {
     /// Runs commands from the input until one must wait, or the input has no whole one.
@@ -127,68 +109,5 @@ impl CommandProcessor {
             tracking.is_exception &= self.transaction.is_some() || self.last.0.starts_with("client|");
         }
         self.last = (name, context.now);
-    }
-}
-
-impl Item<'_> {
-    /// The hashes that EVALSHA or SCRIPT EXISTS names.
-    pub(super) fn script_hashes(&self) -> impl Iterator<Item = &[u8]> {
-        let (called, asked): (_, &[Bytes]) = match self {
-            Item::Data(command) if command.spec.name.starts_with("evalsha") => (Some(command.words[1]), &[]),
-            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => (None, names),
-            _ => (None, &[]),
-        };
-        called.into_iter().chain(asked.iter().map(|name| &name[..]))
-    }
-
-    /// Whether it is a data command that needs no script.
-    #[inline]
-    pub(super) fn is_plain_data(&self) -> bool {
-        matches!(self, Item::Data(command) if command.route != Route::Script)
-    }
-
-    #[inline]
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Item::Command(spec, _) if !spec.name.is_empty() => spec.name,
-            Item::Data(command) => command.spec.name,
-            _ => "NULL",
-        }
-    }
-
-    pub(super) fn keep(self) -> OwnedItem {
-        OwnedItem::Other(match self {
-            Item::Data(command) => return OwnedItem::Data(command.keep()),
-            Item::Command(spec, command) => Item::Command(spec, command),
-            Item::Refused(error) => Item::Refused(error),
-            Item::Broken(error) => Item::Broken(error),
-        })
-    }
-}
-
-impl OwnedItem {
-    pub(super) fn of(words: Vec<Bytes>) -> OwnedItem {
-        let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
-        OwnedItem::Other(match table::parse(words) {
-            Ok(table::Request::Data(command)) => return OwnedItem::Data(command),
-            // The connection or the node may keep these words, such as a client's name, without counting them.
-            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::OWN_WORD_TOO_LONG),
-            Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
-            Err(error) => Item::Refused(error),
-        })
-    }
-
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            OwnedItem::Data(command) => command.spec.name,
-            OwnedItem::Other(item) => item.name(),
-        }
-    }
-
-    pub(super) fn lend<T>(self, borrower: impl FnOnce(Item<'_>) -> T) -> T {
-        match self {
-            OwnedItem::Data(command) => command.lend(|command| borrower(Item::Data(&command))),
-            OwnedItem::Other(item) => borrower(item),
-        }
     }
 }

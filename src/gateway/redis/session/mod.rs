@@ -4,9 +4,12 @@
 //! [`CommandProcessor::on_outcome`]. One request is in flight at a time, so commands run in the order in which they were
 //! sent. Consecutive data commands and transactions run together as one batch.
 //!
-//! * `input`: from bytes to requests.
+//! This file passes each request and outcome to the module that handles it.
+//!
+//! * `processor`: the state of the connection, with its parts `work`, `pending`, `queue` and `blocked`.
+//! * `input`: from bytes to requests. `item`: one request.
 //! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
-//! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and its messages. `subscriptions`: their limits, and PUBSUB.
+//! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE, its messages and PUBSUB. `subscriptions`: their limits.
 //! * `tracking`: the keys that the client has cached. `observed`: units that report theirs.
 //! * `peers`: commands that concern all nodes.
 //! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
@@ -15,6 +18,7 @@
 //! Not here: repeated attempts of a request, which are the work of a client within the node.
 
 mod answers;
+mod blocked;
 mod blocking;
 mod clients;
 mod context;
@@ -22,10 +26,14 @@ mod data;
 mod failure;
 mod info;
 mod input;
+mod item;
 mod observed;
 mod other_ports;
 mod peers;
+mod pending;
+mod processor;
 mod pubsub;
+mod queue;
 mod rights;
 mod scripts;
 mod subscriptions;
@@ -34,260 +42,30 @@ mod tests;
 mod tracking;
 mod transaction;
 mod upgrade;
+mod work;
 
 pub use super::clients::ClientInfo;
 pub use super::shared::{COUNTED_ERRORS, Counts, Shared, TIMEOUT};
 pub use context::{Facts, Node, ProcessorContext};
+pub use processor::{CommandProcessor, OUTPUT_BYTES_MAX, TIMEOUT_MAX};
+pub use work::Ask;
 
 use super::channels::Topic;
-use super::command::table::LastRow;
-use super::command::{Command, ConnectionCommand, ReplyMode, TrackingCommand};
+use super::command::{Command, ConnectionCommand, TrackingCommand};
 use super::error::Error;
-use super::keyspace::Task;
 use super::questions::Question;
-use super::request_memory::Reservation;
-use super::resp::reader::REQUEST_BYTES_MAX;
-use super::resp::{Protocol, ProtocolError, Reader, Reply};
-use super::run::{Batch, Failure, Watched};
+use super::resp::ProtocolError;
+use super::run::Failure;
 use super::shared::Signal;
 use super::subscribers::Position;
-use crate::monitor::unit_limits::Refusal;
-use blocking::Blocked;
 use bytes::Bytes;
-use data::Pending;
-use failure::Pipeline;
-use input::{Item, OwnedItem};
-use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::time::Duration;
-use subscriptions::Subscriptions;
-use synod_paxos::time::Time;
-use synod_proto::kv::command::VALID_MS_MAX;
-use synod_proto::kv::{Done, Query};
-use synod_proto::wire::{Code, Outcome, RequestOp};
+use item::Item;
+use synod_proto::kv::Done;
+use synod_proto::wire::Outcome;
 use synod_redis::subscribers::Kind;
-use tracking::Tracking;
-use transaction::{Transaction, Watching};
-
-/// Longest time for a request. A write is valid for a second beyond its deadline, and for a minute at most. A repeat after
-/// that might no longer find out whether an earlier attempt has run.
-pub const TIMEOUT_MAX: Duration = Duration::from_millis(VALID_MS_MAX - 1_000);
-/// While a connection has this many bytes of unread replies, its commands are refused.
-pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
-
-/// What a session needs in order to go on.
-#[derive(Debug, PartialEq)]
-pub enum Ask {
-    /// The outcome of a request, for [`CommandProcessor::on_outcome`].
-    Cluster {
-        /// What is asked.
-        op: RequestOp,
-        /// The time for it.
-        timeout: Duration,
-    },
-    /// The answers of the other members, for [`CommandProcessor::on_answers`]. Only [`CommandProcessor::receive`] asks for this.
-    Peers(Question),
-}
-
-/// One connection.
-#[derive(Debug)]
-pub struct CommandProcessor {
-    /// Whether the commands of a Sentinel come here.
-    pub(super) is_sentinel: bool,
-    /// The node's end of the connection, for CLIENT LIST.
-    pub(super) local_address: Option<SocketAddr>,
-    /// The number of the node, which is part of the id that clients see.
-    pub(super) node: u16,
-    id: u64,
-    address: String,
-    begun: Time,
-    /// The name and time of the last command.
-    last: (&'static str, Time),
-    reader: Reader,
-    last_row: LastRow,
-    /// The most bytes of messages that one turn has delivered since the client last had read everything.
-    burst_bytes: usize,
-    protocol: Protocol,
-    reply_mode: ReplyMode,
-    db: u8,
-    name: Bytes,
-    /// Name and version of the client's library.
-    library: (Bytes, Bytes),
-    transaction: Option<Transaction>,
-    watched: Vec<Watched>,
-    subscriptions: Subscriptions,
-    tracking: Option<Box<Tracking>>,
-    /// A command has seen that a watched key has changed.
-    is_watch_broken: bool,
-    /// A WATCH has failed, so some keys that the client relies on are not watched.
-    has_failed_watch: bool,
-    /// A WATCH has met a collection. So the cluster runs programs, even if this node has not applied the upgrade.
-    has_met_collection: bool,
-    /// Whether the cluster has all commands, as of the last [`CommandProcessor::receive`].
-    is_upgraded: bool,
-    /// Memory of the last request that was read.
-    request_bytes: usize,
-    reservation: Reservation,
-    /// A request that was read, and waits for the end of the ones before it or for its preparation.
-    ahead: Option<OwnedItem>,
-    prepared: Prepared,
-    /// The units that have not ended, and the replies that are due for them and between them.
-    batch: Batch,
-    pending: VecDeque<Pending>,
-    blocked: Option<Box<Blocked>>,
-    work: Work,
-    /// When the current work is given up.
-    deadline: Time,
-    pipeline: Pipeline,
-    has_ended: bool,
-}
-
-/// What has been done for the next request before it runs.
-#[derive(Debug, Default)]
-struct Prepared {
-    /// The end of the log at some moment after the request arrived.
-    cluster_position: Option<Position>,
-    asked: scripts::Asked,
-    learned: Option<Box<peers::Learned>>,
-}
-
-/// What the session waits for.
-#[derive(Debug, Default)]
-enum Work {
-    #[default]
-    Nothing,
-    Batch,
-    Watch(Box<Watching>),
-    Keyspace(Box<Task>),
-    /// A read that brings this node up to date, before the next request runs or a blocked command times out.
-    CatchUp,
-    Peers(Question),
-    Pubsub(pubsub::Wait),
-}
+use work::Work;
 
 impl CommandProcessor {
-    /// A new connection, with its number and the address of the client.
-    pub fn new(id: u64, address: String, now: Time) -> CommandProcessor {
-        CommandProcessor {
-            is_sentinel: false,
-            local_address: None,
-            node: 0,
-            id,
-            address,
-            begun: now,
-            last: ("NULL", now),
-            reader: Reader::default(),
-            last_row: LastRow::default(),
-            protocol: Protocol::default(),
-            reply_mode: ReplyMode::default(),
-            db: 0,
-            burst_bytes: 0,
-            name: Bytes::new(),
-            library: (Bytes::new(), Bytes::new()),
-            transaction: None,
-            watched: Vec::new(),
-            subscriptions: Subscriptions::default(),
-            tracking: None,
-            is_watch_broken: false,
-            has_failed_watch: false,
-            has_met_collection: false,
-            is_upgraded: false,
-            request_bytes: 0,
-            reservation: Reservation::default(),
-            ahead: None,
-            prepared: Prepared::default(),
-            batch: Batch::default(),
-            pending: VecDeque::new(),
-            blocked: None,
-            work: Work::default(),
-            deadline: now,
-            pipeline: Pipeline::default(),
-            has_ended: false,
-        }
-    }
-
-    /// Whether FLUSHDB or FLUSHALL is running.
-    pub(crate) fn is_flushing(&self) -> bool {
-        matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
-    }
-
-    /// Whether a command is in progress, so that the input must wait.
-    pub fn is_waiting(&self) -> bool {
-        !matches!(self.work, Work::Nothing) || self.blocked.is_some()
-    }
-
-    /// Whether there is nothing to do without further input.
-    pub fn needs_input(&self) -> bool {
-        !self.is_waiting() && self.ahead.is_none() && !self.has_ended
-    }
-
-    /// Whether it waits for the rest of a large request, whose memory other clients may need.
-    pub(super) fn awaits_large_request(&self) -> bool {
-        !self.reservation.is_empty() && self.needs_input()
-    }
-
-    /// Whether the connection must be closed after its output is sent.
-    pub fn has_ended(&self) -> bool {
-        self.has_ended
-    }
-
-    /// The version of the protocol that the client has chosen.
-    pub(super) fn protocol(&self) -> Protocol {
-        self.protocol
-    }
-
-    /// Bytes of subscriptions and tracked keys, and of the commands that wait for EXEC or are in progress.
-    pub fn held_bytes(&self) -> usize {
-        let of_task = match &self.work {
-            Work::Keyspace(task) => task.held_bytes(),
-            Work::Pubsub(wait) => wait.held_bytes(),
-            _ => 0,
-        };
-        of_task
-            + self.command_bytes()
-            + self.pending.front().map_or(0, Pending::held_bytes)
-            + self.prepared.learned.as_ref().map_or(0, |learned| learned.held_bytes())
-            + self.subscriptions.bytes()
-            + self.tracking.as_ref().map_or(0, |tracking| tracking.bytes())
-    }
-
-    /// Bytes of the commands that wait for EXEC or are in progress, and of a large one that is arriving.
-    fn command_bytes(&self) -> usize {
-        let arriving = if self.ahead.is_some() { self.request_bytes } else { self.reader.held_bytes() };
-        (if arriving > REQUEST_BYTES_MAX { arriving } else { 0 })
-            + self.transaction.as_ref().map_or(0, Transaction::bytes)
-            + self.batch.held_bytes()
-            + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
-    }
-
-    /// Ends every step that may change [`CommandProcessor::command_bytes`], or finish the request for which the peers were asked.
-    fn count_commands(&mut self, shared: &mut Shared) {
-        self.prepared.learned.take_if(|_| self.ahead.is_none() && self.batch.is_empty());
-        let bytes = self.command_bytes();
-        shared.requests.update(&mut self.reservation, bytes);
-    }
-
-    /// The size to which a command, or all commands since MULTI, may grow now.
-    fn available_bytes(&self, shared: &Shared) -> usize {
-        shared.requests.available(&self.reservation, shared.unit_bytes())
-    }
-
-    /// How many bytes of a long word are missing, if the input has `held` bytes; 0: unknown.
-    pub fn missing(&self, held: usize) -> usize {
-        self.reader.missing(held)
-    }
-
-    /// Nothing more has arrived: the client has sent what follows after it could read the replies so far. Returns `false`
-    /// if there is something to do all the same.
-    pub fn on_pause(&mut self) -> bool {
-        let rests = self.needs_input();
-        // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
-        if rests && !self.reader.is_within_request() {
-            self.pipeline = Pipeline::default();
-        }
-        rests
-    }
-
     /// Handles the outcome of the last request. Returns the next one, if it follows from that. If not, the session goes on
     /// with [`CommandProcessor::receive`].
     pub fn on_outcome(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) -> Option<Ask> {
@@ -456,13 +234,6 @@ impl CommandProcessor {
         Ask::Peers(question)
     }
 
-    /// A read of no key finds the end of the log. This node has then applied it, unless it is so far behind that it has
-    /// forwarded the read.
-    fn catch_up(&mut self, context: &ProcessorContext<'_>) -> Ask {
-        self.work = Work::CatchUp;
-        Ask::Cluster { op: RequestOp::Query(Query::Keys(Vec::new())), timeout: context.shared.timeout() }
-    }
-
     fn on_caught_up(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) {
         match Failure::check(outcome) {
             Ok(done) if self.blocked.is_some() => self.try_last_time(done.revision, context),
@@ -479,59 +250,4 @@ impl CommandProcessor {
             }
         }
     }
-
-    /// The errors for commands whose request has failed, and for those behind them.
-    fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
-        self.has_ended |= failure.code == Code::Diverged;
-        self.pipeline.fail(failure, now)
-    }
-
-    /// Writes a reply after those that are still due.
-    pub(super) fn reply(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
-        match self.pending.is_empty() {
-            true => self.write(reply, context),
-            false => self.pending.push_back(Pending::Ready(reply.clone())),
-        }
-    }
-
-    fn write(&mut self, reply: &Reply, context: &mut ProcessorContext<'_>) {
-        if let Reply::Error(error) = reply {
-            self.note_error(error.0.as_bytes(), context);
-        }
-        if self.wants_reply() {
-            reply.write(self.protocol, context.out);
-        }
-    }
-
-    /// Counts an error reply, and reports it if it is that of a limit.
-    fn note_error(&mut self, error: &[u8], context: &mut ProcessorContext<'_>) {
-        context.shared.counts.note_error(error);
-        let unit = || self.batch.take_refused().unwrap_or_else(|| self.last.0.to_uppercase());
-        let refusal = Refusal::of(error, unit, context.user());
-        context.shared.refusals.extend(refusal);
-    }
-
-    /// Whether the client wants the next reply.
-    fn wants_reply(&mut self) -> bool {
-        let mode = self.reply_mode;
-        if mode == ReplyMode::Skip {
-            self.reply_mode = ReplyMode::On;
-        }
-        mode == ReplyMode::On
-    }
-
-    fn set_reply_mode(&mut self, mode: ReplyMode, context: &mut ProcessorContext<'_>) {
-        match (self.reply_mode, mode) {
-            (ReplyMode::Off, ReplyMode::Skip) => {}
-            _ => self.reply_mode = mode,
-        }
-        if mode == ReplyMode::On {
-            self.reply(&super::resp::reply::OK, context);
-        }
-    }
-}
-
-/// Nothing was done, and the client should try again.
-fn overload(why: &str) -> Failure {
-    Failure { code: Code::Busy, detail: why.into(), is_unknown: false }
 }

@@ -6,21 +6,15 @@
 //!
 //! Not here: what the connection then tracks (`tracking`).
 
-use super::data::{Pending, runs_alone};
-use super::transaction::Slot;
-use super::{CommandProcessor, ProcessorContext, blocking};
+use super::blocking;
+use super::context::ProcessorContext;
+use super::data::runs_alone;
+use super::pending::{Observed, Pending, Slot};
+use super::processor::CommandProcessor;
 use crate::redis::run::{CommandRef, Queued, RedisCommand, Route};
 use synod_proto::versions::Capability;
 use synod_redis::encoded::Strings;
 use synod_redis::tracking::{Access, OBSERVE, REPORT};
-
-/// What is needed for the reply of an observed unit.
-#[derive(Debug)]
-pub(super) struct Observed {
-    /// `None`: the client has sent one command.
-    slots: Option<Vec<Slot>>,
-    is_cached: bool,
-}
 
 impl CommandProcessor {
     /// Tracks the keys of a command outside a transaction. Returns whether it has added it to the batch as an observed unit.

@@ -1,7 +1,9 @@
 //! Connections of a port with commands of its own. It reads requests like the port for keys, and has the same commands
 //! on the connection itself.
 
-use super::{CommandProcessor, Item, OwnedItem, ProcessorContext};
+use super::context::ProcessorContext;
+use super::item::{Item, OwnedItem};
+use super::processor::CommandProcessor;
 use crate::redis::error::{self, Error};
 use crate::redis::resp::Request;
 use bytes::{Bytes, BytesMut};

@@ -6,8 +6,10 @@
 //!
 //! Not here: the questions (`redis::questions`), and scripts that a node lacks (`scripts`).
 
-use super::pubsub::Wait;
-use super::{CommandProcessor, Item, ProcessorContext, Work, overload};
+use super::context::ProcessorContext;
+use super::item::Item;
+use super::processor::CommandProcessor;
+use super::work::{Learned, Wait, Work, overload};
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::count_exchange::Verdict;
 use crate::redis::error::Error;
@@ -17,25 +19,6 @@ use synod_paxos::NodeId;
 
 /// Maximum number of questions for one command or transaction.
 const QUESTIONS_MAX: usize = 64;
-
-/// What the peers have said for the current request.
-#[derive(Debug, Default)]
-pub(super) struct Learned {
-    /// Whether the node's totals of subscribers are complete; `None`: it has not found out.
-    pub(super) totals: Option<Verdict>,
-    /// `None`: the node had too many open questions.
-    answers: Vec<(Question, Option<Vec<Bytes>>)>,
-}
-
-impl Learned {
-    pub(super) fn held_bytes(&self) -> usize {
-        self.answers.iter().flat_map(|(_, answers)| answers.iter().flatten()).map(Bytes::len).sum()
-    }
-
-    fn find(&self, question: &Question) -> Option<&Option<Vec<Bytes>>> {
-        self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answers)| answers)
-    }
-}
 
 impl CommandProcessor {
     /// What the next request still needs from the peers.

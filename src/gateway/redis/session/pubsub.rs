@@ -7,17 +7,23 @@
 //!
 //! Not here: which connections get a message (`redis::subscribers`).
 
+use super::context::ProcessorContext;
+use super::item::{Item, OwnedItem};
+use super::processor::CommandProcessor;
 use super::tracking::Tracking;
-use super::{CommandProcessor, Item, OwnedItem, ProcessorContext, Work};
+use super::work::{Wait, Work};
+use crate::access::Right;
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Topic;
 use crate::redis::clients::IDS_PER_NODE;
 use crate::redis::command::{Command, ConnectionCommand, NO_TARGET, TrackingCommand};
+use crate::redis::count_exchange::Verdict;
 use crate::redis::error::{self, Error};
+use crate::redis::questions::Question;
 use crate::redis::resp::reply::OK;
 use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::{Shared, Signal};
-use crate::redis::subscribers::{Delivery, Position};
+use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
 use synod_redis::subscribers::Kind;
 
@@ -30,23 +36,6 @@ const INVALIDATIONS: &str = "__redis__:invalidate";
 const TARGET_ELSEWHERE: Error = error::fixed(
     "ERR The client ID you want redirect to does not exist at this node: open both connections to the same node",
 );
-
-/// What a connection waits for, until a notice.
-#[derive(Debug)]
-pub(super) enum Wait {
-    /// The peers count its change of subscriptions. The confirmations, and the messages behind them, are held back meanwhile.
-    Counted(Vec<u8>),
-    /// It has the messages up to here.
-    Messages(Position),
-    /// The node's totals of subscribers are complete.
-    Totals,
-}
-
-impl Wait {
-    pub(super) fn held_bytes(&self) -> usize {
-        if let Wait::Counted(held) = self { held.len() } else { 0 }
-    }
-}
 
 impl CommandProcessor {
     pub(super) fn subscribe(&mut self, topics: impl Iterator<Item = Topic>, context: &mut ProcessorContext<'_>) {
@@ -314,6 +303,32 @@ impl CommandProcessor {
             (false, Some(message)) => Reply::Bulk(message),
             (false, None) => Reply::Status("PONG"),
         }
+    }
+
+    /// The reply to PUBSUB.
+    pub(super) fn describe_subscribers(
+        &mut self,
+        question: &Question,
+        context: &ProcessorContext<'_>,
+    ) -> Result<Reply, Error> {
+        let subscribers = &context.shared.subscribers;
+        let counts = match self.prepared.learned.as_ref().and_then(|learned| learned.totals) {
+            Some(Verdict::Unreachable(node)) => return Err(self.unreachable(node)),
+            Some(Verdict::AskPeers) => question.counts(subscribers, &self.answers_to(question, context)?)?,
+            Some(Verdict::Done) | None => question.totals(subscribers)?,
+        };
+        Ok(match question {
+            Question::Channels(_) | Question::ShardChannels(_) => {
+                let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
+                Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
+            }
+            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
+                let pair =
+                    |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
+                Reply::Array(names.iter().flat_map(pair).collect())
+            }
+            _ => Reply::count(counts.len()),
+        })
     }
 }
 

@@ -3,7 +3,9 @@
 //! The keys that a command names are checked here, so that a transaction fails before it runs. Programs carry the user's
 //! grants, and check every access again.
 
-use super::{CommandProcessor, Item, OUTPUT_BYTES_MAX, ProcessorContext};
+use super::context::ProcessorContext;
+use super::item::Item;
+use super::processor::{CommandProcessor, OUTPUT_BYTES_MAX};
 use crate::access::{Denied, Grant, Right};
 use crate::redis::channels::Channel;
 use crate::redis::command::table::Needs;

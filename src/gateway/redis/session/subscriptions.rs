@@ -1,12 +1,8 @@
-//! The channels and patterns of one connection, with their limits, and the replies of PUBSUB.
+//! The channels and patterns of one connection, with their limits.
 
-use super::{CommandProcessor, ProcessorContext};
-use crate::access::Right;
+use super::context::ProcessorContext;
 use crate::redis::channels::Topic;
-use crate::redis::count_exchange::Verdict;
 use crate::redis::error::Error;
-use crate::redis::questions::Question;
-use crate::redis::resp::Reply;
 use crate::redis::shared::Shared;
 use crate::redis::subscribers::Position;
 use bytes::Bytes;
@@ -115,32 +111,4 @@ impl Subscriptions {
 fn starred_bytes(topic: &Topic) -> usize {
     let star = topic.name.iter().position(|byte| *byte == b'*').filter(|_| topic.kind == Kind::Pattern);
     star.map_or(0, |star| topic.name.len() - star)
-}
-
-impl CommandProcessor {
-    /// The reply to PUBSUB.
-    pub(super) fn describe_subscribers(
-        &mut self,
-        question: &Question,
-        context: &ProcessorContext<'_>,
-    ) -> Result<Reply, Error> {
-        let subscribers = &context.shared.subscribers;
-        let counts = match self.prepared.learned.as_ref().and_then(|learned| learned.totals) {
-            Some(Verdict::Unreachable(node)) => return Err(self.unreachable(node)),
-            Some(Verdict::AskPeers) => question.counts(subscribers, &self.answers_to(question, context)?)?,
-            Some(Verdict::Done) | None => question.totals(subscribers)?,
-        };
-        Ok(match question {
-            Question::Channels(_) | Question::ShardChannels(_) => {
-                let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
-                Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
-            }
-            Question::Subscribers(names) | Question::ShardSubscribers(names) => {
-                let pair =
-                    |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
-                Reply::Array(names.iter().flat_map(pair).collect())
-            }
-            _ => Reply::count(counts.len()),
-        })
-    }
 }

@@ -16,7 +16,11 @@ mod tracking_model;
 use super::*;
 use crate::access::{Identity, SecretHash};
 use harness::{Client, Store};
+use std::collections::VecDeque;
+use std::time::Duration;
 use synod_engine::kv::testing::not_done;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Code, RequestOp};
 
 /// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
 /// and after `synod finish-upgrade`.

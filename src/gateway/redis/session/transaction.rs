@@ -1,13 +1,17 @@
 //! MULTI, EXEC and WATCH.
 
-use super::data::{self, Pending};
+use super::answers;
+use super::context::ProcessorContext;
+use super::data;
+use super::pending::{Pending, Slot};
+use super::processor::{CommandProcessor, OUTPUT_BYTES_MAX};
+use super::queue::Transaction;
 use super::tracking::Tracking;
-use super::{Ask, CommandProcessor, OUTPUT_BYTES_MAX, ProcessorContext, Work, answers};
-use crate::redis::channels::Topic;
+use super::work::{Ask, Watching, Work};
 use crate::redis::command::{ConnectionCommand, TrackingCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::{CommandRef, Failure, Queued, Route, Watched};
+use crate::redis::run::{CommandRef, Failure, Watched};
 use bytes::Bytes;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
@@ -18,93 +22,6 @@ use synod_redis::encoded::Strings;
 
 /// Maximum bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
-
-/// The commands since MULTI.
-#[derive(Debug, Default)]
-pub(super) struct Transaction {
-    /// Those that the cluster runs.
-    commands: Queued,
-    /// All of them.
-    slots: Vec<Slot>,
-    bytes: usize,
-    /// The database of the last SELECT among them.
-    pub(super) db: Option<u8>,
-    /// Whether one of them changes or reads the state of the connection or node.
-    has_local_commands: bool,
-    /// A command was refused, so EXEC will be, too.
-    is_broken: bool,
-}
-
-/// Where the reply to one command of a transaction comes from.
-#[derive(Debug)]
-pub(super) enum Slot {
-    Data,
-    /// As [`Pending::Publish`].
-    Publish(Topic),
-    /// SELECT or HELLO, which runs both in the unit and in the session.
-    Both(Box<ConnectionCommand>),
-    /// The node answers it after the unit has run.
-    Local(Box<ConnectionCommand>),
-}
-
-/// Keys that are to be watched, while the revision or their versions are read.
-#[derive(Debug)]
-pub(super) struct Watching {
-    query: Query,
-    watched: Vec<Watched>,
-    /// That of the first page.
-    revision: Option<u64>,
-}
-
-impl Transaction {
-    /// Keeps a command of `bytes` for EXEC. Returns the reply to it.
-    fn queue(&mut self, slot: Slot, command: Option<&CommandRef<'_>>, bytes: usize) -> Reply {
-        if !self.is_broken {
-            self.bytes += bytes;
-            self.has_local_commands |= matches!(slot, Slot::Both(_) | Slot::Local(_));
-            self.slots.push(slot);
-            command.into_iter().for_each(|command| self.commands.push(command));
-        }
-        Reply::Status("QUEUED")
-    }
-
-    /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
-    fn queue_both(&mut self, command: ConnectionCommand, (name, argument): (&'static str, i64), bytes: usize) -> Reply {
-        self.queue_words(Slot::Both(Box::new(command)), name, &[argument.to_string().as_bytes()], bytes)
-    }
-
-    /// Keeps a command of the connection that the unit runs.
-    fn queue_words(&mut self, slot: Slot, name: &str, arguments: &[&[u8]], bytes: usize) -> Reply {
-        let spec = synod_redis::table::by_name(name.as_bytes()).expect("programs know this command");
-        let words = [&[name.as_bytes()], arguments].concat();
-        self.queue(slot, Some(&CommandRef::new(spec, Route::Plain, &words)), bytes)
-    }
-
-    /// The commands that the node answers itself.
-    pub(super) fn local_commands(&self) -> impl Iterator<Item = &ConnectionCommand> {
-        let slots = if self.has_local_commands { &self.slots[..] } else { &[] };
-        slots.iter().filter_map(|slot| if let Slot::Local(command) = slot { Some(&**command) } else { None })
-    }
-
-    /// Number of commands.
-    pub(super) fn len(&self) -> i64 {
-        i64::try_from(self.slots.len()).unwrap_or(i64::MAX)
-    }
-
-    /// Memory of the commands.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    fn refuse(&mut self, error: Error) -> Reply {
-        self.break_off();
-        error.into()
-    }
-
-    fn break_off(&mut self) {
-        *self = Transaction { is_broken: true, ..Transaction::default() };
-    }
-}
 
 impl CommandProcessor {
     /// A request was refused. If it belongs to a transaction, that will not run.

@@ -5,7 +5,9 @@
 //!
 //! Not here: how commands run without programs (`run::version2`).
 
-use super::{CommandProcessor, Item, ProcessorContext};
+use super::context::ProcessorContext;
+use super::item::Item;
+use super::processor::CommandProcessor;
 use crate::redis::command::{Command, ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::run::{self, CommandRef, Route};
