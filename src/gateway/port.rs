@@ -48,11 +48,14 @@ impl Port {
         matches!(self, Port::Api | Port::Redis | Port::Sentinel)
     }
 
-    /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data.
+    /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data, or
+    /// hides the port by accident.
     pub fn check_address(self, given: &str, address: SocketAddr, config: &Config) -> Result<(), NotLoopback> {
         let requires_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
         match self {
-            _ if address.ip().is_loopback() => {}
+            _ if address.ip().is_loopback() => {
+                self.loopback_warning(given, address).iter().for_each(|text| log::warn!("{text}"))
+            }
             Port::Debug if !config.debug_allow_remote => return Err(NotLoopback(given.into())),
             Port::Binary | Port::Api | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(
                 "listening beyond loopback, on {address}, where anyone can read and write all keys: restrict access with \
@@ -61,6 +64,27 @@ impl Port {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Installers often map a machine's own name to 127.0.1.1. The node does not listen on other addresses instead,
+    /// because that would expose the data without being asked to.
+    fn loopback_warning(self, given: &str, address: SocketAddr) -> Option<String> {
+        let flag = match self {
+            Port::Debug => return None,
+            Port::Binary => "--listen",
+            Port::Http => "--http-listen",
+            Port::Api => "--api-listen",
+            Port::Redis => "--redis-listen",
+            Port::Sentinel => "--sentinel-listen",
+        };
+        let (host, (ip, port)) = (given.rsplit_once(':')?.0, (address.ip(), address.port()));
+        let is_localhost = host.to_ascii_lowercase().contains("localhost");
+        (given.parse::<SocketAddr>().is_err() && !is_localhost).then(|| {
+            format!(
+                "{host} resolves to the loopback address {ip} here, so other machines cannot reach the {self} port: \
+                 correct the name in /etc/hosts, or give {flag} 0.0.0.0:{port}"
+            )
+        })
     }
 }
 
@@ -89,3 +113,21 @@ impl fmt::Display for NotLoopback {
 }
 
 impl std::error::Error for NotLoopback {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_name_that_resolves_to_loopback_gets_a_warning() {
+        let warning = |port: Port, given| port.loopback_warning(given, ([127, 0, 1, 1], 7001).into());
+        let text = warning(Port::Binary, "db1:7001").unwrap();
+        assert!(
+            text.contains("db1 resolves to the loopback address 127.0.1.1") && text.ends_with("--listen 0.0.0.0:7001")
+        );
+        for intended in ["127.0.1.1:7001", "[::1]:7001", "localhost:7001", "n1.LOCALHOST:7001"] {
+            assert_eq!(warning(Port::Binary, intended), None);
+        }
+        assert_eq!(warning(Port::Debug, "db1:7101"), None);
+    }
+}
