@@ -178,11 +178,11 @@ impl Members {
         (self.inviting, self.has_changed) = (inviting, true);
     }
 
-    /// The most likely address of each peer, in ascending order of id: one that has worked, if there is one.
+    /// The most likely address of each peer, in ascending order of id: that of the last link, if there was one. It may
+    /// be an IP address that the peer's name does not stand for yet.
     pub(super) fn peer_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
         let best = |(node, dialled): (&NodeId, &Vec<Arc<str>>)| {
-            let reached = self.reached.get(node).filter(|address| dialled.contains(address));
-            Some((*node, reached.or(dialled.first())?.to_string()))
+            Some((*node, self.reached.get(node).or(dialled.first())?.to_string()))
         };
         self.dial_list.iter().filter_map(best).take(MEMBERS_MAX)
     }
