@@ -34,7 +34,7 @@
 //! | `server` | the loop: listeners, reading, writing, dialling, TLS handshakes |
 //! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
-//! | `address`, `resolver` | where peers are |
+//! | `peer_addresses`, `address`, `resolver` | where peers are |
 //! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`rlimit`], `memory_meter` | the process |

@@ -70,6 +70,10 @@ pub(crate) const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const RESOLVE_BACKOFF_BASE: Duration = Duration::from_millis(100);
 /// Longest backoff between failed look-ups.
 pub(crate) const RESOLVE_BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// How long the other addresses of a peer wait for the first look-up of its name.
+pub(crate) const LOOK_UP_WAIT: Duration = Duration::from_millis(250);
+/// Maximum number of look-ups under way, each with a thread: one name for each member of the largest cluster.
+pub(crate) const LOOK_UPS_MAX: usize = synod_paxos::membership::MEMBERS_MAX;
 
 /// Connections beyond `--max-connections`, for peers and for connections that are being refused.
 pub(crate) const RESERVED_CONNECTIONS: usize = 64;

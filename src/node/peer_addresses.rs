@@ -1,129 +1,223 @@
-//! The addresses of one peer: from `--cluster`, from the configuration, and from its own HELLO.
+//! Where to dial one peer. This module knows no sockets and reads no clock.
 //!
-//! Any of them may be out of date, so the node tries them in turn, and keeps the one that worked.
+//! A peer's *listed* addresses come from the flags, the configuration and its own HELLO. Any of them may be out of date,
+//! so dials go in rounds, which try each socket address once, in this order:
+//!
+//! 1. Where the last link was, until a dial there fails.
+//! 2. What the listed addresses resolve to, beginning with the IP address that the peer has connected from.
+//! 3. That IP address with each listed port: the peer has moved, and its name has not followed yet.
+//!
+//! Invariant:
+//! * `source-address-comes-last`: The source of a connection is dialled only after its handshake has named the peer,
+//!   and after all listed addresses have failed since. So a proxy or a NAT that works is never bypassed. The dial has a
+//!   handshake of its own, like any other.
+//!
+//! Not here: when a peer is dialled ([`connections`](synod_engine::connections)).
 
 use super::address::Address;
-use std::net::IpAddr;
+use super::resolver::Found;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use synod_engine::connections::ConnectionId;
+use synod_paxos::time::Time;
+use synod_proto::wire::members::split_port;
 
-/// How many dials wait for the first look-up of a name, before the next address gets its turn.
-const LOOK_UP_WAITS_MAX: u8 = 3;
+/// An open connection that the peer has dialled, after its handshake.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Incoming {
+    pub(crate) id: ConnectionId,
+    pub(crate) source: SocketAddr,
+    pub(crate) local: SocketAddr,
+}
 
-#[derive(Clone, Debug, Default)]
+impl Incoming {
+    /// The source with another port. `None`: that is this node itself, as behind a proxy on its own machine.
+    fn source_at(&self, port: u16) -> Option<SocketAddr> {
+        // A link-local IPv6 address keeps its scope.
+        let (mut at, ip) = (self.source, self.source.ip().to_canonical());
+        at.set_ip(ip);
+        at.set_port(port);
+        let is_this_machine = ip.is_loopback() || ip == self.local.ip().to_canonical();
+        (!is_this_machine || port != self.local.port()).then_some(at)
+    }
+}
+
+#[derive(Debug, Default)]
 pub(crate) struct PeerAddresses {
-    all: Vec<Address>,
-    /// Index of the one to dial.
-    current: usize,
-    /// Whether the peer last completed a handshake at the current one.
-    was_reached: bool,
-    /// Whether the last dial went to the current one. [`PeerAddresses::set`] may remove the address of a dial under way.
-    is_dialled: bool,
-    /// Consecutive dials that have waited for the look-up of the current one.
-    look_up_waits: u8,
+    listed: Vec<Address>,
+    /// Where the dial under way goes.
+    dialled: Option<SocketAddr>,
+    /// Where dials have failed in this round.
+    failed: Vec<SocketAddr>,
+    /// The peer's connection at the last dial.
+    incoming: Option<ConnectionId>,
+    /// Whether this is the first round since that connection was opened.
+    is_first_round: bool,
+    /// The last link.
+    reached: Option<Reached>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Reached {
+    at: SocketAddr,
+    /// Whether a listed address has led there.
+    is_listed: bool,
+    /// Whether a dial there has failed since.
+    has_failed: bool,
 }
 
 impl PeerAddresses {
-    /// Replaces the addresses. Those that stay keep their look-ups.
+    /// Replaces the listed addresses. Those that stay keep their look-ups.
     pub(crate) fn set(&mut self, texts: &[Arc<str>]) {
-        let dialled = self.all.get(self.current).map(|address| address.text.as_str());
-        let current = texts.iter().position(|text| Some(&**text) == dialled);
-        let known = |text: &str| self.all.iter().find(|address| address.text == text).cloned();
-        let all = texts.iter().map(|text| known(text).unwrap_or_else(|| Address::new(text)));
-        *self = PeerAddresses {
-            all: all.collect(),
-            current: current.unwrap_or(0),
-            was_reached: self.was_reached && current.is_some(),
-            is_dialled: self.is_dialled && current.is_some(),
-            look_up_waits: 0,
-        };
+        let known = |text: &str| self.listed.iter().find(|address| address.text == text).cloned();
+        self.listed = texts.iter().map(|text| known(text).unwrap_or_else(|| Address::new(text))).collect();
     }
 
-    pub(crate) fn all(&self) -> &[Address] {
-        &self.all
+    pub(crate) fn listed(&self) -> &[Address] {
+        &self.listed
     }
 
-    /// Whether any of them resolves to this IP address.
+    fn known(&self) -> impl Iterator<Item = SocketAddr> {
+        self.listed.iter().flat_map(Address::known).copied()
+    }
+
+    /// Whether the peer is expected at this IP address.
     pub(crate) fn is_at(&self, remote: IpAddr) -> bool {
-        self.all.iter().any(|address| address.is_at(remote))
+        self.known().chain(self.last_link()).any(|at| is_same_ip(at.ip(), remote))
     }
 
-    /// The one for a dial that begins now.
-    pub(crate) fn dial(&mut self) -> Option<&mut Address> {
-        self.is_dialled = true;
-        self.current()
+    fn last_link(&self) -> Option<SocketAddr> {
+        self.reached.filter(|reached| !reached.has_failed).map(|reached| reached.at)
     }
 
-    /// The one of the last dial, or of the next one after a failure.
-    pub(crate) fn current(&mut self) -> Option<&mut Address> {
-        self.all.get_mut(self.current)
-    }
-
-    /// The one with this text.
-    pub(crate) fn named(&mut self, text: &str) -> Option<&mut Address> {
-        self.all.iter_mut().find(|address| address.text == text)
-    }
-
-    /// The handshake of the last dial succeeded. Returns its address, unless that has been removed.
-    pub(crate) fn reached(&mut self) -> Option<&str> {
-        let address = self.all.get_mut(self.current).filter(|_| self.is_dialled)?;
-        self.was_reached = true;
-        address.reached();
-        Some(&address.text)
-    }
-
-    /// As [`Address::failed`], for the current one.
-    pub(crate) fn failed(&mut self) -> bool {
-        // Otherwise a numeric address would always win against a name that works.
-        if self.look_up_waits < LOOK_UP_WAITS_MAX && self.current().is_some_and(|address| address.is_unresolved_yet()) {
-            self.look_up_waits += 1;
-            return false;
+    /// Where a dial that begins now goes. `ask` begins the look-up of a name, whose result is for
+    /// [`PeerAddresses::found`].
+    pub(crate) fn dial(
+        &mut self,
+        now: Time,
+        incoming: Option<Incoming>,
+        mut ask: impl FnMut(&str) -> io::Result<()>,
+    ) -> io::Result<SocketAddr> {
+        let id = incoming.map(|incoming| incoming.id);
+        if std::mem::replace(&mut self.incoming, id) != id && id.is_some() {
+            // Earlier dials may have failed only because the peer was down.
+            self.failed.clear();
+            self.is_first_round = true;
         }
-        self.look_up_waits = 0;
-        let is_where_it_was = std::mem::take(&mut self.was_reached) || self.all.len() == 1;
-        let is_where_it_was = self.current().is_some_and(Address::failed) && is_where_it_was;
-        self.current = (self.current + 1) % self.all.len().max(1);
-        is_where_it_was
+        let mut next = self.next(now, incoming, &mut ask);
+        if next.is_none() && !self.listed.iter().any(|address| address.is_worth_waiting_for(now)) {
+            self.failed.clear();
+            self.is_first_round = false;
+            self.listed.iter_mut().for_each(|address| address.look_up(now, true, &mut ask));
+            next = self.next(now, incoming, &mut ask);
+        }
+        self.dialled = next;
+        next.ok_or_else(|| {
+            let unresolved = self.listed.iter().find_map(|address| address.all().err());
+            unresolved.unwrap_or_else(|| io::Error::other("its address is not known"))
+        })
     }
+
+    /// `None`: the round has ended, or it waits for a look-up.
+    fn next(
+        &mut self,
+        now: Time,
+        incoming: Option<Incoming>,
+        ask: &mut impl FnMut(&str) -> io::Result<()>,
+    ) -> Option<SocketAddr> {
+        let is_untried = |at: &SocketAddr| !self.failed.contains(at);
+        let is_source = |at: &SocketAddr| incoming.is_some_and(|incoming| is_same_ip(incoming.source.ip(), at.ip()));
+        if let Some(at) = self.last_link() {
+            return Some(at);
+        }
+        let is_source_listed = self.known().any(|at| is_source(&at) && is_untried(&at));
+        for address in &mut self.listed {
+            address.look_up(now, false, &mut *ask);
+            let untried =
+                address.known().iter().copied().filter(is_untried).find(|at| !is_source_listed || is_source(at));
+            if untried.is_some() || address.is_worth_waiting_for(now) {
+                return untried;
+            }
+        }
+        let ports = self.listed.iter().filter_map(|address| Some(split_port(&address.text)?.1));
+        ports.filter_map(|port| incoming?.source_at(port)).find(is_untried)
+    }
+
+    /// Where the dial under way goes, as a listed address if there is one for it.
+    pub(crate) fn dialled(&self) -> Option<String> {
+        let at = self.dialled?;
+        let listed = self.listed.iter().find(|address| address.known().contains(&at));
+        Some(listed.map_or_else(|| at.to_string(), |address| address.text.clone()))
+    }
+
+    /// The handshake of the dial succeeded. Returns its address.
+    pub(crate) fn reached(&mut self) -> Option<String> {
+        let (text, at) = (self.dialled()?, self.dialled.take()?);
+        let is_listed = self.known().any(|known| known == at);
+        self.reached = Some(Reached { at, is_listed, has_failed: false });
+        self.failed.clear();
+        self.is_first_round = false;
+        Some(text)
+    }
+
+    /// The dial failed for another reason than its address, so the next one may go there again.
+    pub(crate) fn excuse(&mut self) {
+        self.dialled = None;
+    }
+
+    /// The dial failed. Returns whether a refusal there shows that the peer's process has ended: another address may
+    /// never have been the peer's.
+    pub(crate) fn failed(&mut self) -> bool {
+        let Some(at) = self.dialled.take() else { return false };
+        self.failed.push(at);
+        if let Some(reached) = self.reached.as_mut().filter(|reached| reached.at == at) {
+            reached.has_failed = true;
+            return true;
+        }
+        self.listed.len() == 1 && self.known().eq([at]) && self.reached.is_none_or(|reached| reached.is_listed)
+    }
+
+    /// Whether the next dial needs no backoff if the one under way fails. The peer's connection shows that it is up, so
+    /// one round goes by without pauses.
+    pub(crate) fn is_in_a_hurry(&self, incoming: Option<ConnectionId>) -> bool {
+        self.dialled.is_some() && incoming.is_some() && (self.is_first_round || incoming != self.incoming)
+    }
+
+    /// While the link is at an address that no name has led to, looks up the names whenever they are due.
+    pub(crate) fn watch_names(&mut self, now: Time, mut ask: impl FnMut(&str) -> io::Result<()>) {
+        if self.reached.is_some_and(|reached| !reached.is_listed) {
+            self.listed.iter_mut().for_each(|address| address.look_up(now, true, &mut ask));
+        }
+    }
+
+    /// Takes the result of a look-up.
+    pub(crate) fn found(&mut self, now: Time, name: &str, found: &Found) -> Option<News> {
+        let address = self.listed.iter_mut().find(|address| address.text == name)?;
+        let has_changed = address.found(now, found);
+        let is_there = |reached: &&mut Reached| !reached.is_listed && address.known().contains(&reached.at);
+        match self.reached.as_mut().filter(is_there) {
+            Some(reached) => {
+                reached.is_listed = true;
+                Some(News::NameHasFollowed)
+            }
+            None => has_changed.then_some(News::OtherAddresses),
+        }
+    }
+}
+
+/// What a look-up has brought.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum News {
+    /// The name stands for other addresses than before, so the next dial need not wait.
+    OtherAddresses,
+    /// The name now stands for the address of the last link, which proves it as a dial would.
+    NameHasFollowed,
+}
+
+fn is_same_ip(one: IpAddr, other: IpAddr) -> bool {
+    one.to_canonical() == other.to_canonical()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_tried_in_turn_and_only_a_refusal_where_the_peer_was_shows_its_end() {
-        let (old, new): (Arc<str>, Arc<str>) = ("10.0.0.3:7001".into(), "10.0.0.9:7001".into());
-        let mut addresses = PeerAddresses::default();
-        assert!(addresses.current().is_none() && !addresses.failed());
-        addresses.set(&[old.clone(), new.clone()]);
-        assert!(!addresses.failed());
-        addresses.dial();
-        assert_eq!(addresses.reached(), Some(&*new));
-        addresses.set(&["10.0.0.4:7001".into(), old, new.clone()]);
-        assert_eq!(addresses.current().map(|address| address.text.as_str()), Some(&*new));
-        assert!(addresses.failed());
-        assert!(!addresses.failed());
-    }
-
-    #[test]
-    fn a_handshake_proves_only_the_address_that_was_dialled() {
-        let mut addresses = PeerAddresses::default();
-        addresses.set(&["10.0.0.3:7001".into()]);
-        addresses.dial();
-        addresses.set(&["10.0.0.9:7001".into()]);
-        assert_eq!(addresses.reached(), None);
-    }
-
-    #[test]
-    fn a_name_keeps_its_turn_for_a_few_dials_while_it_is_looked_up() {
-        let mut addresses = PeerAddresses::default();
-        addresses.set(&["db3:7001".into(), "10.0.0.3:7001".into()]);
-        for _ in 0..=LOOK_UP_WAITS_MAX {
-            let address = addresses.dial().expect("there are two");
-            assert_eq!(address.text, "db3:7001");
-            address.look_up(synod_paxos::time::Time::ZERO, false, |_| true);
-            assert!(!addresses.failed());
-        }
-        assert!(addresses.dial().is_some_and(|address| address.next().is_ok()));
-    }
-}
+mod tests;

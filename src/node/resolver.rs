@@ -1,71 +1,94 @@
-//! Host names are looked up on a separate thread.
+//! Each host name is looked up on a thread of its own.
 //!
-//! The resolver of the system blocks while a name server does not respond, and a peer may fail together with its name
-//! server. So the event loop sends the name to this thread, and is woken when the result is there.
+//! The resolver of the system blocks while a name server does not respond, and the name of a stopped container can take
+//! seconds to fail. So a look-up holds up neither the event loop nor another name. Its thread shares no state with the
+//! node, wakes the loop when the result is there, and ends.
 //!
 //! Not here: when to look up which name ([`Address`](super::address::Address)).
 
+use super::limits::LOOK_UPS_MAX;
 use mio::Waker;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use synod_paxos::NodeId;
-use synod_paxos::membership::MEMBERS_MAX;
+use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// The event loop's side of the thread.
-#[derive(Debug)]
+/// The socket addresses of a `host:port`.
+pub(crate) type Found = io::Result<Vec<SocketAddr>>;
+
+/// The event loop's side of the threads.
 pub(crate) struct Resolver {
     /// Wakes the event loop for each result.
     pub(crate) waker: Arc<Waker>,
-    /// To the thread and back. `None` until the first host name.
-    queues: Option<(SyncSender<Question>, Receiver<Found>)>,
+    /// The blocking call. Tests replace it.
+    pub(crate) look_up: Arc<dyn Fn(&str) -> Found + Send + Sync>,
+    /// The names whose results have not been taken; at most [`LOOK_UPS_MAX`], which also bounds the channel.
+    pending: BTreeSet<String>,
+    sender: Sender<(String, Found)>,
+    results: Receiver<(String, Found)>,
 }
-
-/// A peer and one of its names.
-type Question = (NodeId, String);
-
-/// A peer, one of its names, and the result of the look-up.
-pub(crate) type Found = (NodeId, String, io::Result<Vec<SocketAddr>>);
 
 impl Resolver {
     pub(crate) fn new(waker: Arc<Waker>) -> Resolver {
-        Resolver { waker, queues: None }
+        let (sender, results) = channel();
+        let look_up = Arc::new(|name: &str| Ok(name.to_socket_addrs()?.collect()));
+        Resolver { waker, look_up, pending: BTreeSet::new(), sender, results }
     }
 
-    /// Starts the thread, with the function that looks up names.
-    pub(crate) fn start(
-        &mut self,
-        look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
-    ) -> io::Result<()> {
-        let waker = Arc::clone(&self.waker);
-        // Each address has at most one pending look-up. One that does not fit is repeated later.
-        let (names, questions) = sync_channel::<Question>(2 * MEMBERS_MAX);
-        let (answers, found) = sync_channel(MEMBERS_MAX);
+    /// Begins to look up `host:port`, unless that is under way. After an error there will be no result.
+    pub(crate) fn ask(&mut self, name: &str) -> io::Result<()> {
+        if self.pending.contains(name) {
+            return Ok(());
+        }
+        if self.pending.len() >= LOOK_UPS_MAX {
+            return Err(io::Error::other(format!("{LOOK_UPS_MAX} other host names are waiting for the name server")));
+        }
+        let (look_up, sender, text) = (Arc::clone(&self.look_up), self.sender.clone(), name.to_owned());
+        let waker = Arc::downgrade(&self.waker);
         std::thread::Builder::new().name("resolver".into()).spawn(move || {
-            for (node, name) in questions {
-                let answer = look_up(&name);
-                // An error means that the event loop has ended.
-                if answers.send((node, name, answer)).is_err() || waker.wake().is_err() {
-                    return;
-                }
+            let found = look_up(&text);
+            // The event loop may have ended.
+            if let (Ok(()), Some(waker)) = (sender.send((text, found)), waker.upgrade()) {
+                let _ = waker.wake();
             }
         })?;
-        self.queues = Some((names, found));
+        self.pending.insert(name.to_owned());
         Ok(())
     }
 
-    /// Begins to look up the addresses of a node at `host:port`. Returns `false` if there will be no result.
-    pub(crate) fn ask(&mut self, node: NodeId, name: &str) -> bool {
-        if self.queues.is_none() && self.start(|name| Ok(name.to_socket_addrs()?.collect())).is_err() {
-            return false;
-        }
-        let queues = self.queues.as_ref();
-        queues.is_some_and(|(names, _)| names.try_send((node, name.to_owned())).is_ok())
+    /// The next result, with its name.
+    pub(crate) fn take(&mut self) -> Option<(String, Found)> {
+        let (name, found) = self.results.try_recv().ok()?;
+        self.pending.remove(&name);
+        Some((name, found))
     }
+}
 
-    /// The next result.
-    pub(crate) fn take(&self) -> Option<Found> {
-        self.queues.as_ref()?.1.try_recv().ok()
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use mio::{Events, Poll, Token};
+    use std::sync::RwLock;
+    use std::time::Duration;
+
+    #[test]
+    fn slow_names_delay_no_other_and_their_number_is_bounded() {
+        let mut poll = Poll::new().unwrap();
+        let mut resolver = Resolver::new(Arc::new(Waker::new(poll.registry(), Token(0)).unwrap()));
+        let gate = Arc::new(RwLock::new(()));
+        let (_closed, waits) = (gate.write().unwrap(), Arc::clone(&gate));
+        resolver.look_up = Arc::new(move |name| {
+            drop(name.starts_with("slow").then(|| waits.read()));
+            Ok(Vec::new())
+        });
+        for number in (1..LOOK_UPS_MAX).chain([1]) {
+            resolver.ask(&format!("slow{number}:1")).unwrap();
+        }
+        resolver.ask("fast:1").unwrap();
+        assert!(resolver.ask("another:1").is_err());
+        poll.poll(&mut Events::with_capacity(1), Some(Duration::from_secs(120))).unwrap();
+        assert_eq!(resolver.take().expect("the loop is woken for the result").0, "fast:1");
+        resolver.ask("another:1").unwrap();
     }
 }

@@ -25,6 +25,9 @@ impl Server {
         self.connections.set_clients(self.gateway.clients(Port::Binary));
         self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
         let (is_client, channel) = (state.role() == Role::Client, state.channel().clone());
+        if let Role::From(peer) = state.role() {
+            self.connections.hurry_dial(now, peer);
+        }
         if channel == Channel::Plain {
             self.tls.plain_seen = Some(now);
         }
@@ -38,8 +41,15 @@ impl Server {
 
     /// A deadline of the protocol has passed.
     pub(super) fn on_protocol_deadline(&mut self, number: u64, machine: &Machine, now: Time) {
-        if let Some(Role::Securing(peer)) = self.links.get(number).and_then(|link| link.role()) {
-            self.note_tls_failure(peer, "the handshake took too long", false, now);
+        match self.links.get(number).and_then(Link::role) {
+            Some(Role::Securing(peer)) => self.note_tls_failure(peer, "the handshake took too long", false, now),
+            // The time for a ping.
+            Some(Role::To(peer)) => {
+                if let Some(addresses) = self.addresses.get_mut(&peer) {
+                    addresses.watch_names(now, |name| self.resolver.ask(name));
+                }
+            }
+            _ => {}
         }
         let Some(link) = self.links.get_mut(number) else { return };
         let received_at = link.connection.received_at();
@@ -70,8 +80,7 @@ impl Server {
             Input::LinkUp { peer } => {
                 self.note_link_security(*peer);
                 if let Some(address) = self.addresses.get_mut(peer).and_then(PeerAddresses::reached) {
-                    let (peer, address) = (*peer, address.to_owned());
-                    self.inputs.push(Input::Reached { peer, address }.into());
+                    self.inputs.push(Input::Reached { peer: *peer, address }.into());
                 }
                 self.gateway.monitor().event_log.push(now, Event::LinkUp(*peer));
                 log::info!("link to {peer} up");

@@ -4,13 +4,13 @@ use super::Server;
 use super::handshake::dial_failure;
 use crate::connection::Connection;
 use crate::link::Link;
-use crate::peer_addresses::PeerAddresses;
+use crate::peer_addresses::{Incoming, News, PeerAddresses};
 use crate::socket;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 use std::io;
 use std::net::SocketAddr;
-use synod_engine::connections::{ANYONE, DialFailure, Role};
+use synod_engine::connections::{ANYONE, Connections, DialFailure, Role};
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::buffers::Output;
 use synod_gateway::{Handover, Held, Port};
@@ -78,14 +78,14 @@ impl Server {
 
     fn detach_after(&mut self, failure: DialFailure, number: u64, why: &str, now: Time) -> Option<Handover> {
         let link = self.links.get_mut(number)?;
-        let (side, remote) = (link.peer_side.take()?, link.connection.remote());
+        let (side, remote) = (*link.peer_side.take()?, link.connection.remote());
         link.count(self.gateway.budget());
         self.connections.explain_probe(number, why);
         match side.state.role() {
             Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) if peer != ANYONE => {
-                let failure = self.failure_at_address(peer, failure);
-                let died = self.connections.closed(now, number, side.state, failure);
-                self.after_failed_dial(peer, died, why, now);
+                self.end_dial(peer, failure, why, now, |connections, failure| {
+                    connections.closed(now, number, side.state, failure)
+                });
             }
             role => {
                 if let Role::To(peer) = role {
@@ -134,53 +134,68 @@ impl Server {
                 self.arm(number);
             }
             Err(error) => {
-                let failure = self.failure_at_address(peer, dial_failure(&error));
-                let died = self.connections.dial_failed(now, peer, failure);
-                self.after_failed_dial(peer, died, &error.to_string(), now);
+                self.end_dial(peer, dial_failure(&error), &error.to_string(), now, |connections, failure| {
+                    connections.dial_failed(now, peer, failure)
+                });
             }
         }
     }
 
     /// The socket address to dial; begins a look-up if the peer's host name needs one.
     fn address_of(&mut self, peer: NodeId, now: Time) -> io::Result<SocketAddr> {
-        let state = self.connections.peers().get(&peer);
-        let has_failed = state.is_some_and(|peer| peer.failed_dials() > 0);
-        let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::dial);
-        let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
-        address.look_up(now, has_failed, |name| self.resolver.ask(peer, name));
-        address.next()
+        let incoming = self.incoming_of(peer).and_then(|id| {
+            let connection = &mut self.links.get_mut(id)?.connection;
+            Some(Incoming { id, source: connection.remote(), local: connection.stream().local_addr().ok()? })
+        });
+        let addresses = self.addresses.get_mut(&peer).ok_or_else(|| io::Error::other("its address is not known"))?;
+        addresses.dial(now, incoming, |name| self.resolver.ask(name))
     }
 
-    /// A refused dial shows that the process of the peer has ended only if the peer was reached at this address before.
-    fn failure_at_address(&mut self, peer: NodeId, failure: DialFailure) -> DialFailure {
-        let address = self.addresses.get_mut(&peer);
-        if address.is_some_and(PeerAddresses::failed) { failure } else { DialFailure::Other }
+    fn incoming_of(&self, peer: NodeId) -> Option<u64> {
+        self.connections.peers().get(&peer)?.incoming
     }
 
-    fn after_failed_dial(&mut self, peer: NodeId, died: Option<Input>, why: &str, now: Time) {
+    /// A dial has failed. `report` tells the connection protocol.
+    fn end_dial(
+        &mut self,
+        peer: NodeId,
+        failure: DialFailure,
+        why: &str,
+        now: Time,
+        report: impl FnOnce(&mut Connections, DialFailure) -> Option<Input>,
+    ) {
+        let incoming = self.incoming_of(peer);
+        let is_in_a_hurry = self.addresses.get(&peer).is_some_and(|addresses| addresses.is_in_a_hurry(incoming));
+        let is_where_it_was = self.addresses.get_mut(&peer).is_some_and(PeerAddresses::failed);
+        let died = report(&mut self.connections, if is_where_it_was { failure } else { DialFailure::Other });
+        if is_in_a_hurry {
+            self.connections.hurry_dial(now, peer);
+        }
         if let Some(died) = died {
             return self.deliver(died, why, now);
         }
         let failed_dials = self.connections.peers().get(&peer).map(|peer| peer.failed_dials());
         if failed_dials >= Some(DIALS_BEFORE_A_LINE)
-            && let Some(addresses) = self.addresses.get(&peer).filter(|addresses| !addresses.all().is_empty())
+            && let Some(addresses) = self.addresses.get(&peer).filter(|addresses| !addresses.listed().is_empty())
             && self.gateway.monitor().log_limiter.allow_repeat("dial", peer, now)
         {
-            let texts = Vec::from_iter(addresses.all().iter().map(|address| address.text.as_str()));
+            let texts = Vec::from_iter(addresses.listed().iter().map(|address| address.text.as_str()));
             log::warn!("{peer} at {} is unreachable: {why}; retrying", texts.join(" and "));
         }
     }
 
     /// Takes the results of the resolver.
     pub(super) fn take_resolved(&mut self, now: Time) {
-        while let Some((peer, name, found)) = self.resolver.take() {
-            if let Some(address) = self.join.iter_mut().find(|address| peer == ANYONE && address.text == name) {
-                address.found(now, found);
-                continue;
+        while let Some((name, found)) = self.resolver.take() {
+            for address in self.join.iter_mut().filter(|address| address.text == name) {
+                address.found(now, &found);
             }
-            let address = self.addresses.get_mut(&peer).and_then(|all| all.named(&name));
-            if address.is_some_and(|address| address.found(now, found)) {
+            for (&peer, addresses) in &mut self.addresses {
+                let Some(news) = addresses.found(now, &name, &found) else { continue };
                 self.connections.hurry_dial(now, peer);
+                if news == News::NameHasFollowed {
+                    self.inputs.push(Input::Reached { peer, address: name.clone() }.into());
+                }
             }
         }
     }

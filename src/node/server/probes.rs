@@ -33,7 +33,7 @@ impl Server {
         let (uses_tls, mut probes) = (self.tls.dials_with_tls(ANYONE), Vec::new());
         for index in 0..self.join.len() {
             let name = self.join[index].text.clone();
-            self.join[index].look_up(now, true, |name| self.resolver.ask(ANYONE, name));
+            self.join[index].look_up(now, true, |name| self.resolver.ask(name));
             let probe = |address: String, reason: String| Probe { name: name.clone(), address, result: Err(reason) };
             let remotes = match self.join[index].all() {
                 Ok(remotes) if probes.len() + remotes.len() <= PROBES_MAX => remotes.to_vec(),
@@ -64,7 +64,7 @@ impl Server {
         let until = *self.look_ups_until.get_or_insert_with(|| {
             for address in &mut self.join {
                 address.forget_before(now - RESOLVED_FOR_INIT);
-                address.look_up(now, false, |name| self.resolver.ask(ANYONE, name));
+                address.look_up(now, false, |name| self.resolver.ask(name));
             }
             now + RESOLVED_FOR_INIT
         });

@@ -294,12 +294,13 @@ impl Server {
         }
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
         let falls_back = self.tls.security == Security::Allow && (is_refused || !is_first);
+        let address = self.addresses.get(&peer).and_then(PeerAddresses::dialled).unwrap_or_default();
         if falls_back {
             self.tls.plain_next.insert(peer);
+            // Otherwise the dials without TLS could always go to an address that is out of date.
+            self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::excuse);
         }
         if self.gateway.monitor().log_limiter.allow_repeat("tls", peer, now) {
-            let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::current);
-            let address = address.map_or("", |address| &address.text);
             let then = if falls_back { "; dialling without TLS" } else { "" };
             log::warn!("no TLS connection to {peer} at {address}: {why}{then}");
         }

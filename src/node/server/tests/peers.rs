@@ -221,11 +221,11 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
     let (answers, answer) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
     node.ask(move |node| {
         let server = node.server_mut();
-        let look_up = move |name: &str| {
+        let answer = std::sync::Mutex::new(answer);
+        server.resolver.look_up = Arc::new(move |name| {
             questions.send(name.to_owned()).unwrap();
-            answer.recv().unwrap_or_else(|_| Err(io::Error::other("the test is over")))
-        };
-        server.resolver.start(look_up).unwrap();
+            answer.lock().unwrap().recv().unwrap_or_else(|_| Err(io::Error::other("the test is over")))
+        });
         server.addresses.entry(NodeId(3)).or_default().set(&["three.test:7003".into()]);
         server.connections.hurry_dial(server.clock, NodeId(3));
     });
@@ -237,6 +237,24 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
     answers.send(Ok(vec![three.local_addr().unwrap()])).unwrap();
     let mut dialled = Client::new(three.accept().unwrap().0);
     assert!(matches!(dialled.receive(), Some((_, Frame::Hello(_)))));
+}
+
+#[test]
+fn a_peer_whose_name_is_out_of_date_is_dialled_where_it_has_connected_from() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (real, stale) = (listener.local_addr().unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
+    let node = OneNode::start_among(100, vec![Member { node: NodeId(2), address: stale.to_string() }]);
+    wait_for("it dials", || node.ask(|node| node.server().addresses.contains_key(&NodeId(2))));
+    node.ask(move |node| {
+        let server = node.server_mut();
+        server.resolver.look_up = Arc::new(move |_| Ok(vec![stale]));
+        server.addresses.entry(NodeId(2)).or_default().set(&[format!("two.test:{}", real.port()).into()]);
+    });
+    let _incoming = node.greet(node.hello_of(2));
+    let _link = take_dialled(&node, &listener);
+    // Other nodes learn the address from the answer to a probe.
+    let address = || node.ask(|node| node.machine().identity().peer_addresses().next().unwrap().1);
+    wait_for("the link's address is passed on", || address() == real.to_string());
 }
 
 #[test]
