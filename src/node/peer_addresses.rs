@@ -16,6 +16,7 @@
 
 use super::address::Address;
 use super::resolver::Found;
+use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -203,6 +204,13 @@ impl PeerAddresses {
             }
             None => has_changed.then_some(News::OtherAddresses),
         }
+    }
+}
+
+/// The listed addresses.
+impl fmt::Display for PeerAddresses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.listed.iter().map(|address| address.text.as_str())).join(" and "))
     }
 }
 

@@ -3,7 +3,6 @@
 
 use super::Server;
 use crate::link::Link;
-use crate::peer_addresses::PeerAddresses;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
 use synod_engine::connections::Role;
@@ -79,7 +78,14 @@ impl Server {
         match &input {
             Input::LinkUp { peer } => {
                 self.note_link_security(*peer);
-                if let Some(address) = self.addresses.get_mut(peer).and_then(PeerAddresses::reached) {
+                if let Some(addresses) = self.addresses.get_mut(peer)
+                    && let Some(address) = addresses.reached()
+                {
+                    if addresses.listed().iter().all(|listed| listed.text != address) {
+                        log::info!(
+                            "{peer} is at {address}, where it has connected from; {addresses} did not lead to it"
+                        );
+                    }
                     self.inputs.push(Input::Reached { peer: *peer, address }.into());
                 }
                 self.gateway.monitor().event_log.push(now, Event::LinkUp(*peer));

@@ -179,8 +179,7 @@ impl Server {
             && let Some(addresses) = self.addresses.get(&peer).filter(|addresses| !addresses.listed().is_empty())
             && self.gateway.monitor().log_limiter.allow_repeat("dial", peer, now)
         {
-            let texts = Vec::from_iter(addresses.listed().iter().map(|address| address.text.as_str()));
-            log::warn!("{peer} at {} is unreachable: {why}; retrying", texts.join(" and "));
+            log::warn!("{peer} at {addresses} is unreachable: {why}; retrying");
         }
     }
 
