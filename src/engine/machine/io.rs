@@ -233,7 +233,7 @@ pub struct DamageFinding {
 pub enum Note {
     /// An event of agreement.
     Paxos(paxos::Note),
-    /// The cluster was founded, or this node learned that it was.
+    /// The cluster was founded, or this node learned that it was: from a peer, or from its own log at a restart.
     Founded { cluster_id: u64 },
     /// The node waits for these peers to found the cluster.
     WaitsFor { nodes: Vec<NodeId> },
@@ -486,7 +486,7 @@ impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Note::Paxos(note) => note.fmt(f),
-            Note::Founded { cluster_id } => write!(f, "cluster founded, id={cluster_id:016x}"),
+            Note::Founded { cluster_id } => write!(f, "cluster id is {cluster_id:016x}"),
             Note::HasNoCluster { words } => write!(f, "does not serve: {words}"),
             Note::WaitsFor { nodes } => {
                 write!(f, "not founded yet, waiting for")?;

@@ -140,7 +140,7 @@ impl Release<'_> {
                 let log = kubelet.pods.get(pod).map(|pod| pod.container.log());
                 log.is_some_and(|log| log.contains("waits for a cluster"))
             });
-            assert!(!self.kubelet.pods[pod].container.log().contains("cluster founded"));
+            assert!(!self.kubelet.pods[pod].container.log().contains("cluster id is"));
         }
     }
 }
