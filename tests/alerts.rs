@@ -69,6 +69,24 @@ fn pods_that_are_gone_are_reported_but_not_replaced_or_removed_ones() {
 
 #[test]
 #[ignore = "needs promtool: make test-promtool"]
+fn a_removed_node_that_still_runs_reports_no_member_as_unreachable() {
+    let node = |id, removed: &str, configuration: &str, peer: u16, link: &str| {
+        [
+            series(r#"synod_role role="removed""#, "synod", id, removed),
+            series("synod_configuration", "synod", id, configuration),
+            series(&format!(r#"synod_peer_connected peer="{peer}""#), "synod", id, link),
+        ]
+    };
+    // It knows of its removal; it has missed it; it is left over from the cluster before a restore.
+    for (removed, configuration) in [("1x9", "3x9"), ("0x9", "2x9"), ("1x9", "8x9")] {
+        let input = |link| [node(1, "0x9", "3x9", 2, link), node(4, removed, configuration, 1, DOWN)].concat();
+        assert_firing(&input(UP), "30m", &[]);
+        assert_firing(&input(DOWN), "30m", &[("SynodMemberUnreachable", "synod")]);
+    }
+}
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
 fn users_files_are_compared_within_each_cluster() {
     let nodes = [("synod", 1, "1x9"), ("synod", 2, "1x9"), ("synod-eu", 1, "2x9"), ("synod-eu", 2, "3x9")];
     let input = nodes.map(|(job, node, hash)| series("synod_users_file_hash", job, node, hash));
