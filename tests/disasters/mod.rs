@@ -36,7 +36,7 @@ table! {
         cluster: (3, Join),
         cause: |site| site.lose(&[3]),
         steps: &[
-            ("node_down", "start with an empty one", |site, _| {
+            ("node_down", "gone for good, start the node empty under the same id", |site, _| {
                 site.run("synod debug 1 fault drop 3 5m"); // holds the recovery
                 site.start(&[3]);
             }),

@@ -313,7 +313,9 @@ impl Diagnosis {
             ),
             Diagnosis::NodeDown { nodes } => format!(
                 "start {}, or repair the network. If a directory is lost or unusable, move it aside and start with an empty \
-                 one; if a machine is gone, use `synod members replace`",
+                 one. If a machine is gone for good, start the node empty under the same id and address on another; on \
+                 Kubernetes, that is a new pod with a new volume (docs/deployment.md). Only a node with a new id needs \
+                 `synod members replace`",
                 and(nodes)
             ),
             Diagnosis::NotConnected { reason: Some(_), .. } => "correct the certificates (docs/security.md)".into(),
@@ -376,7 +378,11 @@ impl Copies {
 }
 
 fn see(section: &str) -> String {
-    let page = if matches!(section, "Changing members" | "Restoring") { "operations" } else { "troubleshooting" };
+    let page = match section {
+        "Changing members" => "members",
+        "Restoring" => "restore",
+        _ => "troubleshooting",
+    };
     format!("(docs/{page}.md, \"{section}\")")
 }
 
