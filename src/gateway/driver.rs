@@ -94,6 +94,9 @@ impl Driver<'_> {
                 client.note_reply(bytes, budget);
             }
             shared.monitor.metrics.answered(open.arrival, now);
+            if matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. }) && open.arrival.kind.is_some() {
+                shared.monitor.metrics.reads_writes_busy += 1;
+            }
         }
         shared.monitor.reply(now, id, &reply);
         self.session.on_reply(&mut self.context, request, reply);

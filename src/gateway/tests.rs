@@ -160,6 +160,19 @@ fn a_request_that_has_waited_too_long_in_its_socket_is_shed() {
 }
 
 #[test]
+fn only_reads_and_writes_that_are_refused_as_busy_count_as_load() {
+    for (op, count) in [(RequestOp::FinishUpgrade, 0), (RequestOp::Get { key: "k".into() }, 1)] {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(Port::Binary, "alice");
+        bench.send(id, &request(1, op));
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        let outcome = Outcome::NotDone { code: Code::Busy, retry_after_ms: 20, detail: String::new() };
+        bench.reply(asked, Reply { outcome, leader: None });
+        assert_eq!(bench.gateway.monitor().metrics.reads_writes_busy, count);
+    }
+}
+
+#[test]
 fn a_client_with_too_much_in_flight_is_paused_until_a_reply_comes() {
     let mut bench = Bench::new(None);
     let id = bench.connect(Port::Binary, "alice");

@@ -16,16 +16,8 @@ use synod_proto::units::round_size;
 const LAG_MAX: u64 = 1_000;
 /// Room for some time.
 const FREE_BYTES_LOW: u64 = 1 << 30;
-
-/// What is reported of a subject without a finding.
-const FINE: [(&str, &str); 6] = [
-    ("nodes", "all nodes answer"),
-    ("leader", "the cluster has a leader"),
-    ("votes", "all voters vote"),
-    ("links", "the nodes are connected to each other"),
-    ("lag", "no node is far behind"),
-    ("data", "no node reports damage"),
-];
+/// A node that could not measure its disk reports more than this.
+const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
 
 /// Examines the nodes that answer, and names those that do not.
 pub(super) fn examine(now: &Observation) -> Vec<Finding> {
@@ -33,31 +25,74 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     let facts: Vec<&Facts> = nodes.iter().flat_map(|node| &node.answer).collect();
     let mut findings = silent(nodes);
     if !facts.is_empty() {
+        let members = only(&facts, is_member);
+        // A node with `--join` connects to no other until it has a cluster.
+        let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || node.status["joins"] != true));
         findings.extend(leader(&facts));
         findings.extend(facts.iter().flat_map(|node| state(node)));
-        findings.extend(facts.iter().flat_map(|node| links(node, &facts)));
-        findings.extend(lag(&facts));
+        findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
+        findings.extend(lag(&members));
         findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
-        findings.extend(memory(&facts));
+        findings.extend(memory(&members));
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
             let advice = "run `synod doctor` as an admin; for nodes of an older version, on the machine of one";
             Finding::hint("debug_port", text, advice)
         }));
-        let is_fine = |subject: &str| findings.iter().all(|finding| finding.subject != subject);
-        // Only admins are told of damage.
-        let is_known = |subject: &str| subject != "data" || facts.iter().all(|node| node.status["damage"].is_array());
-        let fine = FINE.iter().filter(|(subject, _)| is_fine(subject) && is_known(subject));
-        let scope = |subject: &str| match facts.len() < nodes.len() && subject != "leader" {
-            true => format!(" (only {} of {} checked)", facts.len(), nodes.len()),
-            false => String::new(),
-        };
-        let fine = fine.map(|(subject, text)| Finding::fine(subject, format!("{text}{}", scope(subject))));
-        let fine: Vec<Finding> = fine.collect();
-        findings.splice(0..0, fine);
+        let expected = nodes.len() - only(&facts, is_removed).len();
+        let rest = without_finding(&findings, &members, expected);
+        findings.splice(0..0, rest);
     }
     findings
+}
+
+/// What to say of the subjects that have no finding: `ok` only as far as there was something to check.
+/// `members` have answered, of `expected` nodes.
+fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) -> Vec<Finding> {
+    let count_if = |is_known: bool| if is_known { members.len() } else { 0 };
+    let can_compare = members.len() >= expected.min(2);
+    let has_voter = members.iter().any(|node| node.status["voter"] == true);
+    // Only admins are told of damage.
+    let told = only(members, |node| node.status["damage"].is_array());
+    // The subject, its text, and for how many nodes it is known. Only members can name all nodes.
+    let subjects = [
+        ("nodes", "all nodes answer", if members.is_empty() { 0 } else { expected }),
+        ("leader", "the cluster has a leader", expected),
+        ("votes", "all voters vote", count_if(has_voter)),
+        ("links", "the nodes are connected to each other", count_if(can_compare)),
+        ("lag", "no node is far behind", count_if(can_compare)),
+        ("data", "no node reports damage", told.len()),
+    ];
+    let (mut rest, mut unchecked) = (Vec::new(), Vec::new());
+    for (subject, text, checked) in subjects {
+        match checked {
+            _ if findings.iter().any(|finding| finding.subject == subject) => {}
+            0 => unchecked.push(subject),
+            _ => rest.push(Finding::fine(subject, text).within(checked, expected)),
+        }
+    }
+    if !unchecked.is_empty() {
+        let why = match members.len() {
+            0 => "no member of an initialized cluster answers",
+            _ if unchecked == ["data"] => "only admins are told of damage",
+            _ => "too few members answer",
+        };
+        rest.push(Finding::hint("unchecked", format!("not checked, because {why}: {}", unchecked.join(", ")), ""));
+    }
+    rest
+}
+
+fn only<'a>(facts: &[&'a Facts], is_so: impl Fn(&Facts) -> bool) -> Vec<&'a Facts> {
+    facts.iter().copied().filter(|node| is_so(node)).collect()
+}
+
+fn is_removed(node: &Facts) -> bool {
+    node.status["role"] == "removed"
+}
+
+fn is_member(node: &Facts) -> bool {
+    node.status["founded"] == true && !is_removed(node)
 }
 
 fn silent(nodes: &[Node]) -> Vec<Finding> {
@@ -84,7 +119,7 @@ fn state(node: &Facts) -> Vec<Finding> {
         let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
         findings.push(Finding::change("members", text, "restart it with all nodes of `synod members` in --cluster"));
     }
-    if status["role"] == "removed" {
+    if is_removed(node) {
         findings.push(Finding::hint("members", "it is not a member", ""));
     } else if status["voter"] == false && status["role"] != "learner" {
         let reason = status["voter_reason"].as_str().unwrap_or("no reason is given");
@@ -120,7 +155,8 @@ fn state(node: &Facts) -> Vec<Finding> {
             "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";
         findings.push(Finding::hint("redis_limits", refusal, advice));
     }
-    let refused = node.counter("requests_busy").unwrap_or(0);
+    // `synod init` and changes of members get `busy` while they wait for other nodes. Older builds do not count them apart.
+    let refused = node.counter("reads_writes_busy").or_else(|| node.counter("requests_busy")).unwrap_or(0);
     if refused > 0 {
         let text = format!("{refused} requests were refused as busy since its start");
         findings.push(Finding::hint("load", text, "use fewer clients, or faster disks"));
@@ -163,6 +199,9 @@ fn free_space(node: &Facts) -> Option<Finding> {
     let free = node.number("free_bytes")?;
     let text = format!("{} are free on its disk", round_size(free));
     let finding = match free {
+        FREE_BYTES_UNKNOWN.. => {
+            Finding::hint("free_space", "the free space of its disk is unknown", "check it with df")
+        }
         _ if free < disk_reserve(&node.status) => Finding::symptom("free_space", text),
         ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
         _ => Finding::fine("free_space", text),
@@ -230,7 +269,7 @@ mod tests {
         Facts {
             status: json!({
                 "id": id, "role": if id == 1 { "leader" } else { "follower" }, "has_quorum": true, "applied": 5_000,
-                "peers_up": [1, 2, 3], "voter": true, "faults": [], "damage": [], "free_bytes": 1_u64 << 40,
+                "founded": true, "peers_up": [1, 2, 3], "voter": true, "faults": [], "damage": [], "free_bytes": 1_u64 << 40,
                 "quota_used_bytes": 799, "quota_bytes": 1000, "quota_node": 2, "quota_enforced": true
             }),
             counters: json!({}),
@@ -239,14 +278,66 @@ mod tests {
         }
     }
 
+    fn examined(answers: impl IntoIterator<Item = Result<Facts, String>>) -> Vec<Finding> {
+        let nodes = answers.into_iter().map(|answer| Node { name: "node".into(), answer }).collect();
+        examine(&Observation { nodes, reports: None, problem: None })
+    }
+
     fn findings(change: impl FnOnce(&mut [Facts; 3])) -> Vec<(Level, &'static str, Option<u64>)> {
         let mut all = [1, 2, 3].map(node);
         change(&mut all);
-        let nodes = all.map(|facts| Node { name: "node".into(), answer: Ok(facts) });
-        let now = Observation { nodes: nodes.into(), reports: None, problem: None };
-        let found = examine(&now).into_iter();
-        let found = found.filter(|finding| finding.level != Level::Fine);
+        let found = examined(all.map(Ok)).into_iter().filter(|finding| finding.level != Level::Fine);
         found.map(|finding| (finding.level, finding.subject, finding.node)).collect()
+    }
+
+    /// The texts that are `ok` for the whole cluster, but for the quota, and the text on what was not checked.
+    fn claims(found: &[Finding]) -> Vec<&str> {
+        let is_claim =
+            |found: &&Finding| found.level == Level::Fine && found.node.is_none() && found.subject != "quota";
+        let claims = found.iter().filter(|found| is_claim(found) || found.subject == "unchecked");
+        claims.map(|found| found.text.as_str()).collect()
+    }
+
+    #[test]
+    fn nothing_about_the_cluster_is_ok_before_it_is_initialized() {
+        let found = examined([1, 2, 3].map(node).map(|mut node| {
+            for name in ["founded", "voter", "has_quorum"] {
+                node.status[name] = json!(false);
+            }
+            (node.status["joins"], node.status["peers_up"]) = (json!(true), json!([]));
+            Ok(node)
+        }));
+        let unchecked = "not checked, because no member of an initialized cluster answers: nodes, links, lag, data";
+        assert_eq!(claims(&found), [unchecked]);
+        assert!(found.iter().all(|found| found.subject != "quota" && found.subject != "links"), "{found:?}");
+    }
+
+    #[test]
+    fn one_answer_of_three_shows_nothing_about_links_and_lag() {
+        let found = examined([Ok(node(1)), Err("down".into()), Err("down".into())]);
+        let expected = [
+            "the cluster has a leader",
+            "all voters vote (only 1 of 3 checked)",
+            "no node reports damage (only 1 of 3 checked)",
+            "not checked, because too few members answer: links, lag",
+        ];
+        assert_eq!(claims(&found), expected);
+        assert!(claims(&examined([Ok(node(1))])).iter().all(|text| !text.contains("checked")), "a cluster of one");
+    }
+
+    #[test]
+    fn a_removed_node_is_neither_cut_off_nor_behind() {
+        let found = findings(|all| {
+            all.iter_mut().for_each(|node| node.status["peers_up"] = json!([1, 2]));
+            let status = &mut all[2].status;
+            (status["role"], status["peers_up"], status["applied"]) = (json!("removed"), json!([]), json!(7));
+        });
+        assert_eq!(found, [(Level::Hint, "members", Some(3))]);
+    }
+
+    #[test]
+    fn requests_that_waited_for_other_nodes_are_no_load() {
+        assert_eq!(findings(|all| all[0].counters = json!({ "requests_busy": 9, "reads_writes_busy": 0 })), []);
     }
 
     #[test]
@@ -258,7 +349,7 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 11] = [
+        let cases: [Case; 13] = [
             (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),
@@ -266,6 +357,8 @@ mod tests {
             (|node| node.status["peers_up"] = json!([1]), Change, "links"),
             (|node| node.status["applied"] = json!(7), Hint, "lag"),
             (|node| node.status["free_bytes"] = json!(1000), Change, "free_space"),
+            (|node| node.status["free_bytes"] = json!(u64::MAX), Hint, "free_space"),
+            (|node| node.counters["reads_writes_busy"] = json!(3), Hint, "load"),
             (|node| node.sync = Some((millis(12), millis(20))), Hint, "sync"),
             (|node| node.sync = Some((millis(2), millis(200))), Change, "sync"),
             (|node| node.counters["requests_busy"] = json!(3), Hint, "load"),

@@ -109,7 +109,12 @@ fn file_system(directory: &Path) -> Finding {
             format!("{shown} is on {kind}: all of it is lost {end}"),
             "use a directory on a disk, or a volume in a container",
         ),
-        None => Finding::fine("file_system", format!("the file system of {shown} keeps what was synced")),
+        None if synod_platform::file_system_magic(directory).is_none() => Finding::hint(
+            "file_system",
+            format!("the type of the file system of {shown} is unknown"),
+            "check that it is on a disk, and not in memory",
+        ),
+        None => Finding::fine("file_system", format!("{shown} is neither in memory nor in a container's own layer")),
     }
 }
 
@@ -133,10 +138,12 @@ fn free_space(directory: &Path) -> Finding {
 
 fn open_files() -> Finding {
     match rlimit::permitted(CONNECTIONS).clients {
-        CONNECTIONS => Finding::fine("open_files", format!("the open file limit allows {CONNECTIONS} clients")),
+        CONNECTIONS => {
+            Finding::fine("open_files", format!("the open file limit of this shell allows {CONNECTIONS} clients"))
+        }
         clients => Finding::hint(
             "open_files",
-            format!("the open file limit allows {clients} clients, not {CONNECTIONS}"),
+            format!("the open file limit of this shell allows {clients} clients, not {CONNECTIONS}"),
             "raise it with ulimit -Hn, or under systemd with LimitNOFILE, if more will connect",
         ),
     }
@@ -156,7 +163,7 @@ fn clock() -> Finding {
             format!("the system reads the time from {source}, which is slow"),
             "if the machine's TSC is reliable, boot it with clocksource=tsc",
         ),
-        _ => Finding::fine("clock", "the clock is plausible"),
+        _ => Finding::fine("clock", "the date is plausible; only a running cluster can compare its clocks"),
     }
 }
 

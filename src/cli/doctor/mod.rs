@@ -111,6 +111,14 @@ impl Finding {
         }
     }
 
+    /// Says so if the finding rests on fewer nodes than there are.
+    fn within(mut self, checked: usize, all: usize) -> Finding {
+        if checked < all {
+            self.text += &format!(" (only {checked} of {all} checked)");
+        }
+        self
+    }
+
     fn at(mut self, node: u64) -> Finding {
         self.node = Some(node);
         self

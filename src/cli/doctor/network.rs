@@ -31,8 +31,8 @@ pub(super) fn examine(reports: &[Report]) -> Vec<Finding> {
 fn round_trips(trace: &Trace) -> Option<Finding> {
     let leaders = trace.nodes.iter().filter(|node| node.status["role"] == "leader");
     let links = leaders.flat_map(|node| node.links.iter().map(|link| (node.id, link)));
-    let known = links.filter_map(|(from, link)| Some((link.round_trip_us?, from, link.to)));
-    let (micros, from, to) = known.max()?;
+    let known = links.clone().filter_map(|(from, link)| Some((link.round_trip_us?, from, link.to)));
+    let (micros, from, to) = known.clone().max()?;
     let round_trip = Duration::from_micros(micros);
     let text = format!(
         "round trips from the leader take up to {} (nodes {} and {})",
@@ -42,7 +42,7 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
     );
     let advice = "start all nodes with an --election-timeout of at least ten round trips; each write takes one";
     Some(match round_trip < ROUND_TRIP_LONG {
-        true => Finding::fine("round_trip", text),
+        true => Finding::fine("round_trip", text).within(known.count(), links.count()),
         false => Finding::hint("round_trip", text, advice),
     })
 }

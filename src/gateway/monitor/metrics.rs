@@ -24,6 +24,8 @@ pub struct Metrics {
     frames_dropped: Counters,
     errors: BTreeMap<ErrorCode, u64>,
     outcomes: Counters,
+    /// Reads and writes that were refused as busy. Other requests also get that code while they wait for other nodes.
+    pub(crate) reads_writes_busy: u64,
     pub(crate) limit_refusals: super::unit_limits::Refusals,
     /// Bytes read from all sockets.
     pub bytes_in: u64,
@@ -303,6 +305,7 @@ impl Metrics {
             ("accept_pauses", self.accept_pauses),
             ("dials", self.dials),
             ("replies_dropped", self.replies_dropped),
+            ("reads_writes_busy", self.reads_writes_busy),
             ("log_lines_held", self.log_lines_held),
             ("clients", now.clients as u64),
             ("connections_fresh", now.fresh as u64),
