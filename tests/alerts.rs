@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 
-use crate::http::{MONITORING, block};
+use crate::http::block;
 use crate::support::run::Run;
 use crate::support::{http_get, prepare};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ fn series(name: &str, job: &str, instance: u16, values: &str) -> Value {
 
 /// Asserts that exactly these alerts fire at this time, each for its job.
 fn assert_firing(input: &[Value], time: &str, expected: &[(&str, &str)]) {
-    let (_, backup) = MONITORING.split_once("- alert: SynodBackupMissing").unwrap();
+    let (_, backup) = include_str!("../docs/backup.md").split_once("- alert: SynodBackupMissing").unwrap();
     let backup = backup.split_once("```").unwrap().0.replace('\n', "\n      ");
     let rules = format!("{}      - alert: SynodBackupMissing{backup}", block("synod-rules.yml"));
     let sample =
